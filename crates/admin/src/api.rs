@@ -54,9 +54,10 @@ pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
         });
     }
 
+    let view = state.view();
     let certificates = all
         .iter()
-        .map(|served| CertificateJson::new(served, &snapshot))
+        .map(|served| CertificateJson::new(served, &snapshot, &view))
         .collect();
     to_json(&Answer {
         certificates,

@@ -137,6 +137,7 @@ impl Gateway {
             pair,
             secret,
             handshakes: Arc::default(),
+            secret_created: None,
         });
         self.pairs.push(pem);
         for name in names {

@@ -4,6 +4,7 @@
 //! worker uses. Label values come from the configuration, never from clients, so clients cannot add
 //! series.
 
+mod certificate_risks;
 mod certificates;
 mod endpoints;
 mod expiries;
@@ -71,6 +72,7 @@ pub fn render(
 
     write_policies(&mut out, &snapshot, state);
     certificates::write(&mut out, &snapshot, now);
+    certificate_risks::write(&mut out, &view, &state.monitor);
     write_configuration(&mut out, &snapshot, &view);
     write_sources(&mut out, &view);
     write_diagnostics(&mut out, &view);

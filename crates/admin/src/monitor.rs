@@ -22,6 +22,7 @@ pub mod inventory;
 pub mod problem;
 pub mod publishing;
 pub mod reasons;
+mod rejected_secrets;
 pub mod rejections;
 pub mod relays;
 mod repairs;
@@ -49,6 +50,7 @@ use self::configuration::Configuration;
 use self::failure_series::FailureSeries;
 use self::history::History;
 use self::publishing::Publishing;
+use self::rejected_secrets::RejectedSecrets;
 use self::rotations::Rotations;
 use self::series::STEP;
 use self::survey::{Onsets, Survey};
@@ -69,6 +71,8 @@ pub struct Monitor {
     saved: Mutex<SavedMonitor>,
     /// Not part of `observed`, so that a scrape does not wait for a survey.
     failures: Mutex<FailureSeries>,
+    /// The result of the last survey, for the same reason.
+    rejected_secrets: Mutex<RejectedSecrets>,
     pub publishing: Publishing,
     thread: OnceLock<Thread>,
 }
@@ -110,6 +114,7 @@ impl Monitor {
             observed: Mutex::new(observed),
             saved: Mutex::default(),
             failures: Mutex::default(),
+            rejected_secrets: Mutex::default(),
             publishing: Publishing::default(),
             thread: OnceLock::new(),
         })
@@ -204,6 +209,7 @@ impl Monitor {
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             lock(&self.saved).onsets = onsets;
+            *lock(&self.rejected_secrets) = rejected_secrets::of_hosts(survey);
         }
         observed
     }
@@ -225,6 +231,13 @@ impl Monitor {
         now: Timestamp,
     ) -> BTreeMap<FailureKey, u64> {
         lock(&self.failures).collect(&self.workers, snapshot, now)
+    }
+
+    /// The series of `portcullis_certificate_rejected`.
+    pub fn rejected_secrets(&self) -> RejectedSecrets {
+        let mut all = lock(&self.rejected_secrets).clone();
+        all.extend(rejected_secrets::of_default(&self.configuration()));
+        all
     }
 
     pub fn record(&self, changes: impl IntoIterator<Item = Change>) {

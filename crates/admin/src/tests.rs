@@ -252,6 +252,7 @@ async fn equal_certificates_from_two_secrets_have_two_rows() {
         pair,
         secret: Some(object("b/tls")),
         handshakes: Arc::default(),
+        secret_created: None,
     });
     let of_host = HostCertificates::new(
         Binding {

@@ -3,11 +3,14 @@
 //! The app publishes a new [`View`] through a watch channel after each change. A view contains no
 //! secrets, because every client of the port can read it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::DiagnosticSet;
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_settings::{ChangeClass, ChangeCounts, SettingChange};
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use serde::Serialize;
@@ -47,6 +50,39 @@ pub struct View {
     /// Most severe first.
     pub diagnostics: DiagnosticSet,
     pub sources: Vec<SourceStatus>,
+    pub fallbacks: Arc<FallbacksInUse>,
+}
+
+/// The served certificates that today's objects do not provide, by Secret and chain.
+pub type FallbacksInUse = HashMap<(ObjectName, ChainDigest), Fallback>;
+
+/// Why a served certificate differs from its Secret, and whether that outlasts this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Fallback {
+    pub kind: FallbackKind,
+    /// A new replica, or the next start on one machine, would serve the same.
+    pub kept: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(into = "&str")]
+pub enum FallbackKind {
+    /// It is the previous certificate, in place of its replacement.
+    Held,
+    /// Its chain has an intermediate from an earlier chain.
+    Completed,
+    /// Its Secret was deleted, and the grace period is not over.
+    Deleted,
+}
+
+impl From<FallbackKind> for &str {
+    fn from(kind: FallbackKind) -> Self {
+        match kind {
+            FallbackKind::Held => "held",
+            FallbackKind::Completed => "completed",
+            FallbackKind::Deleted => "deleted",
+        }
+    }
 }
 
 /// Result of the last change of the settings.
@@ -95,6 +131,11 @@ pub struct SourceStatus {
 }
 
 impl View {
+    pub fn fallback_of(&self, certificate: &ServedCertificate) -> Option<Fallback> {
+        let key = (certificate.secret.clone()?, certificate.pair.digest);
+        self.fallbacks.get(&key).copied()
+    }
+
     /// Why the gateway is not ready for traffic, for the readiness probe. `None` if it is.
     pub fn unready(&self) -> Option<String> {
         if self.draining {

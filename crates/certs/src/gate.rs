@@ -21,6 +21,8 @@ pub enum Flaw {
     Staging,
     Temporary,
     IntermediateMissing,
+    /// The chain of a public CA stops short of every root that the gateway knows.
+    UnknownPublicRoot,
     // An operator may intend the following ones.
     /// A leaf alone, whose issuer is either a new intermediate or a new root.
     UnknownIssuer,
@@ -112,10 +114,20 @@ fn rejected_by_all_clients(
         return Some(flaw);
     }
 
-    let lost_intermediate = serving
-        .iter()
-        .any(|old| pair.lineage.lacks_intermediate_of(&old.lineage));
-    lost_intermediate.then_some(Flaw::IntermediateMissing)
+    let mut lineages = serving.iter().map(|old| &old.lineage);
+    if lineages
+        .clone()
+        .any(|old| pair.lineage.lacks_intermediate_of(old))
+    {
+        return Some(Flaw::IntermediateMissing);
+    }
+
+    // A new public root is cross-signed for years, until clients have it. Once a chain without a
+    // known root is served, it holds back no renewal, so an outdated list blocks only one.
+    if pair.lineage.has_unknown_public_root && lineages.any(Lineage::has_known_public_root) {
+        return Some(Flaw::UnknownPublicRoot);
+    }
+    None
 }
 
 /// Finds a difference from `serving` that some clients may not accept.
@@ -132,7 +144,7 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
@@ -141,6 +153,7 @@ impl Flaw {
         Self::Staging,
         Self::Temporary,
         Self::IntermediateMissing,
+        Self::UnknownPublicRoot,
         Self::UnknownIssuer,
         Self::OtherRoot,
         Self::SelfSigned,
@@ -163,6 +176,34 @@ impl Flaw {
             // Public roots sign no leaves.
             Origin::Public if pair.lineage.is_bare() => Some(Self::IntermediateMissing),
             Origin::Public | Origin::Private | Origin::SelfSigned => None,
+        }
+    }
+
+    /// Finds a flaw that is visible without a predecessor, but that clients may not share.
+    pub fn suspected(pair: &KeyPair) -> Option<Self> {
+        let is_cut_short = pair.lineage.has_unknown_public_root;
+        is_cut_short.then_some(Self::UnknownPublicRoot)
+    }
+
+    /// Whether the clients of a site can accept a certificate with this flaw. If not, accepting it
+    /// only takes the site down.
+    pub fn may_be_intended(self) -> bool {
+        match self {
+            Self::Expired
+            | Self::NotYetValid
+            | Self::Revoked
+            | Self::NotForServers
+            | Self::Precertificate
+            | Self::Temporary
+            | Self::IntermediateMissing => false,
+            // The clients of a test site can trust a staging CA.
+            Self::Staging
+            | Self::UnknownPublicRoot
+            | Self::UnknownIssuer
+            | Self::OtherRoot
+            | Self::SelfSigned
+            | Self::KeyTypeLost
+            | Self::OnlyCommonName => true,
         }
     }
 
@@ -214,7 +255,9 @@ impl Flaw {
             Self::Precertificate => Reason::Precertificate,
             Self::Staging => Reason::StagingCertificate,
             Self::Temporary => Reason::TemporaryCertificate,
-            Self::IntermediateMissing | Self::UnknownIssuer => Reason::IntermediateMissing,
+            Self::IntermediateMissing | Self::UnknownPublicRoot | Self::UnknownIssuer => {
+                Reason::IntermediateMissing
+            }
             Self::OtherRoot => Reason::RootChanged,
             Self::SelfSigned => Reason::SelfSignedCertificate,
             Self::KeyTypeLost => Reason::KeyTypeLost,
@@ -235,6 +278,10 @@ impl Flaw {
             Self::Staging => "is from a staging CA, which no client trusts",
             Self::Temporary => "is a temporary one of cert-manager",
             Self::IntermediateMissing => "lacks the intermediate certificate that issued it",
+            Self::UnknownPublicRoot => {
+                "is from a public CA, but its chain reaches no known root, so it probably lacks an \
+                 intermediate certificate"
+            }
             Self::UnknownIssuer => {
                 "lacks its intermediate certificate, or has another root than its predecessor"
             }

@@ -83,7 +83,8 @@ pub struct KeyPair {
     /// The leaf has an extended key usage without `clientAuth`, so servers reject it as a client
     /// certificate.
     pub lacks_client_auth: bool,
-    /// The same for `serverAuth`, so clients reject it.
+    /// The leaf has an extended key usage without `serverAuth` and `anyExtendedKeyUsage`, so clients
+    /// reject it.
     pub lacks_server_auth: bool,
     /// The leaf is the copy for certificate transparency logs, which clients reject.
     pub is_precertificate: bool,

@@ -95,6 +95,20 @@ pub struct ServedCertificate {
     /// Full handshakes with this certificate for its host. Its successor from the same Secret
     /// continues the count.
     pub handshakes: Arc<Counter>,
+    /// When the Secret was created that had this certificate. It distinguishes that Secret from one
+    /// with the same name in a namespace that was created again.
+    pub secret_created: Option<Timestamp>,
+}
+
+impl ServedCertificate {
+    pub fn new(pair: Arc<KeyPair>, secret: Option<ObjectName>) -> Self {
+        Self {
+            pair,
+            secret,
+            handshakes: Arc::default(),
+            secret_created: None,
+        }
+    }
 }
 
 /// OCSP status and staple of one certificate. The staple was verified for exactly this certificate.
@@ -324,6 +338,8 @@ pub struct Binding {
     /// When its Secret was deleted.
     pub missing_since: Option<Timestamp>,
     pub hold: Option<Hold>,
+    /// `spec.tls` names the host, or did so while this Secret was served for it.
+    pub was_listed: bool,
 }
 
 /// Why a certificate stays in use although its source offers another one, or none.
@@ -358,6 +374,7 @@ impl Binding {
             ingress,
             missing_since: None,
             hold: None,
+            was_listed: false,
         }
     }
 
@@ -380,6 +397,7 @@ impl Binding {
             && self.ingress == other.ingress
             && self.missing_since == other.missing_since
             && self.hold == other.hold
+            && self.was_listed == other.was_listed
     }
 }
 

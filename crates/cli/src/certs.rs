@@ -1,6 +1,7 @@
 //! `portcullis certs`: lists the certificates of a running gateway.
 
 mod expiry;
+mod fallbacks;
 mod renew;
 mod wait;
 
@@ -132,6 +133,10 @@ impl CertsArgs {
         }
 
         let mut text = table(answer, now, colors());
+        if let Some(fallbacks) = fallbacks::table(answer, colors()) {
+            text.line("");
+            text.append(&fallbacks);
+        }
         if let Some(others) = expiry::of_others(answer, now, colors()) {
             text.line("");
             text.append(&others);

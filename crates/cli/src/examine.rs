@@ -45,7 +45,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
     let objects = batch
         .events
         .iter()
-        .filter(|event| !matches!(event, Event::Close(_) | Event::Intermediates(..)))
+        .filter(|event| !matches!(event, Event::Close(_) | Event::CaFile(..)))
         .count();
     let mut origins = Origins::default();
     for origin in batch.origins {

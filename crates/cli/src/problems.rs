@@ -17,6 +17,9 @@ use super::table::{Cell, Table};
 /// ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
+    /// Also exit with 1 if a host or port is degraded, as while a renewal is held
+    #[arg(long)]
+    strict: bool,
     #[command(flatten)]
     watch: WatchArgs,
     #[command(flatten)]
@@ -31,7 +34,11 @@ impl ProblemsArgs {
             path: "/api/v1/problems",
             aspect: Aspect::Problems,
             table: &table,
-            fails,
+            fails: if self.strict {
+                fails_or_is_degraded
+            } else {
+                fails
+            },
         };
         self.target.print(&report, self.watch)
     }
@@ -45,6 +52,10 @@ fn fails(answer: &Value) -> bool {
         || list(answer, "diagnostics")
             .iter()
             .any(|diagnostic| diagnostic["severity"] == "error")
+}
+
+fn fails_or_is_degraded(answer: &Value) -> bool {
+    fails(answer) || !list(answer, "problems").is_empty()
 }
 
 /// Lists each problem with its effect and repair, and then the other diagnostics with their origin.

@@ -55,9 +55,10 @@ use self::routing::{gateways, streams};
 use self::scope::Scope;
 use self::tls::certificates::RenewalGate;
 use self::tls::certificates::renewal_warnings::RenewalWarnings;
+use self::tls::certificates::withdrawals;
 use self::tls::expiries::ExpiryIndex;
 use self::tls::host_certificates::{self, CertificateCompiler, CertificateState};
-use self::tls::staples::{Demand, LeafChanges};
+use self::tls::staples::{CompletedChains, Demand, LeafChanges};
 use self::tls::{bundles, certificates, inherited_certificates, ticket_keys};
 
 /// The result of a compile. Clones share structure.
@@ -89,6 +90,7 @@ pub struct Compiled {
     /// The gate's warnings about certificates in use. Before the first compile, the caller sets
     /// this to the warnings of the previous generation.
     pub renewal_warnings: RenewalWarnings,
+    pub completed_chains: CompletedChains,
 
     certificates: CertificateState,
     routing: RoutingState,
@@ -133,6 +135,7 @@ impl Compiled {
             ticket_keys: None,
             limit_server: ConfiguredServer::None,
             renewal_warnings: RenewalWarnings::new(),
+            completed_chains: CompletedChains::new(),
             certificates: CertificateState::new(generated),
             routing: RoutingState::new(&store, settings),
             mesh: MeshState::new(settings),
@@ -147,6 +150,9 @@ impl Compiled {
     pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: Timestamp) -> bool {
         self.snapshot.revision > 0
             && changes.is_empty()
+            && self.certificates.inherited.is_empty()
+            && !self.routing.gateways.has_inherited_certificates()
+            && withdrawals::affected_holds(changes, self).is_empty()
             && !mesh::state::has_changes(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)
@@ -186,14 +192,16 @@ impl Compiled {
         self.routing.gateways.last_good_certificates()
     }
 
-    /// Adds certificates of the previous generation, as the host's fallback in the first compile.
+    /// Makes certificates of another process the host's previous ones in the next compile.
     pub fn inherit_certificates(&mut self, host: HostPattern, bindings: Vec<Binding>) {
         self.certificates.inherited.insert(host, bindings);
     }
 
     /// Like [`Self::inherit_certificates`], for a listener.
-    pub fn inherit_listener_certificate(&mut self, listener: String, binding: Binding) {
-        self.routing.gateways.inherit_certificate(listener, binding);
+    pub fn inherit_listener_certificates(&mut self, listener: String, bindings: Vec<Binding>) {
+        self.routing
+            .gateways
+            .inherit_certificates(listener, bindings);
     }
 
     /// Keeps the previous TLS policy if the TLS settings are unsupported.
@@ -282,7 +290,12 @@ pub fn compile(
     next.recertified.extend(certificates.finish());
 
     // Staples follow the last change to the set of certificates in use.
-    let staples = leaves.compile_staples(gate, &mut next.renewal_warnings, out);
+    let staples = leaves.compile_staples(
+        gate,
+        &mut next.renewal_warnings,
+        &mut next.completed_chains,
+        out,
+    );
     next.certificates.leaves = staples.leaves;
     next.staple_demand = staples.staple_demand;
     next.revocation_demand = staples.revocation_demand;

@@ -15,6 +15,7 @@ use super::Compiled;
 use super::report::Subject;
 use crate::backends::clusters;
 use crate::mesh::trust;
+use crate::tls::certificates::withdrawals;
 
 /// The work of one compile: all that changed objects, changed settings or due rechecks affect.
 pub(super) struct Scope {
@@ -91,16 +92,30 @@ impl Scope {
                     .secrets
                     .iter()
                     .any(|secret| trust::is_about(settings, secret)),
-            default_certificate: is_first || changed(&settings.default_ssl_certificate),
+            default_certificate: is_first
+                || changed(&settings.default_ssl_certificate)
+                || previous
+                    .certificates
+                    .inherited
+                    .get(&HostPattern::Any)
+                    .is_some(),
             ticket_keys: is_first || changed(&settings.ssl_session_ticket_secret),
             limit_server: is_first || changed(&settings.rate_limit_server_secret),
-            gateways: false,
+            gateways: previous.routing.gateways.has_inherited_certificates(),
             parents: Vec::new(),
             streams: changes.streams || is_first,
         };
 
         for subject in due_subjects(store, changes, previous, now) {
             scope.add_due(subject);
+        }
+        for subject in withdrawals::affected_holds(changes, previous) {
+            scope.add_due(&subject);
+        }
+
+        // The check of a single parent only covers its listeners.
+        if !scope.parents.is_empty() && previous.routing.gateways.has_deleted_client_certificate() {
+            scope.gateways = true;
         }
         scope
     }

@@ -161,6 +161,7 @@ impl Control {
                     self.certificates.issuers.follow_acme(&self.config);
                     self.publish();
                 }
+                () = self.certificates.fallbacks.changed() => self.publish(),
                 // The local CA issues in passes, so that other events get their turn.
                 () = tokio::task::yield_now(), if has_unissued => self.publish(),
 

@@ -19,6 +19,7 @@ pub fn snapshot() -> Snapshot {
         pair,
         secret: None,
         handshakes: Arc::default(),
+        secret_created: None,
     });
     let default = HostCertificates::new(Binding::new(certificate, None), []);
     Snapshot::empty(settings, Arc::new(tls), Arc::new(default))

@@ -2,14 +2,21 @@
 //!
 //! They come from its other chains and their earlier versions, from files and from downloads. A
 //! Secret is completed once, when it is stored, so everything after the store sees the whole chain.
+//!
+//! An intermediate that no current object or file has any more is *remembered*: it still completes
+//! chains here, but a new replica would not find it.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
+use portcullis_base::digests::Fingerprint;
 use portcullis_certs::keys::CaCertificate;
 
 use crate::Store;
-use crate::objects::Secret;
+use crate::objects::{Completion, ObjectName, Secret};
+use crate::table::IndexUpdate;
 
 /// Certificates that are kept for one namespace. Beyond that, the oldest is evicted.
 const MAX_KNOWN: usize = 32;
@@ -26,8 +33,20 @@ pub(crate) struct Intermediates {
     by_namespace: HashMap<Arc<str>, Pool>,
     /// Namespaces with a new certificate that one of their chains may lack.
     grown: HashSet<Arc<str>>,
-    /// The certificates that have completed a stored chain, with their namespace.
-    used: Vec<(Arc<str>, CaCertificate)>,
+    /// The certificates that complete a stored chain.
+    used: BTreeMap<Key, Used>,
+    /// How many Secrets and files contain each certificate.
+    suppliers: HashMap<Key, usize>,
+    /// The certificates of each file that has no key.
+    files: HashMap<PathBuf, Vec<Key>>,
+}
+
+/// A CA certificate within a namespace.
+type Key = (Arc<str>, Fingerprint);
+
+struct Used {
+    certificate: CaCertificate,
+    secrets: BTreeSet<ObjectName>,
 }
 
 #[derive(Default)]
@@ -88,29 +107,81 @@ impl Intermediates {
 
     /// Returns a copy of `secret` with a longer chain, or `None` if nothing can be added.
     pub fn completed(&self, secret: &Secret) -> Option<Secret> {
-        let pair = secret
-            .key_pair()?
-            .completed(self.known(&secret.metadata.name.namespace))?;
+        let known = self.known(&secret.metadata.name.namespace);
+        let before = secret.key_pair()?;
+        let after = before.completed(known)?;
+
+        // The Secret may have been completed in part before.
+        let mut completion = secret.completion.as_deref().cloned().unwrap_or(Completion {
+            added: Vec::new(),
+            has_issuer_url: before.issuer_url.is_some(),
+        });
+        for ca in known {
+            if after.certified.cert.contains(&ca.der) && !before.certified.cert.contains(&ca.der) {
+                completion.added.push(ca.clone());
+            }
+        }
+
         Some(Secret {
-            pair: Some(Ok(pair.into())),
+            pair: Some(Ok(after.into())),
+            completion: Some(completion.into()),
             ..secret.clone()
         })
     }
 
-    /// Like [`completed`](Self::completed), for a Secret that will be stored. Records the added
-    /// certificates for the next generation.
-    pub fn complete_and_record(&mut self, secret: &Secret) -> Option<Secret> {
-        let completed = self.completed(secret)?;
-        let namespace = &secret.metadata.name.namespace;
+    /// Records which intermediates a Secret contains, and which it only uses. Returns the Secrets
+    /// that have gained or lost the last supplier of one.
+    pub fn index(&mut self, secret: &Secret, update: IndexUpdate) -> Vec<ObjectName> {
+        let name = &secret.metadata.name;
+        let added = added_to(secret);
+        for certificate in added {
+            self.index_use(name, certificate, update);
+        }
 
-        let known = self.by_namespace.get(namespace)?.known.iter();
-        for added in known.filter(|ca| has_in_chain(&completed, ca) && !has_in_chain(secret, ca)) {
-            let entry = (namespace.clone(), added.clone());
-            if self.used.len() < MAX_USED && !self.used.contains(&entry) {
-                self.used.push(entry);
+        let mut affected = Vec::new();
+        for fingerprint in secret
+            .key_pair()
+            .iter()
+            .flat_map(|pair| pair.intermediates())
+        {
+            if added.iter().all(|ca| ca.fingerprint != fingerprint) {
+                let key = (name.namespace.clone(), fingerprint);
+                affected.extend(self.count_supplier(key, update));
             }
         }
-        Some(completed)
+        affected
+    }
+
+    fn index_use(&mut self, secret: &ObjectName, certificate: &CaCertificate, update: IndexUpdate) {
+        let key = (secret.namespace.clone(), certificate.fingerprint);
+        let used = self.used.entry(key.clone()).or_insert_with(|| Used {
+            certificate: certificate.clone(),
+            secrets: BTreeSet::new(),
+        });
+
+        match update {
+            IndexUpdate::Add => used.secrets.insert(secret.clone()),
+            IndexUpdate::Remove => used.secrets.remove(secret),
+        };
+        if used.secrets.is_empty() {
+            self.used.remove(&key);
+        }
+    }
+
+    /// Returns the Secrets that use the certificate, if this is its first or last supplier.
+    fn count_supplier(&mut self, key: Key, update: IndexUpdate) -> Vec<ObjectName> {
+        let count = self.suppliers.entry(key.clone()).or_default();
+        let was_supplied = *count > 0;
+        update.count(count);
+        let is_supplied = *count > 0;
+        if !is_supplied {
+            self.suppliers.remove(&key);
+        }
+
+        match self.used.get(&key) {
+            Some(used) if was_supplied != is_supplied => used.secrets.iter().cloned().collect(),
+            _ => Vec::new(),
+        }
     }
 
     fn known(&self, namespace: &str) -> &[CaCertificate] {
@@ -120,16 +191,55 @@ impl Intermediates {
     }
 }
 
-fn has_in_chain(secret: &Secret, ca: &CaCertificate) -> bool {
-    secret
-        .key_pair()
-        .is_some_and(|pair| pair.certified.cert.contains(&ca.der))
+fn added_to(secret: &Secret) -> &[CaCertificate] {
+    match &secret.completion {
+        Some(completion) => &completion.added,
+        None => &[],
+    }
 }
 
 impl Store {
-    /// The certificates that have completed a chain, by namespace. The list only grows.
-    pub fn used_intermediates(&self) -> &[(Arc<str>, CaCertificate)] {
-        &self.intermediates.used
+    /// The certificates that complete a chain, with their namespace, in a stable order.
+    pub fn used_intermediates(&self) -> impl Iterator<Item = (&Arc<str>, &CaCertificate)> {
+        let used = self.intermediates.used.iter().take(MAX_USED);
+        used.map(|((namespace, _), used)| (namespace, &used.certificate))
+    }
+
+    /// The intermediates in the chain of `secret` that no current object or file contains.
+    pub fn remembered_intermediates<'a>(
+        &'a self,
+        secret: &'a Secret,
+    ) -> impl Iterator<Item = &'a CaCertificate> {
+        added_to(secret).iter().filter(|ca| {
+            let key = (secret.metadata.name.namespace.clone(), ca.fingerprint);
+            !self.intermediates.suppliers.contains_key(&key)
+        })
+    }
+
+    /// Replaces the CA certificates of a file.
+    pub(crate) fn set_ca_file(
+        &mut self,
+        namespace: &Arc<str>,
+        path: PathBuf,
+        certificates: Vec<CaCertificate>,
+    ) {
+        let intermediates = &mut self.intermediates;
+        for key in intermediates.files.remove(&path).unwrap_or_default() {
+            let affected = intermediates.count_supplier(key, IndexUpdate::Remove);
+            self.changes.secrets.extend(affected);
+        }
+
+        for certificate in certificates {
+            let key = (namespace.clone(), certificate.fingerprint);
+            intermediates
+                .files
+                .entry(path.clone())
+                .or_default()
+                .push(key.clone());
+            let affected = intermediates.count_supplier(key, IndexUpdate::Add);
+            self.changes.secrets.extend(affected);
+            intermediates.add(namespace, certificate);
+        }
     }
 
     /// Completes the Secrets that were stored before their intermediates.
@@ -141,7 +251,7 @@ impl Store {
                 .values()
                 .filter(|secret| grown.contains(&secret.metadata.name.namespace));
             let completed: Vec<_> = affected
-                .filter_map(|secret| self.intermediates.complete_and_record(secret))
+                .filter_map(|secret| self.intermediates.completed(secret))
                 .collect();
             for secret in completed {
                 self.intermediates.learn(&secret);

@@ -36,6 +36,7 @@ mod updates;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use budget::Ledger;
@@ -81,8 +82,11 @@ pub enum Event {
     Delete(Kind, ObjectName),
     /// Precedes the changes of the objects of that file.
     File(budget::SharedFile),
-    /// CA certificates from a file or a download, which complete the chains of this namespace.
+    /// CA certificates that were downloaded or remembered, which complete the chains of this
+    /// namespace.
     Intermediates(Arc<str>, Vec<CaCertificate>),
+    /// The same for all CA certificates of a file. A file that was deleted has none.
+    CaFile(Arc<str>, PathBuf, Vec<CaCertificate>),
     /// The result of a download of a revocation list. `None` if no object names its URL any more.
     Download(list_downloads::ListKey, Option<list_downloads::Download>),
     /// A new OCSP status of a leaf certificate.
@@ -255,6 +259,9 @@ impl Store {
                 for certificate in certificates {
                     self.intermediates.add(&namespace, certificate);
                 }
+            }
+            Event::CaFile(namespace, path, certificates) => {
+                self.set_ca_file(&namespace, path, certificates)
             }
             Event::Download(key, download) => self.set_download(key, download),
             Event::Staple(status) => self.put_staple(status),

@@ -20,7 +20,7 @@ impl Store {
             self.intermediates.learn(old);
         }
 
-        let new = self.intermediates.complete_and_record(&new).unwrap_or(new);
+        let new = self.intermediates.completed(&new).unwrap_or(new);
         self.intermediates.learn(&new);
         self.set_secret(name, Some(new.into()));
     }
@@ -35,6 +35,8 @@ impl Store {
             if let Some(leaf) = staplable_leaf(&secret) {
                 self.secrets_by_leaf.apply(leaf, name, update);
             }
+            let completed_from_it = self.intermediates.index(&secret, update);
+            self.changes.secrets.extend(completed_from_it);
             self.touch_secret(name);
         }
     }

@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use crate::monitor::affected::hosts_of;
 use crate::rfc3339::Time;
+use crate::view::{Fallback, View};
 
 /// A certificate in use.
 pub struct Served {
@@ -276,6 +277,8 @@ pub struct CertificateJson<'a> {
     expires: Time,
     issuer: String,
     held: Option<&'static str>,
+    /// Null if the Secret provides the certificate as it is served.
+    fallback: Option<Fallback>,
     /// SHA-256 of the leaf certificate, in hex.
     fingerprint: String,
     hosts: &'a [HostPattern],
@@ -288,7 +291,7 @@ pub struct CertificateJson<'a> {
 }
 
 impl<'a> CertificateJson<'a> {
-    pub fn new(served: &'a Served, snapshot: &Snapshot) -> Self {
+    pub fn new(served: &'a Served, snapshot: &Snapshot, view: &View) -> Self {
         let Served {
             certificate,
             hosts,
@@ -317,6 +320,7 @@ impl<'a> CertificateJson<'a> {
                 .map(|leaf| leaf.issuer)
                 .unwrap_or_default(),
             held: *held,
+            fallback: view.fallback_of(certificate),
             fingerprint: pair
                 .fingerprint
                 .as_bytes()

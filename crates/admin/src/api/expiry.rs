@@ -12,6 +12,7 @@ use super::certificates::{CertificateJson, Served, served};
 use super::query::{Query, Rejection, Search};
 use crate::monitor::checks::certificates::TlsState;
 use crate::rfc3339::Time;
+use crate::view::View;
 use crate::{AdminState, to_json};
 
 const WEEK: i64 = 7 * 24 * 3600;
@@ -36,10 +37,10 @@ struct ChainLink {
 }
 
 impl<'a> CertificateDetails<'a> {
-    pub fn new(served: &'a Served, snapshot: &Snapshot, now: Timestamp) -> Self {
+    pub fn new(served: &'a Served, snapshot: &Snapshot, view: &View, now: Timestamp) -> Self {
         let pair = &served.certificate.pair;
         Self {
-            certificate: CertificateJson::new(served, snapshot),
+            certificate: CertificateJson::new(served, snapshot, view),
             state: TlsState::of(&served.certificate, &HostPattern::Any, snapshot, now),
             soon: expires_soon(pair, now),
             chain: pair
@@ -120,15 +121,17 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
     }
 
     let snapshot = state.shared.load();
+    let view = state.view();
     let search = query.search();
     let state_of =
         |served: &Served| TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now);
     let mut all = served(&snapshot);
     all.retain(|served| matches(served, &search));
     all.sort_by_cached_key(|served| {
-        // Certificates that are already invalid come first.
+        // Certificates that are already invalid come first, and then the fallbacks.
         let is_fine = matches!(state_of(served), TlsState::Valid | TlsState::Fake);
-        (is_fine, served.certificate.pair.accepted_until)
+        let is_provided = view.fallback_of(&served.certificate).is_none();
+        (is_fine, is_provided, served.certificate.pair.accepted_until)
     });
 
     let mut weeks = [0; WEEKS];
@@ -147,7 +150,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
 
     let page = all.iter().skip(query.offset()?).take(query.limit()?);
     let certificates = page
-        .map(|served| CertificateDetails::new(served, &snapshot, now))
+        .map(|served| CertificateDetails::new(served, &snapshot, &view, now))
         .collect();
     let mut others = others(&snapshot);
     others.retain(|other| search.finds(other.object));

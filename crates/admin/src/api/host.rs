@@ -124,7 +124,7 @@ pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String,
         denied: denied.into_iter().map(ErrorJson::new).collect(),
         certificate: certificate
             .as_ref()
-            .map(|served| CertificateDetails::new(served, snapshot, now)),
+            .map(|served| CertificateDetails::new(served, snapshot, &state.view(), now)),
     }))
 }
 

@@ -150,6 +150,10 @@ families! {
         "Expiry of an intermediate certificate, in Unix seconds; only if that is before the expiry of the leaf.";
     HELD: Gauge "portcullis_certificate_held" ["namespace", "secret_name", "reason"]
         "1 for each certificate that stays in use because the gate holds its replacement.";
+    NOT_KEPT: Gauge "portcullis_certificate_not_kept" ["namespace", "secret_name", "fallback"]
+        "1 for each served certificate that a new replica would not serve. `fallback` is held, completed or deleted.";
+    REJECTED: Gauge "portcullis_certificate_rejected" ["namespace", "secret_name", "reason"]
+        "1 for each Secret because of which clients get no certificate that they accept.";
     EXPIRY: Gauge "portcullis_expiry_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]
         "Expiry of each served chain, CA certificate, CRL and client certificate, in Unix seconds.";
     EXPIRY_WARNING: Gauge "portcullis_expiry_warning_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]

@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
-use portcullis_compile::report::Report;
+use portcullis_base::names::kind::Kind;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::map::ServedCertificate;
+use portcullis_compile::report::{Report, Subject};
 use portcullis_proxy::exchange::last_addresses::LastAddresses;
 use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::limit_sharing::SharingStatus;
@@ -67,6 +70,20 @@ impl Configuration {
         object: &ObjectRef,
     ) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
         self.diagnostics.about(object).take(MAX_SEARCHED)
+    }
+
+    /// The gate's diagnostic that clients reject a served certificate, or may do so.
+    pub fn flaw_of(&self, certificate: &ServedCertificate) -> Option<&Diagnostic> {
+        let object = Some(ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?));
+        let of_leaf = self
+            .report
+            .about(&Subject::Staple(certificate.pair.fingerprint));
+        of_leaf.iter().find(|diagnostic| {
+            diagnostic.object == object
+                && Flaw::ALL
+                    .iter()
+                    .any(|flaw| flaw.reason() == diagnostic.reason)
+        })
     }
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {

@@ -21,6 +21,8 @@ pub struct Inventory {
     not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
     /// Only for hosts with a diagnostic about their certificate.
     secrets: SharedMap<HostPattern, ObjectName>,
+    /// The Certificate of cert-manager that owns a Secret, by that Secret.
+    certificates: SharedMap<ObjectName, Arc<str>>,
     /// Where each listener is defined, by its ID.
     listeners: SharedMap<Arc<str>, Arc<ListenerSource>>,
     /// The IDs of the listeners of each Gateway and ListenerSet.
@@ -68,6 +70,16 @@ impl Inventory {
             match secret {
                 Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
                 None => self.secrets.remove(host),
+            };
+        }
+
+        for name in &changes.secrets {
+            match store
+                .secret(name)
+                .and_then(|secret| secret.cert_manager_certificate())
+            {
+                Some(certificate) => self.certificates.insert(name.clone(), certificate.into()),
+                None => self.certificates.remove(name),
             };
         }
 
@@ -137,6 +149,11 @@ impl Inventory {
     /// The Secret that an Ingress names for a host whose certificate has a problem.
     pub fn secret_of(&self, host: &HostPattern) -> Option<&ObjectName> {
         self.secrets.get(host)
+    }
+
+    /// The name of the Certificate from which cert-manager writes `secret`.
+    pub fn certificate_of(&self, secret: &ObjectName) -> Option<&str> {
+        self.certificates.get(secret).map(Arc::as_ref)
     }
 
     pub fn listener(&self, id: &str) -> Option<&ListenerSource> {

@@ -193,6 +193,8 @@ interface Certificate {
   not_before: Time;
   expires: Time;
   soon: boolean;
+  held: string | null;
+  fallback: { kind: "held" | "completed" | "deleted"; kept: boolean } | null;
   serial: string;
   algorithm: string;
   fingerprint: string;

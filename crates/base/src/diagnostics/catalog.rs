@@ -296,11 +296,15 @@ topics! {
         CertificateRotated: "A Normal Event: a new certificate has replaced another one.", "Nothing.";
         CertificateUnknown: "The OCSP responder does not know the certificate.",
             "Check its chain, or wait if it is new.";
+        ChainCompleted: "A chain only works with an intermediate that the gateway remembers from an earlier one.",
+            "Provide the whole chain.";
         CrlFailed: "The certificate cannot be checked against its CRL.", "Check the connection to its CA.";
         HandshakesFail: "Many recent TLS handshakes of the host failed.",
             "Check its certificate and the TLS versions of clients.";
         HostConflict: "Several Secrets are named for a host; the message says which one is used.",
             "Remove one of the entries.";
+        FallbackNotKept: "A new replica would not serve a previous certificate or a remembered intermediate.",
+            "Repair the certificate before the next rollout, or let the gateway [store it](certificates.md#replicas).";
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
         CrlDownloadFailed: "A CRL from `portcullis.dev/crl-urls` cannot be downloaded or used.",
             "Remove the cause in the message before the previous list expires.";

@@ -2,7 +2,7 @@ use portcullis_base::clock;
 
 use super::*;
 use crate::keys::{Algorithm, CaCertificate};
-use crate::testing::certificates::{Authority, Leaf};
+use crate::testing::certificates::{Authority, Leaf, PemPair};
 
 const NAMES: &[&str] = &["a.test"];
 
@@ -189,4 +189,36 @@ fn a_chain_is_completed_only_with_certificates_that_signed_it() {
             .completed(&known(&[&expired]))
             .is_none()
     );
+}
+
+#[test]
+fn a_public_chain_is_judged_by_where_it_ends() {
+    let root = Authority::with_public_name();
+    let serving = whole(root.intermediate("R13").leaf(NAMES).logged());
+    let issuing = root.intermediate("Root YR").intermediate("YR1");
+    let with_chain = |issuer: &Authority, chain_pem: String| {
+        let pair = issuer.leaf(NAMES).logged().issue();
+        PemPair { chain_pem, ..pair }.parse()
+    };
+    const HELD: (Option<Flaw>, [bool; 2]) = (Some(Flaw::UnknownPublicRoot), [true; 2]);
+    const SERVED: (Option<Flaw>, [bool; 2]) = (None, [false; 2]);
+
+    assert_eq!(
+        judged(&serving, &whole(issuing.leaf(NAMES).logged())),
+        SERVED
+    );
+    assert_eq!(judged(&serving, &with_chain(&issuing, issuing.pem())), HELD);
+
+    // A root that only the chain has is not one that clients have.
+    let new_root = Authority::new("Root Z");
+    let under_new_root = new_root.intermediate("Z1");
+    let with_root = with_chain(&under_new_root, under_new_root.pem() + &new_root.pem());
+    assert_eq!(judged(&serving, &with_root), HELD);
+
+    // Once such a chain is served, it blocks no further renewal.
+    assert_eq!(
+        judged(&with_root, &whole(under_new_root.leaf(NAMES).logged())),
+        SERVED
+    );
+    assert_eq!(judged(&with_root, &serving), SERVED);
 }

@@ -4,12 +4,13 @@
 use std::cmp::Reverse;
 
 use portcullis_base::clock::Timestamp;
+use portcullis_base::digests::Fingerprint;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::chain::{self, ChainCertificate, is_self_issued, may_have_issued};
 use super::error::Part;
-use super::{KeyPair, encoding};
+use super::{KeyPair, Origin, encoding, sha256};
 
 /// Certificates that are added to one chain.
 const MAX_ADDED: usize = 4;
@@ -23,6 +24,7 @@ pub struct CaCertificate {
     /// Digest of its subject, as in [`Lineage::absent_issuers`](super::Lineage::absent_issuers).
     pub name: u64,
     pub is_root: bool,
+    pub fingerprint: Fingerprint,
 }
 
 impl CaCertificate {
@@ -33,7 +35,13 @@ impl CaCertificate {
             .filter(|parsed| parsed.x509.is_ca())?;
         let name = parsed.subject.short();
         let is_root = is_self_issued(&parsed);
-        Some(Self { der, name, is_root })
+        let fingerprint = fingerprint_of(&der);
+        Some(Self {
+            der,
+            name,
+            is_root,
+            fingerprint,
+        })
     }
 
     /// Reads the CA certificates of a file, in the encodings of [`KeyPair::parse`].
@@ -63,8 +71,35 @@ impl KeyPair {
         Some(completed)
     }
 
+    /// Completes the chain from `own`, the CA certificates that came with it.
+    ///
+    /// If one of them is its private root, the chain is final. Its owner may have dropped a
+    /// cross-signature on purpose, which [`Self::completed`] must then not add again.
+    pub fn with_own_issuers(self, own: &[CaCertificate]) -> Self {
+        let mut pair = self.completed(own).unwrap_or(self);
+        if pair.lineage.origin == Origin::Private && pair.ends_at_one_of(own) {
+            pair.lineage.is_complete = true;
+            pair.issuer_url = None;
+        }
+        pair
+    }
+
+    fn ends_at_one_of(&self, known: &[CaCertificate]) -> bool {
+        self.find_next_issuer(known).is_some_and(|ca| ca.is_root)
+    }
+
+    /// The fingerprints of the certificates that are sent after the leaf.
+    pub fn intermediates(&self) -> impl Iterator<Item = Fingerprint> {
+        self.certified.cert.iter().skip(1).map(fingerprint_of)
+    }
+
     /// Appends one intermediate of `known` to the chain.
     fn extended(&self, known: &[CaCertificate]) -> Option<Self> {
+        // Usually only the root is absent, and nothing has to be parsed.
+        if self.named_as_issuers(known).all(|ca| ca.is_root) {
+            return None;
+        }
+
         let found = self.find_next_issuer(known)?;
         // Clients have their own copy of the root, so it is not sent.
         if found.is_root {
@@ -96,16 +131,18 @@ impl KeyPair {
         })
     }
 
+    /// The certificates of `known` that have the name of an issuer which the chain lacks.
+    fn named_as_issuers<'a>(
+        &self,
+        known: &'a [CaCertificate],
+    ) -> impl Iterator<Item = &'a CaCertificate> {
+        known
+            .iter()
+            .filter(|ca| self.lineage.absent_issuers().any(|name| name == ca.name))
+    }
+
     /// Finds the certificate of `known` that signed the top of the chain.
     fn find_next_issuer<'a>(&self, known: &'a [CaCertificate]) -> Option<&'a CaCertificate> {
-        let named = known
-            .iter()
-            .filter(|ca| self.lineage.absent_issuers().any(|name| name == ca.name));
-        // Usually only the root is absent, and nothing has to be parsed.
-        if named.clone().all(|ca| ca.is_root) {
-            return None;
-        }
-
         // A chain with a cross-signed CA has several tops.
         let chain: Vec<_> = self
             .certified
@@ -121,7 +158,8 @@ impl KeyPair {
         let expiry = |issuer: &ChainCertificate<'_>| {
             Timestamp::from_unix(issuer.x509.validity().not_after.timestamp())
         };
-        let mut issuers: Vec<_> = named
+        let mut issuers: Vec<_> = self
+            .named_as_issuers(known)
             .filter_map(|ca| Some((ca, ChainCertificate::parse(0, &ca.der).ok()?)))
             .filter(|(_, issuer)| expiry(issuer) >= self.not_before)
             .collect();
@@ -142,6 +180,10 @@ impl KeyPair {
         }
         None
     }
+}
+
+fn fingerprint_of(der: &CertificateDer<'_>) -> Fingerprint {
+    sha256([der.as_ref()]).into()
 }
 
 fn has_signed(issuer: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool {

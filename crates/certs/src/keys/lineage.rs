@@ -2,11 +2,13 @@
 //! without parsing.
 
 use portcullis_base::digests::Sha256;
+use rustls::pki_types::TrustAnchor;
 use serde::{Deserialize, Serialize};
 use x509_parser::asn1_rs::{Oid, oid};
 
 use super::chain::{ChainCertificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
 use super::{Algorithm, sha256};
+use crate::roots;
 
 /// Signed certificate timestamps (RFC 6962, section 3.3), which only public CAs embed.
 const TIMESTAMPS: Oid<'_> = oid!(1.3.6.1.4.1.11129.2.4.2);
@@ -70,6 +72,10 @@ pub struct Lineage {
     pub algorithm: Algorithm,
     /// No certificate can be missing: the chain contains its root, or leads to a public one.
     pub is_complete: bool,
+    /// The chain is of a public CA, but ends at no root of Mozilla or of this machine. Either it
+    /// lacks an intermediate, or its root is newer than both lists.
+    #[serde(default)]
+    pub has_unknown_public_root: bool,
     /// The leaf has no subject alternative names. Browsers and Go ignore its common name.
     pub has_only_common_name: bool,
     /// The issuer of each certificate of the chain.
@@ -128,10 +134,13 @@ impl Lineage {
     /// `chain` is sorted, with the leaf first.
     pub(super) fn of(chain: &[ChainCertificate<'_>], algorithm: Algorithm) -> Self {
         let issuers: Box<[_]> = chain.iter().map(|child| Issuer::of(child, chain)).collect();
-        let has_public_root = chain
-            .iter()
-            .any(|certificate| is_public_root(certificate.x509.issuer().as_raw()));
+        let mut issuer_names = chain.iter().map(|child| child.x509.issuer().as_raw());
+        let has_public_root = issuer_names.clone().any(is_public_root);
         let origin = Origin::of(chain, has_public_root);
+
+        // A root in the chain itself proves nothing, because clients only trust their own copy.
+        let has_unknown_public_root =
+            origin == Origin::Public && !has_public_root && !issuer_names.any(is_root_of_machine);
 
         let is_complete = has_public_root
             || origin == Origin::SelfSigned
@@ -146,6 +155,7 @@ impl Lineage {
             origin,
             algorithm,
             is_complete,
+            has_unknown_public_root,
             has_only_common_name,
             issuers,
         }
@@ -182,6 +192,11 @@ impl Lineage {
         self.is_bare() && self.absent_issuers().any(was_sent)
     }
 
+    /// Whether the chain ends at a public root that the gateway knows.
+    pub(crate) fn has_known_public_root(&self) -> bool {
+        self.origin == Origin::Public && !self.has_unknown_public_root
+    }
+
     /// Whether both chains pass through one CA.
     pub(crate) fn shares_ca_with(&self, other: &Self) -> bool {
         self.issuers
@@ -194,12 +209,21 @@ fn issuer_contains(certificate: &ChainCertificate<'_>, part: &str) -> bool {
     memchr::memmem::find(certificate.x509.issuer().as_raw(), part.as_bytes()).is_some()
 }
 
-/// Looks `name` up in Mozilla's list, whose names lack their DER header of up to four bytes.
 fn is_public_root(name: &[u8]) -> bool {
-    webpki_roots::TLS_SERVER_ROOTS.iter().any(|root| {
-        name.len()
-            .checked_sub(root.subject.len())
-            .is_some_and(|header| header <= 4)
-            && name.ends_with(&root.subject)
-    })
+    let mut all = webpki_roots::TLS_SERVER_ROOTS.iter();
+    all.any(|root| is_subject_of(name, root))
+}
+
+/// The roots of the machine let an operator add a public root that is newer than Mozilla's list.
+fn is_root_of_machine(name: &[u8]) -> bool {
+    let mut all = roots::SYSTEM
+        .iter()
+        .filter_map(|der| webpki::anchor_from_trusted_cert(der).ok());
+    all.any(|root| is_subject_of(name, &root))
+}
+
+/// The subject of a trust anchor lacks the DER header of `name`, which has up to four bytes.
+fn is_subject_of(name: &[u8], root: &TrustAnchor<'_>) -> bool {
+    name.strip_suffix(&*root.subject)
+        .is_some_and(|header| header.len() <= 4)
 }

@@ -69,9 +69,9 @@ impl Error {
             Cause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
             Cause::Flaw(Flaw::NotForServers | Flaw::Precertificate) => ErrorKind::NotForServers,
             Cause::Flaw(Flaw::Staging | Flaw::Temporary) => ErrorKind::TestIssuer,
-            Cause::Flaw(Flaw::IntermediateMissing | Flaw::UnknownIssuer) => {
-                ErrorKind::IntermediateMissing
-            }
+            Cause::Flaw(
+                Flaw::IntermediateMissing | Flaw::UnknownPublicRoot | Flaw::UnknownIssuer,
+            ) => ErrorKind::IntermediateMissing,
             Cause::Flaw(Flaw::OtherRoot | Flaw::SelfSigned) => ErrorKind::RootChanged,
             Cause::Flaw(Flaw::OnlyCommonName) => ErrorKind::NameMissing,
             Cause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,

@@ -13,6 +13,7 @@ use crate::keys::CaCertificate;
 /// | is from a staging CA, or a temporary one of cert-manager | refused | refused |
 /// | lacks an intermediate that the old chain has | completed | completed |
 /// | lacks another intermediate | refused for a public CA, else a warning | refused |
+/// | ends at no known public root, unlike the old one | refused | refused |
 /// | has another private root or key type, is self-signed, or has only a common name | a warning | refused |
 ///
 /// Anything may replace a certificate that is no longer valid.

@@ -27,8 +27,36 @@ impl Authority {
         }
     }
 
+    /// A root with the name of one in Mozilla's list, and its own key.
+    pub fn with_public_name() -> Self {
+        let mut params = authority_params("");
+        params.distinguished_name = DistinguishedName::new();
+        for (kind, text) in [
+            (DnType::CountryName, "US"),
+            (DnType::OrganizationName, "Internet Security Research Group"),
+            (DnType::CommonName, "ISRG Root X1"),
+        ] {
+            let text = text.try_into().expect("a printable string");
+            params
+                .distinguished_name
+                .push(kind, rcgen::DnValue::PrintableString(text));
+        }
+
+        let issuer = CertifiedIssuer::self_signed(params, generate(Algorithm::EcdsaP256));
+        Self {
+            issuer: issuer.expect("a root"),
+            chain_pem: String::new(),
+        }
+    }
+
     pub fn intermediate(&self, name: &str) -> Self {
         self.intermediate_with_serial(name, fastrand::u64(1..))
+    }
+
+    /// A certificate in PEM for the key of `other`, which has this `name`.
+    pub fn cross_sign(&self, other: &Self, name: &str) -> String {
+        let certificate = authority_params(name).signed_by(other.key(), &self.issuer);
+        certificate.expect("a cross-signature").pem()
     }
 
     pub fn pem(&self) -> String {

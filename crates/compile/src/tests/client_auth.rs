@@ -69,6 +69,7 @@ fn secret(name: &str, certificates: Option<&str>, lists: Option<&str>) -> Object
         kind: "Opaque".into(),
         origin: SecretOrigin::Object,
         pair: None,
+        completion: None,
         fields: Default::default(),
         ticket_keys: None,
         account: None,

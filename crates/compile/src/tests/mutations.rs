@@ -580,7 +580,7 @@ fn fields() -> BTreeSet<&'static str> {
         TlsHost { index, host }
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
-        Secret { metadata, kind, origin, pair, fields, ticket_keys, authorities, client_ca, users, account }
+        Secret { metadata, kind, origin, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
         Service { metadata, kind, addresses, external, ports }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
@@ -604,6 +604,8 @@ fn fields() -> BTreeSet<&'static str> {
     all.extend(["Backend.name", "Backend.port"]);
     // Their own fields are listed.
     all.retain(|field| !field.ends_with(".metadata") && *field != "IngressPath.backend");
+    // The store derives it from other Secrets.
+    all.remove("Secret.completion");
     // List positions are only used in diagnostics.
     all.retain(|field| !field.ends_with(".index"));
     all

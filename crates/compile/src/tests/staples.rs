@@ -49,6 +49,7 @@ fn of_origin(origin: SecretOrigin, metadata: Metadata, pair: &Arc<KeyPair>) -> O
         kind: "kubernetes.io/tls".into(),
         origin,
         pair: Some(Ok(pair.clone())),
+        completion: None,
         fields: Default::default(),
         ticket_keys: None,
         account: None,

@@ -27,6 +27,7 @@ fn secret(ticket_keys: Option<SharedKeys>) -> Object {
         kind: TICKET_KEYS_TYPE.into(),
         origin: SecretOrigin::Object,
         pair: None,
+        completion: None,
         fields: Default::default(),
         ticket_keys,
         account: None,

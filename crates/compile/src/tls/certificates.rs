@@ -6,18 +6,22 @@
 //! [`RenewalGate`] holds, or a younger Ingress. Only deleting the Secret removes it, after a grace
 //! period.
 
+mod advice;
 mod claims;
 mod entries;
-pub(crate) mod gate;
+pub mod gate;
 pub(crate) mod leftovers;
 mod predecessors;
 mod preview;
 pub mod renewal_warnings;
+mod served;
 #[cfg(test)]
 mod tests;
 mod validity;
 mod waits;
+pub(crate) mod withdrawals;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -28,6 +32,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_store::objects::Kind;
@@ -145,7 +150,7 @@ fn select(
 }
 
 /// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from
-/// a Secret stays in use until there is a better one.
+/// a Secret stays in use until there is a better one, or until that Secret is deleted.
 pub fn compile_default_certificate(
     gate: &RenewalGate<'_>,
     generated: &Arc<KeyPair>,
@@ -402,7 +407,20 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
     }
 }
 
-/// PEM files with this host among their DNS names: valid ones first, then sorted by name.
+/// The sort key of certificate files for one name, the best first. Of the usable ones that is the
+/// newest, because some ACME clients write each renewal to new files.
+pub(crate) fn rank_of_file(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
+    let pair = &binding.certificate.pair;
+    (
+        !pair.is_accepted_at(now),
+        Flaw::inherent(pair).is_some(),
+        binding.missing_since.is_some(),
+        Flaw::suspected(pair).is_some(),
+        Reverse(pair.not_before),
+    )
+}
+
+/// PEM files with this host among their DNS names, by [`rank_of_file`] and then by name.
 fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Binding> {
     let present = resolver
         .gate
@@ -426,7 +444,7 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
         }
     }
 
-    bindings.sort_by_key(|binding| (!resolver.is_valid(binding), binding.missing_since.is_some()));
+    bindings.sort_by_key(|binding| rank_of_file(binding, resolver.gate.now));
     for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
         resolver.diagnostics.push(Diagnostic::new(
             Severity::Warning,

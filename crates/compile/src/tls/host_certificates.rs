@@ -64,6 +64,8 @@ pub(crate) struct CertificateState {
     /// Hosts whose result depends on their fallback: the certificate of their wildcard, or else
     /// the default one.
     hosts_using_fallback: OrdSet<HostPattern>,
+    /// Hosts that serve a previous certificate in place of another one.
+    pub hosts_with_holds: OrdSet<HostPattern>,
 }
 
 impl CertificateState {
@@ -73,6 +75,7 @@ impl CertificateState {
             inherited: InheritedCertificates::default(),
             leaves: Leaves::default(),
             hosts_using_fallback: OrdSet::new(),
+            hosts_with_holds: OrdSet::new(),
         }
     }
 
@@ -209,14 +212,14 @@ impl<'a> CertificateCompiler<'a> {
         outcome
     }
 
-    /// The certificates that clients have got for `host` so far: from this generation, from the
-    /// previous one, or from a listener.
+    /// The certificates that clients have got for `host` so far: from another process, from this
+    /// one, or from a listener.
     fn previous_certificates(
         &self,
         host: &HostPattern,
         served: &CertificateMap,
     ) -> Option<Arc<HostCertificates>> {
-        match served.get(host).or(self.state.inherited.get(host)) {
+        match self.state.inherited.get(host).or(served.get(host)) {
             Some(previous) => Some(previous.clone()),
             None => self.gate.predecessors_of_host(host),
         }
@@ -230,12 +233,16 @@ impl<'a> CertificateCompiler<'a> {
         leaves: &mut LeafChanges,
         out: &mut Output<'_>,
     ) {
+        // The host can be compiled again in this compile, and must then continue from this result.
+        self.state.inherited.remove(host);
+
         let subject = Subject::Certificates(host.clone());
         let before = out.snapshot.certificates.get(host).cloned();
         let after = outcome.certificates;
 
         if !same(&before, &after) {
             leaves.replace(before.as_deref(), after.as_deref());
+            self.track_holds(host, after.as_deref());
             if let Some(address) = host.address() {
                 out.snapshot
                     .address_certificates
@@ -249,6 +256,16 @@ impl<'a> CertificateCompiler<'a> {
 
         out.report.set(subject.clone(), outcome.diagnostics);
         out.rechecks.set(subject, outcome.recheck_at);
+    }
+
+    fn track_holds(&mut self, host: &HostPattern, certificates: Option<&HostCertificates>) {
+        let mut bindings = certificates.into_iter().flat_map(HostCertificates::iter);
+        let hosts = &mut self.state.hosts_with_holds;
+        if bindings.any(|binding| binding.hold.is_some()) {
+            hosts.insert(host.clone());
+        } else if hosts.contains(host) {
+            hosts.remove(host);
+        }
     }
 
     /// Returns the names that the previous default certificate covered and the new one does not.

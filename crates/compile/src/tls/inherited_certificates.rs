@@ -1,6 +1,6 @@
 //! Handover of last good certificates. They are in use, but the current objects no longer provide
-//! them, because a Secret is invalid or deleted. The next generation starts with them as its
-//! previous result.
+//! them, because a Secret is invalid or deleted. The next generation, or another replica, takes
+//! them as its previous result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +18,17 @@ pub(crate) struct InheritedCertificates(BTreeMap<HostPattern, Arc<HostCertificat
 impl InheritedCertificates {
     pub fn get(&self, host: &HostPattern) -> Option<&Arc<HostCertificates>> {
         self.0.get(host)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Keeps the entry of the default certificate, which the catch-all host does not use.
+    pub fn remove(&mut self, host: &HostPattern) {
+        if *host != HostPattern::Any {
+            self.0.remove(host);
+        }
     }
 
     /// The hosts with an entry, without the default certificate.

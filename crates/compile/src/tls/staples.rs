@@ -115,6 +115,16 @@ fn representative(uses: &[Use]) -> Option<&Arc<ServedCertificate>> {
     with_issuer.or(uses.first()).map(|used| &used.certificate)
 }
 
+/// The chains in use that contain remembered intermediates, by leaf.
+pub type CompletedChains = OrdMap<Fingerprint, Vec<CompletedChain>>;
+
+/// A chain that a new replica could not build from today's objects.
+#[derive(Clone)]
+pub struct CompletedChain {
+    pub certificate: Arc<ServedCertificate>,
+    pub remembered: Vec<Fingerprint>,
+}
+
 /// Follows the certificates in use during one compile, while hosts and listeners replace theirs.
 pub(crate) struct LeafChanges {
     before: Leaves,
@@ -205,6 +215,7 @@ impl LeafChanges {
         mut self,
         gate: &RenewalGate<'_>,
         renewal_warnings: &mut RenewalWarnings,
+        completed_chains: &mut CompletedChains,
         out: &mut Output<'_>,
     ) -> CompiledStaples {
         for warning in gate.take_warnings() {
@@ -232,6 +243,7 @@ impl LeafChanges {
 
             // The report comes last, because it reads both statuses from the snapshot.
             change.expire_warning(renewal_warnings, gate.now);
+            change.update_completed_chains(gate, completed_chains);
             change.report(gate, renewal_warnings.get(&leaf), out);
         }
 
@@ -311,6 +323,18 @@ impl LeafChange<'_> {
         }
     }
 
+    fn update_completed_chains(&self, gate: &RenewalGate<'_>, all: &mut CompletedChains) {
+        let served = self.after.iter().filter(|used| used.served > 0);
+        let chains: Vec<_> = served
+            .filter_map(|used| completed_chain(gate, used))
+            .collect();
+        if !chains.is_empty() {
+            all.insert(self.leaf, chains);
+        } else if all.contains_key(&self.leaf) {
+            all.remove(&self.leaf);
+        }
+    }
+
     /// Reports the problems of the leaf on each Secret that has it.
     fn report(
         &self,
@@ -337,7 +361,10 @@ impl LeafChange<'_> {
                 let validity = validity_at(pair, gate.now);
                 recheck_at = earliest(recheck_at, validity.next_change);
                 findings.extend(validity.finding);
-                findings.extend(gate.warning(secret, pair, warning));
+                findings.extend(gate.check_for_clients(secret, pair, warning));
+                if completed_chain(gate, used).is_some() {
+                    findings.push(gate.completed_chain_warning(secret));
+                }
             }
 
             for finding in findings {
@@ -349,6 +376,15 @@ impl LeafChange<'_> {
         out.report.set(Subject::Staple(self.leaf), found);
         out.rechecks.set(Subject::Staple(self.leaf), recheck_at);
     }
+}
+
+fn completed_chain(gate: &RenewalGate<'_>, used: &Use) -> Option<CompletedChain> {
+    let certificate = &used.certificate;
+    let remembered = gate.remembered_intermediates(certificate.secret.as_ref()?, &certificate.pair);
+    (!remembered.is_empty()).then(|| CompletedChain {
+        certificate: certificate.clone(),
+        remembered,
+    })
 }
 
 /// Explains why a certificate has no staple.

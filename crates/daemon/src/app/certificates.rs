@@ -1,5 +1,6 @@
 //! The tasks that get, check and staple certificates, and what is remembered about them.
 
+pub(crate) mod fallbacks;
 pub(crate) mod gate_state;
 pub(crate) mod issuers;
 pub(crate) mod kept_lists;
@@ -18,6 +19,7 @@ use portcullis_tls::own_identity::OwnIdentity;
 use prometheus_client::registry::Registry;
 use std::time::Duration;
 
+use self::fallbacks::Fallbacks;
 use self::issuers::Issuers;
 use self::revocation::RevocationChecks;
 use self::stapler::Stapler;
@@ -32,6 +34,7 @@ pub(super) struct Certificates {
     pub stapler: Stapler,
     pub revocation: RevocationChecks,
     pub issuers: Issuers,
+    pub fallbacks: Fallbacks,
     pub ca: Option<WorkloadCa>,
     /// What the gateway presents to backends with `backend-mtls`, unless the workload CA issues it.
     configured_identity: Option<OwnIdentity>,
@@ -52,6 +55,7 @@ impl Certificates {
             stapler,
             revocation,
             issuers: Issuers::default(),
+            fallbacks: Fallbacks::default(),
             ca,
             configured_identity: (!ca_issues_identity).then_some(identity),
             renewal_timer: Timer::every(RENEWAL_CHECK),

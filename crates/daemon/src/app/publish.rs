@@ -80,7 +80,7 @@ impl Control {
     /// Compiles all changes, and makes the workers serve the result.
     pub(super) fn publish(&mut self) {
         // Until every source has listed its objects, a snapshot would lack routes or their guards.
-        if !self.inputs.sources.synced {
+        if !self.inputs.sources.synced || self.awaits_fallbacks() {
             self.publish_view();
             return;
         }
@@ -119,11 +119,26 @@ impl Control {
         self.publish_view();
     }
 
+    /// Whether a first snapshot could serve a certificate that the other replicas hold back.
+    fn awaits_fallbacks(&self) -> bool {
+        // A later generation has the holds of its predecessor. A start from the on-disk cache
+        // cannot reach the API server, and has those of the state directory.
+        let is_new_replica = !self.handover.ready_sent && !self.handover.takes_over;
+        is_new_replica
+            && !self.inputs.sources.has_cached_objects()
+            && !self.certificates.fallbacks.is_read(&self.settings)
+    }
+
     /// A compile finds the hosts that need an automatic certificate, and the certificates that need
     /// a staple. Those that are available at once go into the same snapshot, by further compiles.
     fn compile_with_certificates(&mut self) {
         // The first snapshot replaces that of another generation, so it must be complete.
         let is_first = !self.handover.ready_sent;
+
+        let gate = self.handover.successor_state.gate();
+        self.certificates
+            .fallbacks
+            .adopt(gate, &mut self.config, &self.settings);
         self.compile_changes();
 
         if is_first {
@@ -223,8 +238,17 @@ impl Control {
         // This stands for the default certificate.
         hosts.push(HostPattern::Any);
 
-        state.update(compiled, &self.config.store, hosts.iter());
+        let has_changed = state.update(compiled, &self.config.store, hosts.iter());
         self.handover.send_successor_state(&self.settings);
+
+        // The owner of a fallback can change although the fallback does not.
+        if has_changed
+            || !changes.secrets.is_empty()
+            || !changes.namespaces.is_empty()
+            || !compiled.completed_chains.ptr_eq(&before.completed_chains)
+        {
+            self.certificates.fallbacks.mark_outdated();
+        }
     }
 
     /// Records the numbers from which the next generation continues.
@@ -264,6 +288,7 @@ fn is_change_of_configuration(event: &Event) -> bool {
             | Event::StapleGone(_)
             | Event::Revocation(..)
             | Event::Intermediates(..)
+            | Event::CaFile(..)
             | Event::Download(..)
     )
 }

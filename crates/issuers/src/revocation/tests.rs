@@ -129,6 +129,7 @@ impl Bench {
             pair,
             secret,
             handshakes: Arc::default(),
+            secret_created: None,
         });
         self.send(Update::Add(certificate.clone()));
         certificate

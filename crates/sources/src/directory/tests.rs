@@ -83,7 +83,9 @@ impl Fixture {
                     format!("close {} {}", object.kind(), object.metadata().name)
                 }
                 Event::File(_) => continue,
-                Event::Intermediates(..) | Event::Download(..) => "certificates".into(),
+                Event::Intermediates(..) | Event::CaFile(..) | Event::Download(..) => {
+                    "certificates".into()
+                }
                 Event::Staple(_)
                 | Event::StapleGone(_)
                 | Event::Revocation(..)

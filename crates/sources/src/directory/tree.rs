@@ -111,6 +111,8 @@ pub struct Tree {
     hasher: ahash::RandomState,
     folders: Folders,
     unpaired: UnpairedFiles,
+    /// The files whose CA certificates the store has.
+    ca_files: BTreeSet<Arc<Place>>,
     /// Boxed, because up to half of the slots are empty.
     units: AHashMap<Arc<Place>, Box<Loaded>>,
     objects: Claims<ObjectId, Place>,

@@ -81,6 +81,9 @@ fn copy(event: &Event) -> Event {
         Event::StapleGone(leaf) => Event::StapleGone(*leaf),
         Event::Revocation(leaf, status) => Event::Revocation(*leaf, status.clone()),
         Event::Download(key, download) => Event::Download(key.clone(), download.clone()),
+        Event::CaFile(namespace, path, all) => {
+            Event::CaFile(namespace.clone(), path.clone(), all.clone())
+        }
         Event::Intermediates(namespace, all) => {
             Event::Intermediates(namespace.clone(), all.clone())
         }

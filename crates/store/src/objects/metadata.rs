@@ -7,7 +7,7 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_settings::serial::Serial;
 
 use super::field::quoted;
-use super::secret::ACCEPT;
+use super::secret::{ACCEPT, CERTIFICATE_NAME};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::{crl_urls, may_restrict};
 use crate::guard_annotations;
@@ -100,6 +100,13 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
                 diagnostics.warning(&field, Reason::InvalidValue, message);
             }
             read.insert(key.to_owned(), serial.to_owned());
+        } else if key == CERTIFICATE_NAME {
+            // The name appears in commands that an operator pastes into a shell.
+            if let Some(name) = field.text(&mut Diagnostics::new())
+                && is_subdomain(name)
+            {
+                read.insert(key.to_owned(), name.to_owned());
+            }
         } else if nearest(key, [ACCEPT]).is_some() {
             let message = format!("unknown annotation: did you mean {ACCEPT}?");
             diagnostics.warning(&field, Reason::UnknownAnnotation, message);

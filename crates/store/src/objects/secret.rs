@@ -26,6 +26,10 @@ use crate::routes::tokens::KEY_SET_KEYS;
 
 /// `type` of Secrets with session ticket keys. Only these may have values other than PEM.
 pub const TICKET_KEYS_TYPE: &str = "portcullis.dev/session-ticket-keys";
+/// `type` of the Secrets in which replicas keep their fallbacks.
+pub const FALLBACKS_TYPE: &str = "portcullis.dev/fallbacks";
+/// Annotation in which cert-manager names the Certificate that a Secret belongs to.
+pub(super) const CERTIFICATE_NAME: &str = "cert-manager.io/certificate-name";
 /// Annotation with the serial number of a certificate that the gate must not hold or report.
 pub const ACCEPT: &str = "portcullis.dev/accept-certificate";
 /// Limit for the keys of one Secret; the newest ones are used.
@@ -45,6 +49,8 @@ pub struct Secret {
     /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must
     /// exist unless the Secret has the matching type.
     pub pair: Option<Result<Arc<KeyPair>, KeyPairError>>,
+    /// What the store has added to the chain of `pair`.
+    pub completion: Option<Arc<Completion>>,
     /// Names of the fields with the pair, for diagnostics.
     pub fields: PairFields,
     /// Valid session ticket keys, newest first; `None` for other types of Secrets.
@@ -57,6 +63,14 @@ pub struct Secret {
     pub users: Option<Arc<UserLists>>,
     /// From `username` and `password`, for `rate-limit-server-secret`.
     pub account: Option<Arc<Account>>,
+}
+
+/// The intermediates that complete the chain of a Secret, which does not contain them itself.
+#[derive(Clone, Debug)]
+pub struct Completion {
+    pub added: Vec<CaCertificate>,
+    /// The Secret's own chain has the URL of the issuer that it lacks.
+    pub has_issuer_url: bool,
 }
 
 /// Users in both formats of `auth-secret-type`, and as the holders of API keys.
@@ -169,10 +183,19 @@ impl Secret {
     /// A certificate that is served for its own DNS names.
     pub fn from_pair(metadata: Metadata, pair: Result<Arc<KeyPair>, KeyPairError>) -> Self {
         Self {
-            metadata,
-            kind: shared_name("kubernetes.io/tls"),
             origin: SecretOrigin::PemPair,
             pair: Some(pair),
+            ..Self::without_data(metadata, "kubernetes.io/tls")
+        }
+    }
+
+    fn without_data(metadata: Metadata, kind: &str) -> Self {
+        Self {
+            metadata,
+            kind: shared_name(kind),
+            origin: SecretOrigin::Object,
+            pair: None,
+            completion: None,
             fields: PairFields::default(),
             ticket_keys: None,
             authorities: None,
@@ -185,6 +208,12 @@ impl Secret {
     /// Whether it is a certificate file or an issued certificate.
     pub fn is_file(&self) -> bool {
         self.origin == SecretOrigin::PemPair
+    }
+
+    /// The name of the Certificate from which cert-manager writes this Secret.
+    pub fn cert_manager_certificate(&self) -> Option<&str> {
+        let name = self.metadata.annotations.get(CERTIFICATE_NAME)?;
+        Some(name)
     }
 
     /// The certificate and its key, if the Secret has a usable pair.
@@ -238,16 +267,16 @@ impl Decode for Secret {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let kind = decode_type(object, diagnostics);
+        // These have the keys of other namespaces, so no reference may get anything from them.
+        if kind == FALLBACKS_TYPE {
+            return Some(Self::without_data(metadata, &kind));
+        }
+
         let pem = PemPair::find(object, &kind, diagnostics);
         let fields = pem.fields;
-        let pair = pem.parse();
-
         let ca = decode_value(object, "ca.crt", diagnostics);
         let crl = decode_value(object, "ca.crl", diagnostics);
-        let pair = match (pair, &ca) {
-            (Some(Ok(pair)), Some(ca)) => Some(Ok(with_issuers(pair, ca))),
-            (pair, _) => pair,
-        };
+        let pair = pem.parse(ca.as_ref());
         let client_ca = ca
             .as_deref()
             .map(|ca| ClientCa::new(ca, crl.as_deref().map(Vec::as_slice)));
@@ -270,6 +299,7 @@ impl Decode for Secret {
             kind: shared_name(&kind),
             origin: SecretOrigin::Object,
             pair,
+            completion: None,
             fields,
             ticket_keys,
             authorities,
@@ -340,26 +370,22 @@ impl PemPair {
         self.certificates.is_some() && self.key.as_ref().is_some_and(|key| !key.is_empty())
     }
 
-    /// Returns `None` if both halves are missing. One missing half is an error.
-    fn parse(self) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
+    /// Returns `None` if both halves are missing. One missing half is an error. `ca` is the Secret's
+    /// `ca.crt`, which completes the chain.
+    fn parse(self, ca: Option<&Bytes>) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
         if self.is_absent() {
             return None;
         }
 
         let certificates = self.certificates.unwrap_or_default();
         let key = self.key.unwrap_or_default();
-        Some(KeyPair::parse(&certificates, &key).map(Arc::new))
-    }
-}
-
-/// Completes the chain from `ca.crt`.
-fn with_issuers(pair: Arc<KeyPair>, ca: &[u8]) -> Arc<KeyPair> {
-    if pair.lineage.is_complete {
-        return pair;
-    }
-    match pair.completed(&CaCertificate::all_of(ca)) {
-        Some(completed) => Arc::new(completed),
-        None => pair,
+        let pair = KeyPair::parse(&certificates, &key).map(|pair| match ca {
+            Some(ca) if !pair.lineage.is_complete => {
+                pair.with_own_issuers(&CaCertificate::all_of(ca))
+            }
+            _ => pair,
+        });
+        Some(pair.map(Arc::new))
     }
 }
 

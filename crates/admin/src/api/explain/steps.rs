@@ -160,7 +160,10 @@ impl<'a> Steps<'a> {
             let has_same_fault = verdict.tls == tls.state && tls.state != TlsState::Valid;
             // A client with other key types can get another certificate.
             let is_worse_for_others = tls.state == TlsState::Valid
-                && matches!(verdict.tls, TlsState::Revoked | TlsState::Expired);
+                && matches!(
+                    verdict.tls,
+                    TlsState::Revoked | TlsState::Expired | TlsState::Rejected
+                );
             if has_same_fault || is_worse_for_others {
                 tls = self.checks.check_tls(&verdict.host);
             }

@@ -7,7 +7,6 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{Fallback, ServedCertificate};
 use portcullis_certs::revocation::Verdict;
@@ -34,6 +33,8 @@ pub enum TlsState {
     Expired,
     NotYetValid,
     Revoked,
+    /// Clients reject it for another flaw, such as a staging CA.
+    Rejected,
     /// A listener without a certificate rejects handshakes.
     Missing,
 }
@@ -92,6 +93,7 @@ impl TlsState {
             Self::Expired => "Expired certificate",
             Self::NotYetValid => "Certificate not yet valid",
             Self::Revoked => "Revoked certificate",
+            Self::Rejected => "Rejected certificate",
             Self::Missing => "Failed handshake",
         }
     }
@@ -190,13 +192,18 @@ impl Checks<'_> {
         listener: Option<&Listener>,
     ) -> Tls {
         let snapshot = &self.configuration.snapshot;
-        let state = certificate.map_or(TlsState::Missing, |presented| {
+        let mut state = certificate.map_or(TlsState::Missing, |presented| {
             TlsState::of(presented, host, snapshot, self.now)
         });
+        let flaw = certificate.and_then(|presented| self.configuration.flaw_of(presented));
+        if state == TlsState::Valid && flaw.is_some_and(is_error) {
+            state = TlsState::Rejected;
+        }
 
         // Only the first problem is reported. Those that make the host fail come first.
         let problem = certificate
             .and_then(|certificate| self.invalid_certificate(state, certificate))
+            .or_else(|| self.rejected_certificate(state, certificate?))
             .or_else(|| self.unusable_secret(state, host, listener))
             .or_else(|| self.invalid_file(certificate?))
             .or_else(|| self.renewal_requested(certificate?))
@@ -318,6 +325,22 @@ impl Checks<'_> {
         })
     }
 
+    /// The certificate in use has a flaw for which all clients reject it.
+    fn rejected_certificate(
+        &self,
+        state: TlsState,
+        certificate: &ServedCertificate,
+    ) -> Option<Problem> {
+        if state != TlsState::Rejected {
+            return None;
+        }
+        Some(Problem {
+            state: State::Fails,
+            symptom: state.symptom(),
+            ..self.gate_warning(certificate)?
+        })
+    }
+
     /// The certificate is from the last good version of its file.
     fn invalid_file(&self, certificate: &ServedCertificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
@@ -339,18 +362,7 @@ impl Checks<'_> {
     /// The gate serves the certificate, although clients may reject it.
     fn gate_warning(&self, certificate: &ServedCertificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
-        let object = Some(ObjectRef::new(Kind::Secret, secret));
-        let mut diagnostics = self
-            .configuration
-            .report
-            .about(&Subject::Staple(certificate.pair.fingerprint))
-            .iter();
-        let found = diagnostics.find(|diagnostic| {
-            diagnostic.object == object
-                && Flaw::ALL
-                    .iter()
-                    .any(|flaw| flaw.reason() == diagnostic.reason)
-        })?;
+        let found = self.configuration.flaw_of(certificate)?;
         Some(self.degraded_by(found, secret, "Clients may reject the certificate"))
     }
 

@@ -29,8 +29,22 @@ impl Repairs<'_> {
             };
         }
 
-        let text = format!("Put a valid certificate and its key into Secret {secret}");
+        // cert-manager would overwrite a certificate that is put into the Secret by hand.
         let namespace = quote(&secret.namespace);
+        if let Some(certificate) = self.0.inventory.certificate_of(secret) {
+            let name = quote(certificate);
+            return Repair {
+                text: format!(
+                    "Correct Certificate {}/{certificate} or its issuer, and let cert-manager renew it",
+                    secret.namespace
+                ),
+                code: format!(
+                    "kubectl -n {namespace} describe certificate {name}\ncmctl -n {namespace} renew {name}"
+                ),
+            };
+        }
+
+        let text = format!("Put a valid certificate and its key into Secret {secret}");
         let name = quote(&secret.name);
         if self.is_cluster() {
             let code = format!(
@@ -53,7 +67,7 @@ impl Repairs<'_> {
 
     pub fn renewal(self, secret: &ObjectName) -> Repair {
         let Repair { text, code } = self.certificate(secret);
-        if is_issued(secret) {
+        if is_issued(secret) || self.0.inventory.certificate_of(secret).is_some() {
             return Repair { text, code };
         }
         Repair {
@@ -196,6 +210,10 @@ impl Repairs<'_> {
         if is_issued(secret) {
             return check;
         }
+        if self.0.inventory.certificate_of(secret).is_some() {
+            return self.certificate(secret);
+        }
+
         let text = format!(
             "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
              that clients trust into Secret {secret}. To see the chain"

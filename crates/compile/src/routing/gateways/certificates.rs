@@ -15,6 +15,7 @@ use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::client_auth::{ClientAuthorities, ClientCa};
 
 use super::assessments::{ConditionResult, GatewayProblem};
+use crate::tls::certificates::{RenewalGate, date};
 
 const CA_KEY: &str = "ca.crt";
 /// The Gateway API allows this many `caCertificateRefs`.
@@ -64,38 +65,54 @@ impl Certificates {
     /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of
     /// `previous` stays.
     pub fn for_backends<'a>(
-        store: &Store,
+        gate: &RenewalGate<'_>,
         gateway: &ObjectKey,
         secret: &Referent,
         mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
     ) -> Self {
         let previous = previous.find(|served| secret_of(served) == Some(&secret.name));
-        let current = key_pair(store, gateway, secret, Reason::InvalidClientCertificateRef);
-
-        let (served, resolved) = match (current, previous) {
-            (Ok(pair), Some(same)) if same.first().certificate.pair.digest == pair.digest => {
-                (Some(same.clone()), Ok(()))
-            }
-            (Ok(pair), _) => {
-                let certificate = ServedCertificate {
-                    pair,
-                    secret: Some(secret.name.clone()),
-                    handshakes: Arc::default(),
-                };
-                let binding = Binding::new(certificate.into(), None);
-                (Some(HostCertificates::new(binding, []).into()), Ok(()))
-            }
-            // Deleting a ReferenceGrant takes effect immediately. All other problems fall back.
-            (Err(problem), Some(good)) if problem.reason != Reason::RefNotPermitted => {
-                (Some(good.clone()), Err(with_fallback_note(problem)))
-            }
-            (Err(problem), _) => (None, Err(problem)),
+        let serving = |binding: Binding| match previous {
+            Some(same) if same.first().is_same(&binding) => vec![same.clone()],
+            _ => vec![HostCertificates::new(binding, []).into()],
         };
 
-        Self {
-            served: served.into_iter().collect(),
-            resolved,
-            ..Self::NONE
+        let problem = match key_pair(
+            gate.store,
+            gateway,
+            secret,
+            Reason::InvalidClientCertificateRef,
+        ) {
+            Err(problem) => problem,
+            Ok(pair) => {
+                let certificate = match previous.map(|served| &served.first().certificate) {
+                    Some(same) if same.pair.digest == pair.digest => same.clone(),
+                    _ => ServedCertificate::new(pair, Some(secret.name.clone())).into(),
+                };
+                return Self {
+                    served: serving(Binding::new(certificate, None)),
+                    ..Self::NONE
+                };
+            }
+        };
+
+        // Deleting a ReferenceGrant takes effect immediately. All other problems fall back.
+        let kept = match previous {
+            Some(good) if problem.reason != Reason::RefNotPermitted => {
+                gate.unless_withdrawn(good.first().clone())
+            }
+            _ => None,
+        };
+        match kept {
+            Some(kept) => Self {
+                resolved: Err(with_fallback_note(gate, problem, &secret.name, &kept)),
+                recheck_at: gate.end_of_grace(&kept),
+                served: serving(kept),
+                ..Self::NONE
+            },
+            None => Self {
+                resolved: Err(problem),
+                ..Self::NONE
+            },
         }
     }
 
@@ -104,8 +121,18 @@ impl Certificates {
     }
 }
 
-pub(super) fn with_fallback_note(mut problem: GatewayProblem) -> GatewayProblem {
-    problem.message += " The last good certificate stays in use.";
+/// Adds to a problem of `secret` that `kept` is used in its place, and how to end that.
+pub(super) fn with_fallback_note(
+    gate: &RenewalGate<'_>,
+    mut problem: GatewayProblem,
+    secret: &ObjectName,
+    kept: &Binding,
+) -> GatewayProblem {
+    problem.message += " The last good certificate stays in use";
+    if let Some(end) = gate.end_of_grace(kept) {
+        problem.message += &format!(" until {}", date(end));
+    }
+    problem.message += &format!(": {}.", gate.advice_to_replace(secret));
     problem
 }
 

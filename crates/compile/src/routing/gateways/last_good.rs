@@ -17,13 +17,33 @@ impl GatewayState {
         self.last_good.values().flatten()
     }
 
-    /// Adds a certificate of the previous generation, as a fallback for the first compile.
-    pub(crate) fn inherit_certificate(&mut self, listener: String, binding: Binding) {
-        let certificates = Arc::new(HostCertificates::new(binding, []));
-        self.inherited
-            .entry(listener)
-            .or_default()
-            .push(certificates);
+    /// The parents with a last good certificate that `matches`.
+    pub(crate) fn parents_with_last_good(
+        &self,
+        matches: impl Fn(&Binding) -> bool,
+    ) -> impl Iterator<Item = &ObjectKey> {
+        self.last_good
+            .iter()
+            .filter(move |(_, all)| all.iter().any(|(_, binding)| matches(binding)))
+            .map(|(key, _)| key)
+    }
+
+    /// Whether a Gateway presents the certificate of a deleted Secret to its backends.
+    pub(crate) fn has_deleted_client_certificate(&self) -> bool {
+        self.last_good_certificates()
+            .any(|(listener, binding)| listener.is_empty() && binding.missing_since.is_some())
+    }
+
+    /// Makes certificates of another process the listener's previous ones in the next compile.
+    pub(crate) fn inherit_certificates(&mut self, listener: String, bindings: Vec<Binding>) {
+        let entries = bindings
+            .into_iter()
+            .map(|binding| Arc::new(HostCertificates::new(binding, [])));
+        self.inherited.insert(listener, entries.collect());
+    }
+
+    pub(crate) fn has_inherited_certificates(&self) -> bool {
+        !self.inherited.is_empty()
     }
 }
 

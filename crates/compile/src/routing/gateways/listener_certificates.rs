@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -24,13 +25,13 @@ use super::listener_id::ListenerId;
 use crate::rechecks::earliest;
 use crate::report::Finding;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
-use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date};
+use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank_of_file};
 use crate::tls::cipher_suites;
 
 /// Previous certificates that one listener keeps for single names.
 const MAX_LEFTOVERS: usize = 8;
 
-/// The certificates of the previous generation, by the ID of a listener. That is empty for client
+/// The certificates of another process, by the ID of a listener. That is empty for client
 /// certificates, and for all certificates of older versions.
 pub(super) type Inherited = BTreeMap<String, Vec<Arc<HostCertificates>>>;
 
@@ -112,6 +113,7 @@ impl<'a> ListenerCertificates<'a> {
             .sort_by_key(|served| !served.first().certificate.pair.is_accepted_at(now));
         if let [only] = &*result.served
             && only.first().hold.is_none()
+            && only.first().missing_since.is_none()
             && only.awaited().is_empty()
         {
             result.recheck_at = None;
@@ -119,21 +121,21 @@ impl<'a> ListenerCertificates<'a> {
         result
     }
 
-    /// The certificates that clients have got so far: from this listener, from the previous
-    /// generation, or from the object that had the hostname before.
+    /// The certificates that clients have got so far: from another process, from this
+    /// listener, or from the object that had the hostname before.
     fn history(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> History<'a> {
-        if let Some(previous) = self.previous.get(&*id.name) {
-            return History {
-                served: Cow::Borrowed(&previous.served),
-                was_referenced: !previous.are_files,
-            };
-        }
         if !self.inherited.is_empty()
             && let Some(inherited) = self.inherited.get(&id.to_string())
         {
             return History {
                 served: Cow::Borrowed(inherited),
                 was_referenced: false,
+            };
+        }
+        if let Some(previous) = self.previous.get(&*id.name) {
+            return History {
+                served: Cow::Borrowed(&previous.served),
+                was_referenced: !previous.are_files,
             };
         }
 
@@ -225,8 +227,13 @@ impl<'a> ListenerCertificates<'a> {
 
             let mut diagnostics = outcome.diagnostics.iter();
             if let Some(problem) = problem {
-                result.resolved = match outcome.certificates {
-                    Some(_) => Err(with_fallback_note(problem)),
+                result.resolved = match &outcome.certificates {
+                    Some(kept) => Err(with_fallback_note(
+                        self.gate,
+                        problem,
+                        &secret.name,
+                        kept.first(),
+                    )),
                     None => Err(problem),
                 };
             } else if let Some(hold) = diagnostics.find(|found| found.severity == Severity::Error) {
@@ -263,6 +270,10 @@ impl<'a> ListenerCertificates<'a> {
             result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
         }
 
+        result
+            .served
+            .sort_by_key(|served| rank_of_file(served.first(), self.gate.now));
+
         // A new generation adds the issued certificates after its first compile, so the inherited
         // ones stay for a second.
         if !self.inherited.is_empty() && result.served.is_empty() {
@@ -288,7 +299,8 @@ impl<'a> ListenerCertificates<'a> {
         let candidates = before
             .iter()
             .map(|old| old.first())
-            .filter(|old| self.gate.is_good(old));
+            .filter(|old| self.gate.is_good(old))
+            .filter_map(|old| self.gate.unless_withdrawn(old.clone()));
 
         for old in candidates.take(MAX_LEFTOVERS) {
             let is_covered = |name: &HostPattern| self.is_covered(spec, result, name);
@@ -298,16 +310,19 @@ impl<'a> ListenerCertificates<'a> {
             };
 
             let hold = if spec.uses_default_certificate() {
-                result.diagnostics.push(report_awaiting(id, &name, old));
+                result
+                    .diagnostics
+                    .push(report_awaiting(id, &name, self.gate.last_second_of(&old)));
                 Hold::Moving
-            } else if let Some(problem) = self.lost_name_problem(&name, old, result, selected) {
+            } else if let Some(problem) = self.lost_name_problem(&name, &old, result, selected) {
                 result.resolved = Err(problem);
                 Hold::NameLost
             } else {
                 continue;
             };
-            result.served.push(reuse(before, old.clone().held(hold)));
-            result.recheck_at = earliest(result.recheck_at, Some(self.gate.now + RECHECK));
+            let recheck_at = earliest(self.gate.end_of_grace(&old), Some(self.gate.now + RECHECK));
+            result.recheck_at = earliest(result.recheck_at, recheck_at);
+            result.served.push(reuse(before, old.held(hold)));
         }
 
         // Clients without a server name would get a certificate that is useless here.
@@ -355,11 +370,11 @@ impl<'a> ListenerCertificates<'a> {
             return None;
         }
 
-        let until = date(old.certificate.pair.accepted_until);
+        let until = date(self.gate.last_second_of(old));
         let message = format!(
             "The certificate of Secret {secret} does not cover {name}: the previous certificate \
              stays in use for that name until {until}; {}.",
-            self.gate.advice(secret)
+            self.gate.advice_for_lost_name(secret)
         );
         Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
     }
@@ -433,8 +448,8 @@ fn reuse(before: &Previous<'_>, kept: Binding) -> Arc<HostCertificates> {
     }
 }
 
-fn report_awaiting(id: &ListenerId, name: &HostPattern, old: &Binding) -> Diagnostic {
-    let until = date(old.certificate.pair.accepted_until);
+fn report_awaiting(id: &ListenerId, name: &HostPattern, until: Timestamp) -> Diagnostic {
+    let until = date(until);
     let message =
         format!("{name} keeps its previous certificate until one is issued, at most until {until}");
     let object = ObjectRef::new(id.parent.0, &id.parent.1);

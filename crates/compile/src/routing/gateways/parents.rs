@@ -253,7 +253,7 @@ impl Checker<'_> {
         let client_certificate = spec
             .client_certificate
             .as_ref()
-            .map(|secret| Certificates::for_backends(store, &key, secret, previous));
+            .map(|secret| Certificates::for_backends(self.gate, &key, secret, previous));
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),

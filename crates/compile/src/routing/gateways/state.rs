@@ -42,7 +42,7 @@ pub(crate) struct GatewayState {
     /// Parents to whose listeners the host of a solver was added.
     pub(super) with_solvers: OrdSet<ObjectKey>,
     pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
-    /// `last_good` of the previous generation, until the first compile.
+    /// `last_good` of another process, until the next compile.
     pub(super) inherited: Inherited,
     pub assessments: Arc<Assessments>,
 }

@@ -4,6 +4,8 @@
 //! invalid, does not cover the host or does not pass the gate. Each problem is reported. Start
 //! reading at [`ClaimResolver::resolve`].
 
+mod unusable;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,12 +19,10 @@ use portcullis_certs::map::{Awaited, Binding, Hold, HostCertificates, ServedCert
 use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
-use super::gate::{RECHECK, RenewalGate, is_issued};
+use self::unusable::{Cause, LookupError};
+use super::gate::{RenewalGate, is_issued};
 use super::validity::{date, limiting_certificate, validity_at};
 use crate::rechecks::earliest;
-
-/// Limit for the DNS names of a certificate in one message.
-const MAX_SHOWN_NAMES: usize = 5;
 
 /// Origin of the reference.
 #[derive(Clone, Copy)]
@@ -65,6 +65,14 @@ impl Claim<'_> {
         }
     }
 
+    /// Whether the claim is an entry of `spec.tls` that names `host`.
+    fn lists(&self, host: Option<&HostPattern>) -> bool {
+        let (Claimant::Routes { set, entry }, Some(host)) = (self.claimant, host) else {
+            return false;
+        };
+        set.tls.naming(host).any(|naming| naming.index == entry)
+    }
+
     /// Whether the claimant no longer refers to `secret`.
     fn has_dropped(&self, secret: &ObjectName) -> bool {
         match self.claimant {
@@ -84,55 +92,6 @@ impl fmt::Display for Claim<'_> {
     }
 }
 
-/// Why the certificate of a Secret cannot be used for the host.
-struct LookupError {
-    cause: Cause,
-    reason: Reason,
-    message: String,
-}
-
-impl LookupError {
-    fn missing(claim: &Claim<'_>) -> Self {
-        let message = if claim.secret.as_ref().is_some_and(is_issued) {
-            "the host no longer needs an issued certificate".into()
-        } else if claim.is_pem_pair() {
-            format!("the PEM pair of {claim} does not exist")
-        } else {
-            format!("the {claim} does not exist")
-        };
-        Self {
-            cause: Cause::Missing,
-            reason: Reason::SecretNotFound,
-            message,
-        }
-    }
-
-    fn unusable(reason: Reason, message: String) -> Self {
-        Self {
-            cause: Cause::Unusable,
-            reason,
-            message,
-        }
-    }
-
-    fn other_host(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> Self {
-        let names = names_of(pair);
-        Self {
-            cause: Cause::OtherHost,
-            reason: Reason::HostMismatch,
-            message: format!("the certificate of {claim} does not cover {host}: {names}"),
-        }
-    }
-}
-
-#[derive(PartialEq, Eq)]
-enum Cause {
-    Missing,
-    Unusable,
-    /// The certificate is valid, but for other hosts.
-    OtherHost,
-}
-
 /// Resolves all claims for one host, or for the default certificate, and collects diagnostics.
 pub(super) struct ClaimResolver<'a> {
     pub gate: &'a RenewalGate<'a>,
@@ -142,8 +101,6 @@ pub(super) struct ClaimResolver<'a> {
     pub previous: Option<&'a Arc<HostCertificates>>,
     /// The route sets that may provide certificates for the host.
     sets: &'a [&'a Arc<RouteSet>],
-    /// How many seconds the certificate of a deleted Secret stays in use; `None` is unlimited.
-    grace: Option<i64>,
     /// New certificates that are not served yet, but whose status or issuer must be fetched.
     awaited: Vec<Awaited>,
     pub diagnostics: Vec<Diagnostic>,
@@ -161,7 +118,6 @@ impl<'a> ClaimResolver<'a> {
             host,
             previous,
             sets: &[],
-            grace: host.map(|_| gate.grace()),
             awaited: Vec::new(),
             diagnostics: Vec::new(),
             recheck_at: None,
@@ -182,6 +138,8 @@ impl<'a> ClaimResolver<'a> {
         match error.cause {
             // The DNS names of a PEM file changed on purpose.
             Cause::OtherHost if claim.is_pem_pair() => false,
+            // So did those of a renewal, if the host was removed from `spec.tls`.
+            Cause::OtherHost if !is_intended && self.was_listed(claim) => false,
             Cause::OtherHost => self.was_served(claim),
             Cause::Missing | Cause::Unusable => is_intended || self.was_served(claim),
         }
@@ -192,6 +150,12 @@ impl<'a> ClaimResolver<'a> {
             Some(secret) => self.served(secret).next().is_some(),
             None => !self.last_good_certificates(claim).is_empty(),
         }
+    }
+
+    /// Whether `spec.tls` has named the host while it was served from the claim's Secret.
+    fn was_listed(&self, claim: &Claim<'_>) -> bool {
+        let mut served = claim.secret.iter().flat_map(|secret| self.served(secret));
+        served.any(|binding| binding.was_listed)
     }
 
     /// The key type of the claim's certificate if that covers `host`, otherwise of its previous
@@ -230,7 +194,10 @@ impl<'a> ClaimResolver<'a> {
         }
 
         // Only a certificate that clients still accept can hold back its successor.
-        let mut kept = self.last_good_certificates(claim);
+        let previous = self.last_good_certificates(claim).into_iter();
+        let mut kept: Vec<_> = previous
+            .filter_map(|binding| self.gate.unless_withdrawn(binding))
+            .collect();
         kept.retain(|binding| self.gate.is_good(binding));
         let choice = if kept.is_empty() {
             self.choose_beside_others(claim, secret, pair)
@@ -240,6 +207,8 @@ impl<'a> ClaimResolver<'a> {
         let warning = match choice {
             Choice::Serve(warning) => warning,
             Choice::Hold { flaw, until } => {
+                let ends = kept.iter().map(|binding| self.gate.last_second_of(binding));
+                let until = ends.max().unwrap_or(until);
                 self.record_hold(claim, secret, &candidate, flaw, until);
                 let hold = Hold::Replacement(flaw.reason());
                 return kept.into_iter().map(|binding| binding.held(hold)).collect();
@@ -283,7 +252,8 @@ impl<'a> ClaimResolver<'a> {
         // and keys, and a valid certificate wins over an expired one anyway.
         match self.gate.choose(&others, secret, pair) {
             hold @ Choice::Hold { flaw, .. }
-                if flaw == Flaw::Revoked || Flaw::inherent(pair) == Some(flaw) =>
+                if flaw == Flaw::Revoked
+                    || Flaw::inherent(pair).or(Flaw::suspected(pair)) == Some(flaw) =>
             {
                 hold
             }
@@ -303,14 +273,17 @@ impl<'a> ClaimResolver<'a> {
         // Unless it is awaited, its revocation would be forgotten, or its issuer not downloaded.
         if matches!(
             flaw,
-            Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer
+            Flaw::Revoked
+                | Flaw::IntermediateMissing
+                | Flaw::UnknownPublicRoot
+                | Flaw::UnknownIssuer
         ) {
             self.add_awaited(candidate);
         }
         self.recheck(until + 1);
 
         let what = describe(flaw, claim, &candidate.certificate.pair);
-        let advice = self.gate.advice(secret);
+        let advice = self.gate.advice_for_flaw(secret, flaw);
         let message = format!(
             "{what}: the previous certificate stays in use until {}; {advice}",
             date(until)
@@ -372,6 +345,9 @@ impl<'a> ClaimResolver<'a> {
         let mut bindings: Vec<_> = std::iter::once(first.clone()).chain(others).collect();
         for binding in &bindings {
             self.watch_validity(&binding.certificate);
+            if let Some(end) = self.gate.end_of_grace(binding) {
+                self.recheck(end);
+            }
         }
         if bindings.iter().any(|binding| self.is_valid(binding)) {
             bindings.retain(|binding| self.is_valid(binding));
@@ -394,11 +370,7 @@ impl<'a> ClaimResolver<'a> {
             .find(|known| known.secret.is_none() && Arc::ptr_eq(&known.pair, pair));
         let certificate = match known {
             Some(known) => known.clone(),
-            None => Arc::new(ServedCertificate {
-                pair: pair.clone(),
-                secret: None,
-                handshakes: Arc::default(),
-            }),
+            None => Arc::new(ServedCertificate::new(pair.clone(), None)),
         };
         Binding::new(certificate, None)
     }
@@ -454,7 +426,6 @@ impl<'a> ClaimResolver<'a> {
     /// Reuses the `Arc` if the Secret still has the same certificate, for example after a change of
     /// labels.
     fn bind(&self, claim: &Claim<'_>, pair: &Arc<KeyPair>) -> Binding {
-        let ingress = claim.ingress().cloned();
         let served = self.bindings().map(|binding| &binding.certificate);
         let awaited = self.awaited_before().map(|awaited| &awaited.certificate);
 
@@ -465,7 +436,7 @@ impl<'a> ClaimResolver<'a> {
                 continue;
             }
             if known.pair.digest == pair.digest {
-                return Binding::new(known.clone(), ingress);
+                return self.binding_for(claim, known.clone());
             }
             handshakes = Some(&known.handshakes);
         }
@@ -474,135 +445,19 @@ impl<'a> ClaimResolver<'a> {
             pair: pair.clone(),
             secret: claim.secret.clone(),
             handshakes: handshakes.cloned().unwrap_or_default(),
+            secret_created: claim
+                .secret
+                .as_ref()
+                .and_then(|secret| self.gate.creation_of(secret)),
         };
-        Binding::new(Arc::new(certificate), ingress)
+        self.binding_for(claim, Arc::new(certificate))
     }
 
-    /// Returns the previous certificates of a claim whose Secret cannot be used, and reports why.
-    fn fall_back(&mut self, claim: &Claim<'_>, error: &LookupError) -> Vec<Binding> {
-        let mut kept = self.last_good_certificates(claim);
-
-        // By accepting the new certificate, the operator confirms that it drops this host.
-        if error.cause == Cause::OtherHost
-            && let Some(secret) = &claim.secret
-            && self.gate.accepts_current(secret)
-        {
-            kept.clear();
+    fn binding_for(&self, claim: &Claim<'_>, certificate: Arc<ServedCertificate>) -> Binding {
+        Binding {
+            was_listed: claim.lists(self.host) || self.was_listed(claim),
+            ..Binding::new(certificate, claim.ingress().cloned())
         }
-        for binding in &mut kept {
-            binding.hold = self.hold_of_fallback(claim, error, binding);
-        }
-
-        if error.cause == Cause::Missing {
-            kept.retain_mut(|binding| self.apply_grace_period(claim, binding));
-        } else if claim.is_pem_pair()
-            && let Some(grace) = self.grace
-        {
-            // An unreadable file is in no index, so there is no event when it is deleted.
-            self.recheck(self.gate.now + grace);
-        }
-
-        self.report_fallback(claim, error, &kept);
-        kept
-    }
-
-    fn hold_of_fallback(
-        &self,
-        claim: &Claim<'_>,
-        error: &LookupError,
-        binding: &Binding,
-    ) -> Option<Hold> {
-        if !self.gate.is_good(binding) {
-            return None;
-        }
-
-        // A deleted Secret has no replacement to hold back. Its grace period applies instead.
-        let is_deleted =
-            error.cause == Cause::Missing && binding.certificate.secret == claim.secret;
-        if !is_deleted {
-            Some(Hold::Replacement(error.reason))
-        } else if self.is_in_unreadable_file(binding) {
-            Some(Hold::Unreadable)
-        } else {
-            None
-        }
-    }
-
-    /// Reports why the Secret of a claim cannot be used, and for how long the `kept` certificates
-    /// stay.
-    fn report_fallback(&mut self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) {
-        let until = kept
-            .iter()
-            .find_map(|binding| Some(binding.missing_since? + self.grace?));
-        let consequence = match (kept.is_empty(), until) {
-            (true, _) => "it is not used".to_owned(),
-            (false, None) => "the previous certificate stays in use".to_owned(),
-            (false, Some(until)) => format!("its certificate stays in use until {}", date(until)),
-        };
-
-        let severity = match (claim.claimant, until) {
-            (Claimant::Routes { .. } | Claimant::Default, _) => Severity::Error,
-            // Deleting a file is no problem, and problems of existing files are reported for the
-            // Secret itself.
-            (Claimant::PemPair, Some(_)) => Severity::Info,
-            (Claimant::PemPair, None) => return,
-        };
-
-        let advice = if error.cause == Cause::OtherHost {
-            ": correct the host, or get a certificate for it"
-        } else {
-            ""
-        };
-        let message = format!("{}; {consequence}{advice}", error.message);
-        self.report(claim, severity, error.reason, message);
-    }
-
-    /// Whether the missing Secret of a previous certificate may be in a file that this generation
-    /// has never read.
-    fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
-        let unreadable = self.gate.store.unreadable();
-        let secret = binding.certificate.secret.as_ref();
-        let is_named = secret.is_some_and(|secret| unreadable.secrets.contains(secret));
-        binding.hold == Some(Hold::Unreadable) && (is_named || unreadable.has_manifests)
-    }
-
-    /// Records when the Secret was deleted, and returns whether its certificate may still be used.
-    fn apply_grace_period(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
-        if binding.hold == Some(Hold::Unreadable) {
-            // The deletion of such a file is no event.
-            self.recheck(self.gate.now + RECHECK);
-            return true;
-        }
-
-        let (Some(secret), Some(grace)) = (&claim.secret, self.grace) else {
-            return true;
-        };
-        // A certificate that the claimant used before it switched to this Secret stays until this
-        // Secret is valid.
-        if binding.certificate.secret.as_ref() != Some(secret) {
-            return true;
-        }
-
-        // A new generation adds the issued certificates after its first compile.
-        let grace = if is_issued(secret) {
-            grace.max(1)
-        } else {
-            grace
-        };
-        let served = self
-            .served(secret)
-            .find(|served| Arc::ptr_eq(&served.certificate, &binding.certificate));
-        let since = served
-            .and_then(|served| served.missing_since)
-            .unwrap_or(self.gate.now);
-        binding.missing_since = Some(since);
-
-        let end = since + grace;
-        if self.gate.now >= end {
-            return false;
-        }
-        self.recheck(end);
-        true
     }
 
     /// Fallback certificates: the previous one of the same Secret, otherwise those that the
@@ -627,7 +482,8 @@ impl<'a> ClaimResolver<'a> {
             } else {
                 binding.hold
             },
-            ..Binding::new(binding.certificate.clone(), claim.ingress().cloned())
+            missing_since: binding.missing_since,
+            ..self.binding_for(claim, binding.certificate.clone())
         };
         good.into_iter().map(rebind).collect()
     }
@@ -665,9 +521,11 @@ impl<'a> ClaimResolver<'a> {
 
     /// All current certificates of the host.
     pub fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
+        let gate = self.gate;
         self.previous
             .into_iter()
             .flat_map(|previous| previous.iter())
+            .filter(|binding| !gate.is_of_earlier_namespace(binding))
     }
 
     /// Certificates that were waiting for a staple.
@@ -744,20 +602,5 @@ fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
             )
         }
         _ => format!("the certificate of {claim} {}", flaw.predicate()),
-    }
-}
-
-/// A few names are enough for a message.
-fn names_of(pair: &KeyPair) -> String {
-    let shown: Vec<_> = pair
-        .names
-        .iter()
-        .take(MAX_SHOWN_NAMES)
-        .map(HostPattern::to_string)
-        .collect();
-    match (pair.names.len(), shown.len()) {
-        (0, _) => "it has no DNS names".to_owned(),
-        (all, few) if all > few => format!("it covers {} and {} more", shown.join(", "), all - few),
-        _ => format!("it covers {}", shown.join(", ")),
     }
 }

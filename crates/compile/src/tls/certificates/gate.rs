@@ -15,13 +15,11 @@ use portcullis_settings::Settings;
 use portcullis_settings::serial::Serial;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
-use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
+use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
-use super::validity::date;
-use crate::report::Finding;
 
-/// Seconds between two checks of a hold that depends on routes.
+/// Seconds between two checks of a hold whose end is no event, as when it depends on routes.
 pub(crate) const RECHECK: i64 = 60;
 
 /// Decides, during one compile, whether a new certificate may replace those in use.
@@ -74,6 +72,7 @@ impl<'a> RenewalGate<'a> {
         binding.certificate.secret.is_some()
             && pair.is_accepted_at(self.now)
             && !self.store.is_revoked(&pair.fingerprint)
+            && !self.is_of_earlier_namespace(binding)
     }
 
     /// Decides whether `pair`, which is from `secret`, replaces `serving`. Those certificates must
@@ -146,48 +145,6 @@ impl<'a> RenewalGate<'a> {
             .is_some_and(|pair| self.accepts(secret, pair))
     }
 
-    /// The end of a message about the certificate that `secret` has now.
-    pub(crate) fn advice(&self, secret: &ObjectName) -> String {
-        let Some((secret, pair)) = self
-            .store
-            .secret(secret)
-            .and_then(|secret| Some((secret, secret.key_pair()?)))
-        else {
-            return "replace it".into();
-        };
-
-        let place = match secret.origin {
-            SecretOrigin::Object => format!("the annotation {ACCEPT_CERTIFICATE}"),
-            SecretOrigin::PemPair => "the setting accept-certificates".into(),
-        };
-        format!("replace it, or accept it with {place}: \"{}\"", pair.serial)
-    }
-
-    /// The warning about `pair`, which is served from `secret`.
-    pub(crate) fn warning(
-        &self,
-        secret: &ObjectName,
-        pair: &KeyPair,
-        warning: Option<&RenewalWarning>,
-    ) -> Option<Finding> {
-        let warning = warning.filter(|warning| warning.chain == pair.digest);
-        let flaw = Flaw::inherent(pair).or(warning.map(|warning| warning.flaw))?;
-        if self.accepts(secret, pair) {
-            return None;
-        }
-
-        let what = flaw.predicate();
-        let advice = self.advice(secret);
-        let end = match warning {
-            Some(warning) if warning.flaw == flaw => {
-                format!(". The warning ends on {}", date(warning.until))
-            }
-            _ => String::new(),
-        };
-        let message = format!("the certificate is served, but it {what}: {advice}{end}");
-        Some(Finding::warning(flaw.reason(), message))
-    }
-
     /// Whether a host with routes would get the certificate for the name `pattern`.
     pub(super) fn is_needed(&self, pattern: &HostPattern, served: &CertificateMap) -> bool {
         let routed = self.routed.get_or_init(|| {
@@ -215,11 +172,6 @@ impl<'a> RenewalGate<'a> {
             HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
         }
     }
-
-    /// How many seconds the certificate of a deleted Secret stays in use.
-    pub(super) fn grace(&self) -> i64 {
-        i64::try_from(self.settings.secret_grace_period.as_secs()).unwrap_or(i64::MAX)
-    }
 }
 
 /// The certificates of a host that has none of its own.
@@ -233,6 +185,6 @@ pub(crate) fn fallback_of<'a>(
 }
 
 /// The Secrets that stand for issued certificates have no namespace.
-pub(crate) fn is_issued(secret: &ObjectName) -> bool {
+pub fn is_issued(secret: &ObjectName) -> bool {
     secret.namespace.is_empty()
 }

@@ -30,7 +30,7 @@ pub(super) fn keep(
 
     let mut kept = Vec::new();
     for binding in resolver.bindings() {
-        if !gate.is_good(binding) || binding.missing_since.is_some() {
+        if !gate.is_good(binding) {
             continue;
         }
         if fallback_of(served, host).iter().any(covers) {
@@ -58,14 +58,15 @@ fn keep_until_issued(
         return None;
     }
 
-    let until = date(binding.certificate.pair.accepted_until);
+    let binding = resolver.gate.unless_withdrawn(binding.clone())?;
+    let until = date(resolver.gate.last_second_of(&binding));
     let message =
         format!("{host} keeps its previous certificate until one is issued, at most until {until}");
     let finding = Finding::info(Reason::AwaitingCertificate, message);
     resolver
         .diagnostics
         .push(finding.at(requester.object(), "spec.tls"));
-    Some(binding.clone().held(Hold::Moving))
+    Some(binding.held(Hold::Moving))
 }
 
 /// Keeps a PEM file's or the default certificate for a name that its renewal lacks, as long as
@@ -78,7 +79,7 @@ fn keep_for_lost_name(
 ) -> Option<Binding> {
     let gate = resolver.gate;
     let source = source_of(gate, binding.certificate.secret.as_ref()?)?;
-    if !gate.is_needed(host, served) {
+    if binding.missing_since.is_some() || !gate.is_needed(host, served) {
         return None;
     }
 
@@ -86,7 +87,7 @@ fn keep_for_lost_name(
     let message = format!(
         "the certificate of Secret {source} does not cover {host}: the previous certificate stays \
          in use for that name until {until}; {}",
-        gate.advice(source)
+        gate.advice_for_lost_name(source)
     );
     let object = ObjectRef::new(Kind::Secret, source);
     resolver

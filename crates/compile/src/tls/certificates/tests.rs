@@ -165,6 +165,7 @@ impl World {
             kind: "".into(),
             origin,
             pair,
+            completion: None,
             fields: Default::default(),
             ticket_keys: None,
             account: None,

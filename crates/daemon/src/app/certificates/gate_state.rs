@@ -37,6 +37,8 @@ pub(crate) struct GateState {
     intermediates: Vec<(Arc<str>, CaCertificate)>,
     /// The file has the current state.
     is_stored: bool,
+    /// Why the file could not be written.
+    store_error: Option<String>,
 }
 
 /// The meaning of a field must never change, because other versions read it.
@@ -54,10 +56,14 @@ pub(crate) struct SavedBinding {
     pub listener: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<SavedHold>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_listed: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_created: Option<Timestamp>,
 }
 
 /// Why a certificate is held. A reason from a later version is read as `Replacement`.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum SavedHold {
     Unreadable,
@@ -65,6 +71,29 @@ pub(crate) enum SavedHold {
     Moving,
     #[serde(other)]
     Replacement,
+}
+
+impl From<Hold> for SavedHold {
+    fn from(hold: Hold) -> Self {
+        match hold {
+            Hold::Replacement(_) => Self::Replacement,
+            Hold::NameLost => Self::NameLost,
+            Hold::Moving => Self::Moving,
+            Hold::Unreadable => Self::Unreadable,
+        }
+    }
+}
+
+impl From<SavedHold> for Hold {
+    /// The next compile finds the reason of a replacement again.
+    fn from(hold: SavedHold) -> Self {
+        match hold {
+            SavedHold::NameLost => Self::NameLost,
+            SavedHold::Moving => Self::Moving,
+            SavedHold::Unreadable => Self::Unreadable,
+            SavedHold::Replacement => Self::Replacement(Reason::AwaitingCertificate),
+        }
+    }
 }
 
 /// The gate's warnings and the intermediates that it has seen. It contains no private key.
@@ -96,11 +125,8 @@ pub(crate) struct Restored {
 impl GateState {
     /// Makes it available to the first compile.
     pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
-        for (listener, binding) in &self.of_gateways {
-            compiled.inherit_listener_certificate(listener.clone(), binding.clone());
-        }
-        for (host, bindings) in &self.by_host {
-            compiled.inherit_certificates(host.clone(), bindings.clone());
+        for (place, bindings) in self.by_place() {
+            place.inherit(compiled, bindings);
         }
         compiled.renewal_warnings = self.renewal_warnings.clone();
 
@@ -134,10 +160,13 @@ impl GateState {
         }
 
         if self.renewal_warnings != compiled.renewal_warnings
-            || self.intermediates != store.used_intermediates()
+            || !self.intermediates().eq(store.used_intermediates())
         {
             self.renewal_warnings = compiled.renewal_warnings.clone();
-            self.intermediates = store.used_intermediates().to_vec();
+            self.intermediates = store
+                .used_intermediates()
+                .map(|(namespace, certificate)| (namespace.clone(), certificate.clone()))
+                .collect();
             has_changed = true;
         }
 
@@ -192,15 +221,31 @@ impl GateState {
         })
     }
 
-    fn places(&self) -> impl Iterator<Item = (Place<'_>, &Binding)> {
-        let of_hosts = self
-            .by_host
+    /// The intermediates that complete chains, with their namespace.
+    pub fn intermediates(&self) -> impl Iterator<Item = (&Arc<str>, &CaCertificate)> {
+        self.intermediates
             .iter()
-            .flat_map(|(host, all)| all.iter().map(move |binding| (Place::Host(host), binding)));
+            .map(|(namespace, certificate)| (namespace, certificate))
+    }
+
+    pub fn by_place(&self) -> BTreeMap<Place, Vec<Binding>> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (place, binding) in self.places() {
+            all.entry(place).or_default().push(binding.clone());
+        }
+        all
+    }
+
+    /// The certificates that stay in use, each with the place where it does.
+    pub fn places(&self) -> impl Iterator<Item = (Place, &Binding)> {
+        let of_hosts = self.by_host.iter().flat_map(|(host, all)| {
+            all.iter()
+                .map(move |binding| (Place::Host(host.clone()), binding))
+        });
         of_hosts.chain(
             self.of_gateways
                 .iter()
-                .map(|(listener, binding)| (Place::Listener(listener), binding)),
+                .map(|(listener, binding)| (Place::Listener(listener.clone()), binding)),
         )
     }
 
@@ -253,38 +298,32 @@ impl GateState {
         if secret.name.is_empty() {
             return;
         }
-        let (Some(pair), Ok(host)) = (restored.last.clone(), HostPattern::parse(&saved.host))
-        else {
+        let place = Place::from_fields(&saved.host, saved.listener.as_deref());
+        let (Some(pair), Some(place)) = (restored.last.clone(), place) else {
             return;
         };
 
         let known = restored.all.entry((secret.clone(), pair.digest));
         let certificate = known.or_insert_with(|| {
             ServedCertificate {
-                pair,
-                secret: Some(secret),
-                handshakes: Arc::default(),
+                secret_created: saved.secret_created,
+                ..ServedCertificate::new(pair, Some(secret))
             }
             .into()
         });
 
-        let hold = saved.hold.map(|hold| match hold {
-            SavedHold::NameLost => Hold::NameLost,
-            SavedHold::Moving => Hold::Moving,
-            SavedHold::Unreadable => Hold::Unreadable,
-            SavedHold::Replacement => Hold::Replacement(Reason::AwaitingCertificate),
-        });
         let ingress = saved.ingress.as_ref().map(name);
         let binding = Binding {
             certificate: certificate.clone(),
             ingress,
             missing_since: saved.missing_since,
-            hold,
+            hold: saved.hold.map(Hold::from),
+            was_listed: saved.was_listed,
         };
 
-        match saved.listener {
-            Some(listener) => self.of_gateways.push((listener, binding)),
-            None => self.by_host.entry(host).or_default().push(binding),
+        match place {
+            Place::Listener(listener) => self.of_gateways.push((listener, binding)),
+            Place::Host(host) => self.by_host.entry(host).or_default().push(binding),
         }
     }
 
@@ -327,9 +366,15 @@ impl GateState {
         } else {
             File::default()
         };
+        self.store_error = None;
         if let Err(error) = write(&path, &file) {
             tracing::warn!(path = %path.display(), %error, "cannot store the held certificates: a stop ends their holds");
+            self.store_error = Some(format!("cannot write {}: {error}", path.display()));
         }
+    }
+
+    pub fn store_error(&self) -> Option<&str> {
+        self.store_error.as_deref()
     }
 
     /// The part of the state that outlasts a stop: the held certificates and the gate's memory.
@@ -361,19 +406,45 @@ impl GateState {
     }
 }
 
-enum Place<'a> {
-    Host(&'a HostPattern),
-    Listener(&'a str),
+/// Where a certificate is served.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    /// `Any` is the default certificate.
+    Host(HostPattern),
+    /// The ID is empty for the certificate that a Gateway presents to backends.
+    Listener(String),
+}
+
+impl Place {
+    /// The fields `host` and `listener` of the stored forms.
+    pub fn into_fields(self) -> (String, Option<String>) {
+        match self {
+            Self::Host(HostPattern::Any) => (String::new(), None),
+            Self::Host(host) => (host.to_string(), None),
+            Self::Listener(listener) => (String::new(), Some(listener)),
+        }
+    }
+
+    pub fn from_fields(host: &str, listener: Option<&str>) -> Option<Self> {
+        match listener {
+            Some(listener) => Some(Self::Listener(listener.to_owned())),
+            None => HostPattern::parse(host).ok().map(Self::Host),
+        }
+    }
+
+    /// Makes `bindings` the previous certificates of this place in the next compile.
+    pub fn inherit(self, compiled: &mut Compiled, bindings: Vec<Binding>) {
+        match self {
+            Self::Host(host) => compiled.inherit_certificates(host, bindings),
+            Self::Listener(listener) => compiled.inherit_listener_certificates(listener, bindings),
+        }
+    }
 }
 
 /// Returns `None` for a certificate that does not come from a Secret.
-fn saved(place: Place<'_>, binding: &Binding, pem: SecretText) -> Option<SavedBinding> {
+fn saved(place: Place, binding: &Binding, pem: SecretText) -> Option<SavedBinding> {
     let pair = |name: &ObjectName| (name.namespace.to_string(), name.name.to_string());
-    let (host, listener) = match place {
-        Place::Host(HostPattern::Any) => (String::new(), None),
-        Place::Host(host) => (host.to_string(), None),
-        Place::Listener(listener) => (String::new(), Some(listener.to_owned())),
-    };
+    let (host, listener) = place.into_fields();
 
     Some(SavedBinding {
         host,
@@ -382,12 +453,9 @@ fn saved(place: Place<'_>, binding: &Binding, pem: SecretText) -> Option<SavedBi
         missing_since: binding.missing_since,
         pem,
         listener,
-        hold: binding.hold.map(|hold| match hold {
-            Hold::Replacement(_) => SavedHold::Replacement,
-            Hold::NameLost => SavedHold::NameLost,
-            Hold::Moving => SavedHold::Moving,
-            Hold::Unreadable => SavedHold::Unreadable,
-        }),
+        hold: binding.hold.map(SavedHold::from),
+        was_listed: binding.was_listed,
+        secret_created: binding.certificate.secret_created,
     })
 }
 

@@ -234,6 +234,7 @@ mod tests {
             pair: Arc::new(pair),
             secret,
             handshakes: Arc::default(),
+            secret_created: None,
         });
         Arc::new(HostCertificates::new(Binding::new(certificate, None), []))
     }

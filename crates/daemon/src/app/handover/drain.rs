@@ -62,6 +62,7 @@ impl Control {
         if let Some(source) = self.inputs.source_task.take() {
             source.abort();
         }
+        self.certificates.fallbacks.stop();
 
         if closing == Closing::All && !self.settings.share_ports {
             // The admin port reports the drain until it is over.

@@ -232,16 +232,18 @@ impl SuccessorState {
         &self.gate
     }
 
-    /// Updates `hosts` after a compile.
+    /// Updates `hosts` after a compile. Returns whether the state of the gate has changed.
     pub fn update<'a>(
         &mut self,
         compiled: &Compiled,
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
-    ) {
-        if self.gate.update(compiled, store, hosts) {
+    ) -> bool {
+        let has_changed = self.gate.update(compiled, store, hosts);
+        if has_changed {
             self.is_sent = false;
         }
+        has_changed
     }
 
     /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next

@@ -50,6 +50,13 @@ impl SourceState {
         }
     }
 
+    /// Whether objects come from the on-disk cache, because the API server does not answer.
+    pub fn has_cached_objects(&self) -> bool {
+        self.watches
+            .values()
+            .any(|watch| watch.stale_since.is_some())
+    }
+
     pub fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
         self.watches.values().filter_map(not_watched)
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
 use portcullis_base::fair_queue::in_turns;
 use portcullis_compile::report::{Report, Subject};
 use portcullis_sources::origins::Origins;
@@ -156,11 +156,14 @@ fn log_new(new: &[&Diagnostic]) {
 /// Logs resolved diagnostics, except those replaced by a similar one.
 fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
     let subject = |diagnostic: &Diagnostic| {
-        (
-            diagnostic.object.clone(),
-            diagnostic.field.clone(),
-            diagnostic.reason,
-        )
+        // The expiry does not resolve the warning about it.
+        let reason = match diagnostic.reason {
+            Reason::CertificateExpiring => Reason::CertificateExpired,
+            Reason::CaExpiring => Reason::CaExpired,
+            Reason::CrlExpiring => Reason::CrlExpired,
+            other => other,
+        };
+        (diagnostic.object.clone(), diagnostic.field.clone(), reason)
     };
     let still: BTreeSet<_> = new.iter().map(|diagnostic| subject(diagnostic)).collect();
     let resolved = resolved
@@ -205,7 +208,6 @@ fn in_one_line(message: &str) -> Cow<'_, str> {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_base::diagnostics::Reason;
     use portcullis_store::objects::{Kind, ObjectName};
 
     use super::*;

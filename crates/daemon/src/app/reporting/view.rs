@@ -14,6 +14,13 @@ impl Control {
     /// Reports the current diagnostics and status to the log, the API server, the admin port and
     /// the supervisor.
     pub(crate) fn publish_view(&mut self) {
+        if self.handover.serving {
+            let gate = self.handover.successor_state.gate();
+            self.certificates
+                .fallbacks
+                .update(gate, &self.config, &self.settings);
+        }
+
         let others = self.diagnostics_beside_the_compiler();
         let reporting = &mut self.reporting;
         if reporting.diagnostics.set_others(others) {
@@ -56,7 +63,8 @@ impl Control {
         if let Some(ca) = &self.certificates.ca {
             found.extend_from_slice(&ca.problem().borrow());
         }
-        for diagnostic in self.certificates.issuers.diagnostics() {
+        let fallbacks = self.certificates.fallbacks.diagnostics.iter().cloned();
+        for diagnostic in fallbacks.chain(self.certificates.issuers.diagnostics()) {
             found.push(self.reporting.diagnostics.locate(diagnostic));
         }
 
@@ -107,6 +115,7 @@ impl Control {
             started: self.reporting.admin.started,
             pod: self.inputs.pod.pod(),
             diagnostics,
+            fallbacks: self.certificates.fallbacks.in_use.clone(),
             leader: self
                 .cluster
                 .as_ref()

@@ -331,6 +331,7 @@ impl Tree {
         self.schedule.forget(place);
         self.stale.remove(place);
         self.again.extend(self.unpaired.set(place, None));
+        self.set_ca_file(place, &[]);
         self.folders.remove(place);
         self.note_unknown(place, &[]);
 

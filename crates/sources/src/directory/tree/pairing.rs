@@ -40,7 +40,24 @@ impl Tree {
         }
 
         self.again.extend(self.unpaired.set(place, None));
+        self.set_ca_file(place, &[]);
         read::read(unit).map(|(contents, stamps)| (Read::Contents(contents), stamps))
+    }
+
+    /// Reports the CA certificates of a single file, if it has an intermediate or had one before.
+    pub(super) fn set_ca_file(&mut self, place: &Arc<Place>, authorities: &[CaCertificate]) {
+        let certificates = if authorities.iter().any(|ca| !ca.is_root) {
+            self.ca_files.insert(place.clone());
+            authorities.to_vec()
+        } else if self.ca_files.remove(place) {
+            Vec::new()
+        } else {
+            return;
+        };
+
+        let path = place.unit.path.to_path_buf();
+        self.events
+            .push(Event::CaFile(self.namespace.clone(), path, certificates));
     }
 
     /// Reads a file that has no partner by name. It can hold a certificate with its key, one of the
@@ -49,12 +66,7 @@ impl Tree {
         let (bytes, _) = read::read_file(file)?;
         let authorities = CaCertificate::all_of(&bytes);
         let intermediates = authorities.iter().filter(|ca| !ca.is_root).count();
-        if intermediates > 0 {
-            self.events.push(Event::Intermediates(
-                self.namespace.clone(),
-                authorities.clone(),
-            ));
-        }
+        self.set_ca_file(place, &authorities);
         if is_ca_bundle(file) {
             return Ok(Read::NoSecret(None));
         }

@@ -31,6 +31,7 @@ fn only_differences_are_sent_after_an_expired_version() {
                 Event::Close(_)
                 | Event::File(_)
                 | Event::Intermediates(..)
+                | Event::CaFile(..)
                 | Event::Download(..)
                 | Event::Staple(_)
                 | Event::StapleGone(_)

@@ -1,0 +1,61 @@
+//! The Secrets because of which clients get no certificate that they accept.
+
+use std::collections::BTreeSet;
+
+use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_compile::report::Subject;
+
+use super::checks::certificates::TlsState;
+use super::configuration::Configuration;
+use super::problem::State;
+use super::survey::Survey;
+
+/// Each Secret with the reason of its problem.
+pub type RejectedSecrets = BTreeSet<(ObjectName, Reason)>;
+
+/// The Secrets of the hosts whose handshakes fail.
+pub(super) fn of_hosts(survey: &Survey) -> RejectedSecrets {
+    let mut found = RejectedSecrets::new();
+    for verdict in &survey.verdicts {
+        if matches!(
+            verdict.tls,
+            TlsState::Valid | TlsState::Plain | TlsState::Passthrough
+        ) {
+            continue;
+        }
+
+        // The symptom tells the problem of the certificate from those of other Secrets.
+        for problem in &verdict.problems {
+            if problem.state == State::Fails
+                && problem.symptom == verdict.tls.symptom()
+                && let Some(object) = &problem.object
+                && object.kind == Kind::Secret
+            {
+                found.insert((object.id.clone(), problem.reason));
+            }
+        }
+    }
+    found
+}
+
+/// The Secret of the default certificate, if clients reject what is served for it. No host has to
+/// use it.
+pub(super) fn of_default(configuration: &Configuration) -> Option<(ObjectName, Reason)> {
+    let snapshot = &configuration.snapshot;
+    let secret = snapshot.settings.default_ssl_certificate.as_ref()?;
+    let served = &snapshot.certificates.default.first().certificate;
+
+    let error = if served.secret.is_none() {
+        let found = configuration.report.about(&Subject::DefaultCertificate);
+        found
+            .iter()
+            .find(|diagnostic| diagnostic.severity == Severity::Error)
+    } else {
+        configuration
+            .flaw_of(served)
+            .filter(|diagnostic| diagnostic.severity == Severity::Error)
+    };
+    Some((secret.clone(), error?.reason))
+}

@@ -1,0 +1,42 @@
+//! The certificates that are served although their Secret does not provide them.
+
+use serde_json::Value;
+
+use super::shortened;
+use crate::fields::{list, string};
+use crate::output::{Colors, Text, Tone};
+use crate::table::{Cell, Table};
+
+/// Lists each fallback, and whether a new replica would serve it too. `None` if there is none.
+pub(super) fn table(answer: &Value, colors: Colors) -> Option<Text> {
+    let all = list(answer, "certificates").iter();
+    let mut fallbacks = all
+        .filter(|certificate| certificate["fallback"].is_object())
+        .peekable();
+    fallbacks.peek()?;
+
+    let mut table = Table::new(["SECRET", "SERIAL", "FALLBACK", "A NEW REPLICA"]);
+    for certificate in fallbacks {
+        let fallback = &certificate["fallback"];
+        let cause = match (string(fallback, "kind"), certificate["held"].as_str()) {
+            ("held", Some(reason)) => format!("renewal held ({reason})"),
+            ("held", None) => "waits for its issuer".to_owned(),
+            ("completed", _) => "chain completed".to_owned(),
+            ("deleted", _) => "Secret deleted".to_owned(),
+            (other, _) => other.to_owned(),
+        };
+        let outlook = if fallback["kept"] == true {
+            Cell::new("keeps it", Tone::Good)
+        } else {
+            Cell::new("would differ", Tone::Bad)
+        };
+
+        table.add([
+            string(certificate, "secret").into(),
+            shortened(string(certificate, "serial")).into(),
+            cause.into(),
+            outlook,
+        ]);
+    }
+    Some(table.render(colors))
+}

@@ -1,0 +1,195 @@
+//! Claims whose Secret is missing, invalid or for other hosts: what is served instead, and how that
+//! is reported.
+
+use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, Hold};
+
+use super::{Claim, ClaimResolver, Claimant};
+use crate::tls::certificates::gate::{RECHECK, is_issued};
+use crate::tls::certificates::validity::date;
+
+/// Limit for the DNS names of a certificate in one message.
+const MAX_SHOWN_NAMES: usize = 5;
+
+/// Why the certificate of a Secret cannot be used for the host.
+pub(super) struct LookupError {
+    pub cause: Cause,
+    reason: Reason,
+    message: String,
+}
+
+#[derive(PartialEq, Eq)]
+pub(super) enum Cause {
+    Missing,
+    Unusable,
+    /// The certificate is valid, but for other hosts.
+    OtherHost,
+}
+
+impl LookupError {
+    pub fn missing(claim: &Claim<'_>) -> Self {
+        let message = if claim.secret.as_ref().is_some_and(is_issued) {
+            "the host no longer needs an issued certificate".into()
+        } else if claim.is_pem_pair() {
+            format!("the PEM pair of {claim} does not exist")
+        } else {
+            format!("the {claim} does not exist")
+        };
+        Self {
+            cause: Cause::Missing,
+            reason: Reason::SecretNotFound,
+            message,
+        }
+    }
+
+    pub fn unusable(reason: Reason, message: String) -> Self {
+        Self {
+            cause: Cause::Unusable,
+            reason,
+            message,
+        }
+    }
+
+    pub fn other_host(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> Self {
+        let names = names_of(pair);
+        Self {
+            cause: Cause::OtherHost,
+            reason: Reason::HostMismatch,
+            message: format!("the certificate of {claim} does not cover {host}: {names}"),
+        }
+    }
+}
+
+impl ClaimResolver<'_> {
+    /// Returns the previous certificates of a claim whose Secret cannot be used, and reports why.
+    pub(super) fn fall_back(&mut self, claim: &Claim<'_>, error: &LookupError) -> Vec<Binding> {
+        // By accepting the new certificate, the operator confirms that it drops this host.
+        let is_dropped = error.cause == Cause::OtherHost
+            && claim
+                .secret
+                .as_ref()
+                .is_some_and(|secret| self.gate.accepts_current(secret));
+
+        let mut kept = Vec::new();
+        if !is_dropped {
+            for binding in self.last_good_certificates(claim) {
+                kept.extend(self.keep(claim, error, binding));
+            }
+        }
+
+        // An unreadable file is in no index, so there is no event when it is deleted.
+        if error.cause != Cause::Missing && claim.is_pem_pair() {
+            self.recheck(self.gate.now + self.gate.grace());
+        }
+
+        self.report_fallback(claim, error, &kept);
+        kept
+    }
+
+    /// Decides whether one previous certificate stays in use, and under which hold.
+    fn keep(
+        &mut self,
+        claim: &Claim<'_>,
+        error: &LookupError,
+        mut binding: Binding,
+    ) -> Option<Binding> {
+        let is_good = self.gate.is_good(&binding);
+        let is_deleted =
+            error.cause == Cause::Missing && binding.certificate.secret == claim.secret;
+        if !is_deleted {
+            binding.hold = is_good.then_some(Hold::Replacement(error.reason));
+            return self.gate.unless_withdrawn(binding);
+        }
+
+        if is_good && self.is_in_unreadable_file(&binding) {
+            // The deletion of such a file is no event.
+            self.recheck(self.gate.now + RECHECK);
+            return Some(binding);
+        }
+
+        // A deleted Secret has no replacement to hold back. Its grace period applies instead.
+        binding.hold = None;
+        self.gate.after_deletion(binding)
+    }
+
+    /// Whether the missing Secret of a previous certificate may be in a file that this generation
+    /// has never read.
+    fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
+        let unreadable = self.gate.store.unreadable();
+        let secret = binding.certificate.secret.as_ref();
+        let is_named = secret.is_some_and(|secret| unreadable.secrets.contains(secret));
+        binding.hold == Some(Hold::Unreadable) && (is_named || unreadable.has_manifests)
+    }
+
+    /// Reports why the Secret of a claim cannot be used, and for how long the `kept` certificates
+    /// stay.
+    fn report_fallback(&mut self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) {
+        let until = kept
+            .iter()
+            .find_map(|binding| self.gate.end_of_grace(binding));
+        let consequence = match (kept.first(), until) {
+            (None, _) => "it is not used".to_owned(),
+            (Some(_), None) => "the previous certificate stays in use".to_owned(),
+            (Some(first), Some(until)) if first.certificate.secret == claim.secret => {
+                format!("its certificate stays in use until {}", date(until))
+            }
+            (Some(_), Some(until)) => format!(
+                "the previous certificate, whose Secret was deleted, stays in use until {}",
+                date(until)
+            ),
+        };
+        if let Some(until) = until {
+            self.recheck(until);
+        }
+
+        // Deleting a file is no problem, and problems of existing files are reported for the Secret
+        // itself.
+        let mut message = format!("{}; {consequence}", error.message);
+        if matches!(claim.claimant, Claimant::PemPair) {
+            if until.is_some() {
+                self.report(claim, Severity::Info, error.reason, message);
+            }
+            return;
+        }
+
+        if !kept.is_empty() {
+            message += &format!(": {}", self.way_out(claim, error));
+        } else if error.cause == Cause::OtherHost {
+            message += ": correct the host, or get a certificate for it";
+        }
+        self.report(claim, Severity::Error, error.reason, message);
+    }
+
+    /// How to end the use of a previous certificate.
+    fn way_out(&self, claim: &Claim<'_>, error: &LookupError) -> String {
+        let Some(secret) = &claim.secret else {
+            return "correct the name of the Secret".into();
+        };
+
+        match error.cause {
+            Cause::Missing | Cause::Unusable => self.gate.advice_to_replace(secret),
+            Cause::OtherHost if claim.lists(self.host) => {
+                let replace = self.gate.advice_to_replace(secret);
+                format!("{replace}, or remove the host from spec.tls")
+            }
+            Cause::OtherHost => self.gate.advice_for_lost_name(secret),
+        }
+    }
+}
+
+/// A few names are enough for a message.
+fn names_of(pair: &KeyPair) -> String {
+    let shown: Vec<_> = pair
+        .names
+        .iter()
+        .take(MAX_SHOWN_NAMES)
+        .map(HostPattern::to_string)
+        .collect();
+    match (pair.names.len(), shown.len()) {
+        (0, _) => "it has no DNS names".to_owned(),
+        (all, few) if all > few => format!("it covers {} and {} more", shown.join(", "), all - few),
+        _ => format!("it covers {}", shown.join(", ")),
+    }
+}

@@ -1,0 +1,86 @@
+//! The check of each certificate that is served, whatever its source: would clients accept it, and
+//! would a new replica build the same chain?
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::digests::Fingerprint;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::keys::KeyPair;
+
+use super::gate::{RenewalGate, is_issued};
+use super::renewal_warnings::RenewalWarning;
+use super::validity::date;
+use crate::report::Finding;
+
+impl RenewalGate<'_> {
+    /// Reports why clients may reject `pair`, which is served from `secret`. `warning` is the one
+    /// that the gate recorded when it let the leaf pass.
+    pub(crate) fn check_for_clients(
+        &self,
+        secret: &ObjectName,
+        pair: &KeyPair,
+        warning: Option<&RenewalWarning>,
+    ) -> Option<Finding> {
+        let warning = warning.filter(|warning| warning.chain == pair.digest);
+        let flaw = Flaw::inherent(pair)
+            .or(Flaw::suspected(pair))
+            .or(warning.map(|warning| warning.flaw))?;
+        if self.accepts(secret, pair) {
+            return None;
+        }
+
+        let what = flaw.predicate();
+        let advice = self.advice_for_flaw(secret, flaw);
+        let mut message = format!("the certificate is served, but it {what}: {advice}");
+
+        // Serving such a certificate must be as loud as holding it back. A staging directory in the
+        // gateway's own settings is the operator's choice.
+        let is_chosen = flaw == Flaw::Staging && is_issued(secret);
+        if Flaw::inherent(pair).is_some() && !is_chosen {
+            return Some(Finding::error(flaw.reason(), message));
+        }
+
+        if let Some(warning) = warning
+            && warning.flaw == flaw
+        {
+            message += &format!(". The warning ends on {}", date(warning.until));
+        }
+        Some(Finding::warning(flaw.reason(), message))
+    }
+
+    /// The intermediates of `pair` that a new replica would not find in today's objects.
+    pub(crate) fn remembered_intermediates(
+        &self,
+        name: &ObjectName,
+        pair: &KeyPair,
+    ) -> Vec<Fingerprint> {
+        let Some(secret) = self.store.secret(name) else {
+            return Vec::new();
+        };
+        let Some(completion) = &secret.completion else {
+            return Vec::new();
+        };
+
+        // A previous certificate is kept with its whole chain.
+        let is_current = secret
+            .key_pair()
+            .is_some_and(|current| current.digest == pair.digest);
+        let is_downloaded = completion.has_issuer_url && self.settings.enable_ssl_chain_completion;
+        if !is_current || is_downloaded {
+            return Vec::new();
+        }
+
+        let remembered = self.store.remembered_intermediates(secret);
+        remembered.map(|ca| ca.fingerprint).collect()
+    }
+
+    /// The warning about a chain that has remembered intermediates.
+    pub(crate) fn completed_chain_warning(&self, secret: &ObjectName) -> Finding {
+        let message = format!(
+            "the chain lacks an intermediate certificate, which the gateway adds from an earlier \
+             chain: {} with the whole chain",
+            self.advice_to_replace(secret)
+        );
+        Finding::warning(Reason::ChainCompleted, message)
+    }
+}

@@ -1,0 +1,162 @@
+//! Fallbacks: what this replica serves although today's objects do not have it. That is a previous
+//! key pair, or an intermediate from an earlier chain.
+//!
+//! All replicas, old or new, must serve the same certificate for a name. So in a cluster they share
+//! their fallbacks in Secrets (`docs/adr/0079-a-hold-belongs-to-the-cluster.md`). On one machine,
+//! [`GateState`] writes them to the state directory. This module also reports those that are in
+//! neither place.
+
+mod cluster;
+mod document;
+mod entries;
+mod report;
+mod shard;
+
+use std::future::pending;
+use std::sync::Arc;
+
+use portcullis_admin::view::{FallbackKind, FallbacksInUse};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_kube::Api;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+
+use self::cluster::ClusterStorage;
+use self::document::Entry;
+use self::report::ReportBuilder;
+use super::gate_state::{GateState, Place};
+use crate::app::config::Config;
+
+/// The storage of fallbacks, and what was last reported about them.
+#[derive(Default)]
+pub(crate) struct Fallbacks {
+    /// `None` outside a pod, and while draining.
+    cluster: Option<ClusterStorage>,
+    /// The fallbacks or their storage have changed since the last [`Self::update`].
+    is_outdated: bool,
+    pub in_use: Arc<FallbacksInUse>,
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+/// Whether a new replica, or the next start, would find a fallback.
+#[derive(PartialEq, Eq)]
+enum Keeping {
+    Kept,
+    /// It is being written.
+    Pending,
+    /// The gateway is not set up to store it, for this reason.
+    Off(String),
+    Failed(String),
+}
+
+impl Fallbacks {
+    /// Starts to read the fallbacks of the other replicas in `namespace`.
+    pub fn start(&mut self, api: &Api, namespace: &str, settings: &Settings) {
+        self.cluster = Some(ClusterStorage::start(api, namespace, settings));
+        self.is_outdated = true;
+    }
+
+    /// A draining generation follows no objects, so it would store holds that have ended.
+    pub fn stop(&mut self) {
+        self.cluster = None;
+    }
+
+    /// Whether the first snapshot would have the fallbacks of the other replicas.
+    pub fn is_read(&self, settings: &Settings) -> bool {
+        !settings.keep_objects || self.cluster.as_ref().is_none_or(ClusterStorage::is_read)
+    }
+
+    /// Waits for news from the Secrets.
+    pub async fn changed(&mut self) {
+        match &self.cluster {
+            Some(cluster) => cluster.changed().await,
+            None => pending().await,
+        }
+        self.is_outdated = true;
+    }
+
+    /// Offers the fallbacks that other replicas have stored to the next compile.
+    pub fn adopt(&mut self, gate: &GateState, config: &mut Config, settings: &Settings) {
+        if settings.keep_objects
+            && let Some(cluster) = &mut self.cluster
+        {
+            cluster.adopt(gate, config);
+        }
+    }
+
+    /// Notes that a compile may have changed the fallbacks or their owners.
+    pub fn mark_outdated(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Stores and reports the current fallbacks. Only a generation that serves may call this.
+    pub fn update(&mut self, gate: &GateState, config: &Config, settings: &Settings) {
+        if !std::mem::take(&mut self.is_outdated) {
+            return;
+        }
+
+        if let Some(cluster) = &mut self.cluster {
+            // Switching the copies off also removes the existing ones.
+            let nothing = GateState::default();
+            let shared = if settings.keep_objects {
+                gate
+            } else {
+                &nothing
+            };
+            cluster.store(shared, &config.store);
+        }
+
+        let (in_use, diagnostics) = self.report(gate, config, settings).finish();
+        self.in_use = Arc::new(in_use);
+        self.diagnostics = diagnostics;
+    }
+
+    fn report(&self, gate: &GateState, config: &Config, settings: &Settings) -> ReportBuilder {
+        let mut report = ReportBuilder::default();
+
+        for (place, binding) in gate.places() {
+            let is_for_backends = matches!(&place, Place::Listener(id) if id.is_empty());
+            if binding.missing_since.is_some() && !is_for_backends {
+                let keeping = Keeping::Off("its Secret was deleted".into());
+                report.add(&binding.certificate, FallbackKind::Deleted, keeping);
+            } else if binding.hold.is_some() {
+                let entry = entries::of_hold(&config.store, place, binding);
+                let keeping = self.keeping(entry.as_ref(), gate, settings);
+                report.add(&binding.certificate, FallbackKind::Held, keeping);
+            }
+        }
+
+        for chain in config.compiled.completed_chains.values().flatten() {
+            let Some(secret) = &chain.certificate.secret else {
+                continue;
+            };
+            for intermediate in &chain.remembered {
+                let entry = entries::of_intermediate(&secret.namespace, *intermediate);
+                let keeping = self.keeping(Some(&entry), gate, settings);
+                report.add(&chain.certificate, FallbackKind::Completed, keeping);
+            }
+        }
+        report
+    }
+
+    /// `entry` is the form of the fallback in the cluster, if it has one.
+    fn keeping(&self, entry: Option<&Entry>, gate: &GateState, settings: &Settings) -> Keeping {
+        if !settings.keep_objects {
+            return Keeping::Off("keep-objects is false".into());
+        }
+
+        if settings.source == Source::Kubernetes {
+            return match (&self.cluster, entry) {
+                (Some(cluster), Some(entry)) => cluster.keeping(entry),
+                (Some(_), None) => Keeping::Failed("the owner of its Secret is unknown".into()),
+                (None, _) => Keeping::Off("the variable POD_NAMESPACE is not set".into()),
+            };
+        }
+
+        match (&settings.state_dir, gate.store_error()) {
+            (None, _) => Keeping::Off("state-dir is not set".into()),
+            (Some(_), Some(error)) => Keeping::Failed(error.to_owned()),
+            (Some(_), None) => Keeping::Kept,
+        }
+    }
+}

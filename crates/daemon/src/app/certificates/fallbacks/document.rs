@@ -1,0 +1,179 @@
+//! The content of one Secret with fallbacks, and the budget of each namespace in it.
+//!
+//! Other versions read this format, so the meaning of a field must never change.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use portcullis_base::clock::Timestamp;
+use portcullis_base::text::SecretText;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::app::certificates::gate_state::SavedHold;
+
+/// The number of Secrets. A Role lists their names, so it is fixed.
+pub(super) const SHARDS: usize = 16;
+/// The API server accepts 1 MiB of data in a Secret.
+const MAX_BYTES: usize = 1_000_000;
+
+/// Fallbacks, each with its certificates and key in PEM.
+pub(super) type Entries = BTreeMap<Entry, Arc<SecretText>>;
+
+/// One thing that a replica serves although today's objects do not have it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Entry {
+    Held(Held),
+    /// A CA certificate that completes chains of the namespace.
+    Intermediate {
+        namespace: String,
+        content: String,
+    },
+}
+
+/// A previous key pair, at one host or listener.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Held {
+    pub secret: (String, String),
+    /// The digest of the chain, by which entries share their PEM text.
+    pub content: String,
+    /// Empty for the default certificate, and for listeners.
+    pub host: String,
+    pub listener: Option<String>,
+    pub ingress: Option<(String, String)>,
+    pub hold: SavedHold,
+    pub was_listed: bool,
+    /// When the namespace was created. One that is created again has another time.
+    pub owner_since: Timestamp,
+}
+
+/// The JSON form. `E` is [`Entry`], or any value while it is read.
+#[derive(Serialize, Deserialize)]
+struct Document<E> {
+    entries: Vec<E>,
+    /// By the `content` of entries.
+    pem: BTreeMap<String, Arc<SecretText>>,
+}
+
+impl Entry {
+    fn content(&self) -> &str {
+        match self {
+            Self::Held(Held { content, .. }) | Self::Intermediate { content, .. } => content,
+        }
+    }
+
+    /// The namespace whose budget it takes: the one that chose to serve it.
+    fn namespace(&self) -> &str {
+        match self {
+            Self::Held(held) => &held.ingress.as_ref().unwrap_or(&held.secret).0,
+            Self::Intermediate { namespace, .. } => namespace,
+        }
+    }
+
+    /// The Secret that has it. A namespace spreads over all, and the hosts of a key stay together.
+    pub fn shard(&self) -> usize {
+        let hash = digest(&SHA256, self.content().as_bytes());
+        hash.as_ref()
+            .first()
+            .map_or(0, |byte| usize::from(*byte) % SHARDS)
+    }
+}
+
+pub(super) fn encode(entries: &Entries) -> Zeroizing<Vec<u8>> {
+    let pem = entries
+        .iter()
+        .map(|(entry, pem)| (entry.content().to_owned(), pem.clone()));
+    let document = Document {
+        entries: entries.keys().collect(),
+        pem: pem.collect(),
+    };
+
+    // Serializing plain values cannot fail.
+    Zeroizing::new(serde_json::to_vec(&document).unwrap_or_default())
+}
+
+/// Returns `None` if the document is damaged. Skips the entries of later versions.
+pub(super) fn decode(json: &[u8]) -> Option<Entries> {
+    let document: Document<serde_json::Value> = serde_json::from_slice(json).ok()?;
+
+    let mut entries = Entries::new();
+    for value in document.entries {
+        if let Ok(entry) = serde_json::from_value::<Entry>(value)
+            && let Some(pem) = document.pem.get(entry.content())
+        {
+            entries.insert(entry, pem.clone());
+        }
+    }
+    Some(entries)
+}
+
+/// What one namespace takes of a Secret.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Usage {
+    bytes: usize,
+    /// The bytes of each PEM text with its entries, by `content`.
+    contents: BTreeMap<String, usize>,
+}
+
+/// Removes entries until the rest fits into a Secret.
+///
+/// They are always those of the namespace that takes the most. So a namespace can use what the
+/// others leave, but never displaces one that is within an equal share. All replicas remove the
+/// same entries.
+pub(super) fn fit(entries: &mut Entries) {
+    let mut by_namespace = BTreeMap::<String, Usage>::new();
+    for (entry, pem) in entries.iter() {
+        let usage = by_namespace
+            .entry(entry.namespace().to_owned())
+            .or_default();
+        let mut bytes = encoded_length(entry);
+        if !usage.contents.contains_key(entry.content()) {
+            bytes += pem_length(entry, pem);
+        }
+        usage.bytes += bytes;
+        *usage
+            .contents
+            .entry(entry.content().to_owned())
+            .or_default() += bytes;
+    }
+
+    let mut total: usize = by_namespace.values().map(|usage| usage.bytes).sum();
+    let mut largest_first: BinaryHeap<_> = by_namespace
+        .into_iter()
+        .map(|(name, usage)| (usage, name))
+        .collect();
+    let mut removed = Vec::new();
+    while total > MAX_BYTES
+        && let Some((mut usage, namespace)) = largest_first.pop()
+        && let Some((content, bytes)) = usage.contents.pop_last()
+    {
+        total -= bytes;
+        usage.bytes -= bytes;
+        removed.push((namespace.clone(), content));
+        largest_first.push((usage, namespace));
+    }
+
+    removed.sort();
+    entries.retain(|entry, _| {
+        let key = (entry.namespace(), entry.content());
+        removed
+            .binary_search_by_key(&key, |(namespace, content)| (namespace, content))
+            .is_err()
+    });
+}
+
+/// The bytes of an entry, with the comma after it.
+fn encoded_length(entry: &Entry) -> usize {
+    serde_json::to_vec(entry).map_or(0, |json| json.len() + 1)
+}
+
+/// The bytes of a PEM text with its name. JSON writes a line break as two bytes.
+fn pem_length(entry: &Entry, pem: &str) -> usize {
+    const PUNCTUATION: usize = r#""":"","#.len();
+    entry.content().len() + pem.len() + pem.lines().count() + PUNCTUATION
+}

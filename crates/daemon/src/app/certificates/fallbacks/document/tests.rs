@@ -1,0 +1,101 @@
+use proptest::prelude::*;
+
+use super::*;
+
+/// The PEM text of an RSA key of 4,096 bits, with a leaf and two intermediates.
+const LARGE_PAIR: usize = 9_500;
+
+fn held(namespace: &str, number: usize, pem_bytes: usize) -> (Entry, Arc<SecretText>) {
+    let name = format!("a-site-with-a-rather-long-name-{number}");
+    let content = digest(&SHA256, format!("{namespace}/{number}").as_bytes());
+    let entry = Entry::Held(Held {
+        secret: (namespace.into(), name.clone()),
+        content: data_encoding::HEXLOWER.encode(content.as_ref()),
+        host: format!("{name}.example.com"),
+        listener: None,
+        ingress: Some((namespace.into(), name)),
+        hold: SavedHold::Replacement,
+        was_listed: true,
+        owner_since: Timestamp::from_unix(1_700_000_000),
+    });
+    let pem = ("A".repeat(64) + "\n").repeat(pem_bytes / 65);
+    (entry, Arc::new(pem.into()))
+}
+
+/// What remains of `all` in each Secret, which must have a size that the API server accepts.
+fn stored(all: impl Iterator<Item = (Entry, Arc<SecretText>)>) -> Vec<Entry> {
+    let mut shards = vec![Entries::new(); SHARDS];
+    for (entry, pem) in all {
+        shards[entry.shard()].insert(entry, pem);
+    }
+
+    let mut stored = Vec::new();
+    for mut shard in shards {
+        fit(&mut shard);
+        let json = encode(&shard);
+        assert!(json.len() <= 1 << 20, "{} bytes", json.len());
+        stored.extend(decode(&json).unwrap().into_keys());
+    }
+    stored
+}
+
+#[test]
+fn a_thousand_large_holds_fit_in_one_namespace_or_in_many() {
+    let in_one = (0..1000).map(|number| held("shop", number, LARGE_PAIR));
+    assert_eq!(stored(in_one).len(), 1000);
+
+    let in_many = (0..1000).map(|number| held(&format!("team-{number}"), 0, LARGE_PAIR));
+    assert_eq!(stored(in_many).len(), 1000);
+}
+
+#[test]
+fn a_namespace_beyond_its_budget_displaces_no_other() {
+    for (count, pem_bytes) in [(4000, LARGE_PAIR), (200, 250_000)] {
+        // These names sort before and after that of the modest namespace.
+        let greedy = ["a", "z"]
+            .into_iter()
+            .flat_map(|namespace| (0..count).map(move |number| held(namespace, number, pem_bytes)));
+        let modest = (0..200).map(|number| held("modest", number, LARGE_PAIR));
+
+        let stored = stored(greedy.chain(modest));
+        let of = |namespace| {
+            stored
+                .iter()
+                .filter(|entry| entry.namespace() == namespace)
+                .count()
+        };
+        assert_eq!(of("modest"), 200);
+        assert!((1..count).contains(&of("a")) && (1..count).contains(&of("z")));
+    }
+}
+
+#[test]
+fn the_first_format_is_read_and_entries_of_later_versions_are_skipped() {
+    let held = r#"{"kind":"held","secret":["shop","tls"],"content":"ab","host":"shop.example","listener":null,"ingress":["shop","web"],"hold":"replacement","was_listed":true,"owner_since":7}"#;
+    let intermediate = r#"{"kind":"intermediate","namespace":"shop","content":"cd"}"#;
+    let document =
+        |entries: &str| format!(r#"{{"entries":[{entries}],"pem":{{"ab":"pair","cd":"issuer"}}}}"#);
+
+    let later = document(&format!(r#"{held},{{"kind":"later"}},{intermediate}"#));
+    let entries = decode(later.as_bytes()).unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&encode(&entries)),
+        document(&format!("{held},{intermediate}"))
+    );
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_document_yields_at_most_its_entries(at in any::<prop::sample::Index>(), byte: u8, is_cut: bool) {
+        let entries = Entries::from([held("shop", 1, 200), held("shop", 2, 200)]);
+        let mut json = encode(&entries).to_vec();
+        let at = at.index(json.len());
+        if is_cut {
+            json.truncate(at);
+            prop_assert!(decode(&json).is_none());
+        } else {
+            json[at] = byte;
+            prop_assert!(decode(&json).is_none_or(|read| read.len() <= entries.len()));
+        }
+    }
+}

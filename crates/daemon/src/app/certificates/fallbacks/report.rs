@@ -1,0 +1,90 @@
+//! Reports the fallbacks in use, and which of them a new replica would not serve.
+
+use std::collections::BTreeMap;
+
+use portcullis_admin::view::{Fallback, FallbackKind, FallbacksInUse};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_certs::map::ServedCertificate;
+use portcullis_store::objects::{Kind, ObjectName};
+
+use super::Keeping;
+
+/// Limit for the errors about single completed chains. The metric has all of them.
+const MAX_REPORTED_CHAINS: usize = 256;
+
+/// Collects the fallbacks of all hosts and listeners.
+#[derive(Default)]
+pub(super) struct ReportBuilder {
+    in_use: FallbacksInUse,
+    /// The Secrets whose previous certificate is not stored, with the cause.
+    lost_holds: BTreeMap<ObjectName, String>,
+    /// The same for Secrets with a remembered intermediate.
+    lost_chains: BTreeMap<ObjectName, String>,
+}
+
+impl ReportBuilder {
+    pub fn add(&mut self, certificate: &ServedCertificate, kind: FallbackKind, keeping: Keeping) {
+        let Some(secret) = &certificate.secret else {
+            return;
+        };
+
+        // A certificate is only kept if that holds for all its places.
+        let key = (secret.clone(), certificate.pair.digest);
+        let fallback = self
+            .in_use
+            .entry(key)
+            .or_insert(Fallback { kind, kept: true });
+        fallback.kept &= keeping == Keeping::Kept;
+
+        match (kind, keeping) {
+            (FallbackKind::Completed, Keeping::Failed(cause) | Keeping::Off(cause)) => {
+                self.lost_chains.insert(secret.clone(), cause);
+            }
+            // A hold is an error already. Only a failure to store it is news to the operator.
+            (FallbackKind::Held, Keeping::Failed(cause)) => {
+                self.lost_holds.insert(secret.clone(), cause);
+            }
+            _ => {}
+        }
+    }
+
+    pub fn finish(self) -> (FallbacksInUse, Vec<Diagnostic>) {
+        let mut diagnostics = Vec::from_iter(lost_holds(&self.lost_holds));
+
+        for (secret, cause) in self.lost_chains.iter().take(MAX_REPORTED_CHAINS) {
+            let message = format!(
+                "a new replica would serve the chain of Secret {secret} without its intermediate \
+                 certificate ({cause}): provide the whole chain before the next rollout or start"
+            );
+            let object = ObjectRef::new(Kind::Secret, secret);
+            diagnostics.push(Diagnostic::new(
+                Severity::Error,
+                object,
+                "",
+                Reason::FallbackNotKept,
+                message,
+            ));
+        }
+        (self.in_use, diagnostics)
+    }
+}
+
+/// One error for all, because they mostly have one cause, such as a missing permission.
+fn lost_holds(all: &BTreeMap<ObjectName, String>) -> Option<Diagnostic> {
+    let (secret, cause) = all.first_key_value()?;
+    let others = match all.len() - 1 {
+        0 => String::new(),
+        count => format!(" and of {count} more"),
+    };
+
+    let message = format!(
+        "A new replica would not serve the previous certificate of Secret {secret}{others}: \
+         {cause}. Repair the held renewals before the next rollout or start."
+    );
+    Some(Diagnostic::general(
+        Severity::Error,
+        "",
+        Reason::FallbackNotKept,
+        message,
+    ))
+}

@@ -1,0 +1,261 @@
+//! The task that follows one Secret with fallbacks, and makes it contain those of this replica.
+//!
+//! There is no leader: a replica that holds a certificate may be the only one that has it. Each
+//! adds what it serves, and removes what it does not. They agree, because each also adopts what the
+//! others have stored.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use portcullis_kube::{ApiError, ApiObject, Retries, SecretDocument, WatchEvent};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::document::{self, Entries, Entry};
+use crate::runtime::wait_until;
+
+/// Changes within this time share one write. A random part lets one replica write first.
+const PAUSE: Duration = Duration::from_millis(50);
+/// How long the entry of another replica stays although this one does not serve it. This one may
+/// not have seen the renewal yet.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a new replica waits for a Secret that it cannot read.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// When a write is checked again if the watch does not report its result.
+const CONFIRMATION: Duration = Duration::from_secs(2);
+
+/// What the control loop knows of one Secret.
+#[derive(Default)]
+pub(super) struct ShardState {
+    /// The start need not wait for it any more.
+    pub is_settled: bool,
+    pub stored: Entries,
+    /// The entries of this replica for which there is no room.
+    pub over_budget: Vec<Entry>,
+    /// Why the Secret cannot be read or written.
+    pub error: Option<String>,
+}
+
+/// The Secret as the watch last reported it.
+#[derive(PartialEq)]
+enum Observed {
+    /// It must not be written, because it is unread or not ours.
+    Unusable,
+    Absent,
+    Present {
+        version: String,
+        is_damaged: bool,
+    },
+}
+
+pub(super) struct Shard {
+    secret: SecretDocument,
+    /// The entries of this replica. `None` until it serves.
+    wanted: watch::Receiver<Option<Entries>>,
+    state: watch::Sender<ShardState>,
+    /// Wakes the control loop after a change of `state`.
+    changed: Rc<Notify>,
+    observed: Observed,
+    /// When each stored entry is removed, unless this replica serves it then.
+    removals: BTreeMap<Entry, Instant>,
+    /// When the Secret is next compared with `wanted`.
+    due: Option<Instant>,
+    retries: Retries,
+}
+
+impl Shard {
+    pub fn new(
+        secret: SecretDocument,
+        wanted: watch::Receiver<Option<Entries>>,
+        state: watch::Sender<ShardState>,
+        changed: Rc<Notify>,
+    ) -> Self {
+        Self {
+            secret,
+            wanted,
+            state,
+            changed,
+            observed: Observed::Unusable,
+            removals: BTreeMap::new(),
+            due: None,
+            retries: Retries::default(),
+        }
+    }
+
+    /// Runs until the control loop drops its end.
+    pub async fn run(mut self) {
+        let mut watch = self.secret.watch();
+        let start_timeout = Instant::now() + START_TIMEOUT;
+
+        loop {
+            let is_settled = self.state.borrow().is_settled;
+            tokio::select! {
+                event = watch.next() => self.follow(event),
+                alive = self.wanted.changed() => {
+                    if alive.is_err() {
+                        return;
+                    }
+                    self.schedule_soon();
+                }
+                () = wait_until(self.due) => self.reconcile().await,
+                () = sleep_until(start_timeout), if !is_settled => {
+                    self.report(|state| state.is_settled = true);
+                }
+            }
+        }
+    }
+
+    fn follow(&mut self, event: WatchEvent<'_>) {
+        match event {
+            WatchEvent::Page(page) => self.observe(page.objects.first()),
+            WatchEvent::Applied(secret) => self.observe(Some(&secret)),
+            WatchEvent::Deleted(_) => self.observe(None),
+            WatchEvent::Failed(error) => {
+                // Waiting does not help against a missing permission.
+                let is_forbidden = matches!(error, ApiError::Refused { code: 403, .. });
+                self.observed = Observed::Unusable;
+                self.report_error(format!("cannot read Secret {}: {error}", self.secret.name));
+                if is_forbidden && !self.state.borrow().is_settled {
+                    self.report(|state| state.is_settled = true);
+                }
+            }
+            WatchEvent::Opened | WatchEvent::Idle | WatchEvent::Confirmed(_) => {}
+        }
+    }
+
+    /// Takes the current version of the Secret, or its absence.
+    fn observe(&mut self, secret: Option<&ApiObject<'_>>) {
+        let mut stored = None;
+        let mut error = None;
+        self.observed = match secret {
+            None => Observed::Absent,
+            // Only the right type keeps other objects from referring to the keys.
+            Some(secret) if secret.document.text_at(["type"]) != Some(self.secret.secret_type) => {
+                error = Some(format!(
+                    "Secret {} has another type: delete it",
+                    self.secret.name
+                ));
+                Observed::Unusable
+            }
+            Some(secret) => {
+                let json = self.secret.content_of(secret).unwrap_or_default();
+                stored = document::decode(&json);
+                Observed::Present {
+                    version: secret.version().to_owned(),
+                    is_damaged: stored.is_none(),
+                }
+            }
+        };
+
+        self.report(|state| {
+            state.is_settled = true;
+            state.stored = stored.unwrap_or_default();
+            state.error = error;
+        });
+        self.schedule_soon();
+    }
+
+    /// Writes the Secret if it differs from what it should contain.
+    async fn reconcile(&mut self) {
+        self.due = None;
+        if self.observed == Observed::Unusable {
+            return;
+        }
+        let Some(next) = self.next_entries() else {
+            return;
+        };
+
+        // A damaged document can still contain keys, so it is replaced too.
+        let is_damaged = matches!(
+            self.observed,
+            Observed::Present {
+                is_damaged: true,
+                ..
+            }
+        );
+        if !is_damaged && next.keys().eq(self.state.borrow().stored.keys()) {
+            return;
+        }
+
+        match self.write(&next).await {
+            // The watch reports the result, whether this write or another one has won.
+            Ok(()) => {
+                self.retries.reset();
+                self.schedule(Instant::now() + CONFIRMATION);
+            }
+            Err(error) => {
+                let delay = self.retries.delay_after(&error);
+                self.due = Some(Instant::now() + delay);
+                self.report_error(format!("cannot write Secret {}: {error}", self.secret.name));
+            }
+        }
+    }
+
+    /// The entries of this replica, and those of others whose time is not over. `None` until this
+    /// replica serves.
+    fn next_entries(&mut self) -> Option<Entries> {
+        let wanted = self.wanted.borrow().clone()?;
+        let now = Instant::now();
+
+        // The key of an own hold is removed as soon as that has ended.
+        let mut removals: BTreeMap<_, _> =
+            wanted.keys().map(|entry| (entry.clone(), now)).collect();
+        let mut next = wanted.clone();
+        let mut first_removal = None;
+        for (entry, pem) in &self.state.borrow().stored {
+            if wanted.contains_key(entry) {
+                continue;
+            }
+            let at = self.removals.get(entry).copied().unwrap_or(now + PATIENCE);
+            removals.insert(entry.clone(), at);
+            if now < at {
+                next.insert(entry.clone(), pem.clone());
+                first_removal = Some(first_removal.map_or(at, |first| at.min(first)));
+            }
+        }
+        self.removals = removals;
+        self.due = first_removal;
+
+        document::fit(&mut next);
+        let over_budget: Vec<_> = wanted
+            .into_keys()
+            .filter(|entry| !next.contains_key(entry))
+            .collect();
+        if over_budget != self.state.borrow().over_budget {
+            self.report(|state| state.over_budget = over_budget);
+        }
+        Some(next)
+    }
+
+    async fn write(&self, entries: &Entries) -> Result<(), ApiError> {
+        // A new Secret starts empty. The permission to create Secrets alone must not leave a key
+        // that the gateway cannot remove.
+        let (json, version) = match &self.observed {
+            Observed::Present { version, .. } => {
+                (document::encode(entries), Some(version.as_str()))
+            }
+            Observed::Absent | Observed::Unusable => (document::encode(&Entries::new()), None),
+        };
+        self.secret.write(&json, version).await.map(drop)
+    }
+
+    fn schedule_soon(&mut self) {
+        self.schedule(Instant::now() + PAUSE.mul_f64(1.0 + 2.0 * fastrand::f64()));
+    }
+
+    fn schedule(&mut self, at: Instant) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+
+    fn report_error(&self, error: String) {
+        if self.state.borrow().error.as_ref() != Some(&error) {
+            self.report(|state| state.error = Some(error));
+        }
+    }
+
+    fn report(&self, change: impl FnOnce(&mut ShardState)) {
+        self.state.send_modify(change);
+        self.changed.notify_one();
+    }
+}
