@@ -65,6 +65,9 @@ tests:
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="e",verdict="revocation_announced"}', values: 1x60 }
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="f",verdict="renewal_overdue"}', values: 1x60 }
   - { series: 'portcullis_certificate_held{namespace="shop",secret_name="g",reason="StagingCertificate"}', values: 1x60 }
+  - { series: 'portcullis_certificate_not_kept{namespace="shop",secret_name="g",fallback="held"}', values: 1x60 }
+  - { series: 'portcullis_certificate_rejected{namespace="shop",secret_name="h",reason="StagingCertificate"}', values: 1x60 }
+  - { series: 'portcullis_certificate_rejected{namespace="shop",secret_name="b",reason="CertificateExpired"}', values: 1x60 }
   - { series: 'portcullis_expiry_time_seconds{kind="client_ca",namespace="shop",name="soon"}', values: 7200x60 }
   - { series: 'portcullis_expiry_warning_time_seconds{kind="client_ca",namespace="shop",name="soon"}', values: 600x60 }
   - { series: 'portcullis_expiry_time_seconds{kind="client_ca",namespace="shop",name="later"}', values: 90000x60 }
@@ -92,6 +95,16 @@ tests:
     exp_alerts:
     - exp_labels: { severity: critical, namespace: shop, secret_name: g, reason: StagingCertificate }
       exp_annotations: { summary: "The renewal of Secret shop/g is held (StagingCertificate)" }
+  - alertname: PortcullisCertificateNotKept
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, namespace: shop, secret_name: g, fallback: held }
+      exp_annotations: { summary: "A new pod would not serve the held certificate of Secret shop/g" }
+  - alertname: PortcullisCertificateRejected
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: critical, namespace: shop, secret_name: h, reason: StagingCertificate }
+      exp_annotations: { summary: "Clients reject what is served for Secret shop/h (StagingCertificate)" }
   - alertname: PortcullisTrustExpires
     eval_time: 1h
     exp_alerts:

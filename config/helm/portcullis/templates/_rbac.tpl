@@ -51,8 +51,12 @@ subjects: [{{ include "portcullis.subject" .root }}]
 {{- $_ := set $own "portcullis-udp" (printf "%s-udp" $fullname) -}}
 {{- $election := include "portcullis.electionID" .root -}}
 {{- $_ := set $own "portcullis-leader" $election -}}
-{{- /* The gateway derives the name of this Secret in the same way. */ -}}
-{{- $_ := set $own "portcullis-admission" (printf "%s-admission" (trimSuffix "-leader" $election)) -}}
+{{- /* The gateway derives the names of these Secrets in the same way. */ -}}
+{{- $installation := trimSuffix "-leader" $election -}}
+{{- $_ := set $own "portcullis-admission" (printf "%s-admission" $installation) -}}
+{{- range until 16 -}}
+{{- $_ := set $own (printf "portcullis-fallbacks-%02d" .) (printf "%s-fallbacks-%02d" $installation .) -}}
+{{- end -}}
 {{- range splitList "\n---\n" (.root.Files.Get "files/rbac.yaml") -}}
 {{- $object := fromYaml . -}}
 {{- if eq $object.kind $.kind -}}
