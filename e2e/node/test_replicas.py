@@ -80,6 +80,21 @@ class Replicas(Case):
         self.assert_fails(WAIT, "CandidateExpired", "expired on 2020-03-01")
         self.assertEqual(self.release.serials(), [previous] * 2)
 
+    def test_a_bad_renewal_and_a_rollout_lose_no_handshake(self) -> None:
+        previous = self.rotate()
+        self.addCleanup(self.rotate)
+        with lossless_load(BALANCER) as load:
+            shop.rotate(expired=True)
+            eventually("the stored hold", lambda: "keeps it" in attempt("kubectl portcullis certs").stdout)
+            with replacing(self.release.selection):
+                run(f"kubectl -n {NAMESPACE} rollout restart deployment/portcullis")
+        self.assertEqual(self.release.serials(), [previous] * 2)
+        report(f"{len(load.requests())} requests")
+
+        with replacing(self.release.selection):
+            run(f"kubectl delete pods {self.release.selection} --wait=false")
+        self.assertEqual(self.release.serials(), [previous] * 2)
+
     def test_replicas_agree(self) -> None:
         self.rotate()
         for command, part in {

@@ -87,6 +87,28 @@ impl Gateway {
         gateway
     }
 
+    /// Starts the program in the variable `EARLIER_PROGRAM` as a pod of `namespace`. A clone need
+    /// not have that program, so the default is this one outside a pod, where it shares no
+    /// fallbacks either.
+    pub fn start_earlier_release(kubeconfig: &Path, namespace: &str, arguments: &[&str]) -> Self {
+        let Some(program) = std::env::var_os("EARLIER_PROGRAM") else {
+            return Self::start(kubeconfig, arguments);
+        };
+
+        let ports = ports::free();
+        let https = format!("--https-port={}", ports[1]);
+        let mut command = Command::new(program);
+        command.arg("serve").env("POD_NAMESPACE", namespace);
+        let gateway = Self::spawn(
+            command,
+            kubeconfig,
+            &ours(ports, &[&[&*https], arguments].concat()),
+            ports,
+        );
+        gateway.wait_until_ready();
+        gateway
+    }
+
     /// Uses these ports for HTTP and the admin port. The settings contain the HTTPS port.
     pub fn start_on(kubeconfig: &Path, ports: [u16; 3], arguments: &[&str]) -> Self {
         Self::launch("serve", kubeconfig, &ours(ports, arguments), ports, &[])
@@ -125,16 +147,25 @@ impl Gateway {
         command: &str,
         kubeconfig: &Path,
         arguments: &[String],
-        [http, https, admin]: [u16; 3],
+        ports: [u16; 3],
         variables: &[(&str, &str)],
+    ) -> Self {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        program.arg(command).envs(variables.iter().copied());
+        Self::spawn(program, kubeconfig, arguments, ports)
+    }
+
+    fn spawn(
+        mut command: Command,
+        kubeconfig: &Path,
+        arguments: &[String],
+        [http, https, admin]: [u16; 3],
     ) -> Self {
         let log = kubeconfig.with_file_name(format!("gateway-{admin}.log"));
         let file = File::create(&log).unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_portcullis"))
-            .arg(command)
+        let child = command
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
             .args(arguments)
-            .envs(variables.iter().copied())
             .stdout(file.try_clone().unwrap())
             .stderr(file)
             .spawn()
@@ -161,8 +192,16 @@ impl Gateway {
 
     /// Sends a GET over HTTPS with `host` as SNI and Host. Trusts only `authority`.
     pub fn https(&self, authority: &Authority, host: &str) -> Result<Answer, String> {
+        self.https_trusting(authority.der(), host)
+    }
+
+    pub fn https_trusting(
+        &self,
+        root: CertificateDer<'static>,
+        host: &str,
+    ) -> Result<Answer, String> {
         let mut roots = RootCertStore::empty();
-        roots.add(authority.der()).unwrap();
+        roots.add(root).unwrap();
         let config = ClientConfig::builder_with_provider(Arc::new(
             rustls::crypto::aws_lc_rs::default_provider(),
         ))

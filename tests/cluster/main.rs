@@ -23,6 +23,7 @@ mod differential;
 mod gateway_api;
 mod gateway_status;
 mod hbone;
+mod holds;
 mod ingress_nginx;
 mod notices;
 mod object_cache;

@@ -2,10 +2,13 @@
 //! gateway runs, after a restart, after a crash, and after a stop and start. The judge is a client
 //! that verifies.
 
+mod advice;
 mod chains;
 mod issuers;
 mod moves;
+mod new_replicas;
 mod sites;
+mod withdrawals;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -20,6 +23,8 @@ use crate::gateway::Gateway;
 use sites::{Pki, SOURCES, Source, leaf_of, through_interruptions, verified};
 
 const DAY: i64 = 24 * 3600;
+const NOT_KEPT: &str = "portcullis_certificate_not_kept";
+const REJECTED: &str = "portcullis_certificate_rejected";
 const HELD: &str = "state/held-certificates.json";
 
 /// Each source gets a good certificate, and then the result of `renewal` for its host.
@@ -81,11 +86,37 @@ fn until_held(gateway: &Gateway, reason: &str) {
     });
 }
 
+/// Waits until the series of `metric` that contain `label` are those of `count` Secrets.
+#[track_caller]
+fn until_series(gateway: &Gateway, metric: &str, label: &str, count: usize) {
+    eventually(metric, || {
+        let text = gateway.admin("/metrics");
+        let all: Vec<_> = text
+            .lines()
+            .filter(|line| line.starts_with(&format!("{metric}{{")))
+            .collect();
+        let is_done = all.len() == count && all.iter().all(|line| line.contains(label));
+        is_done
+            .then_some(())
+            .ok_or_else(|| format!("{all:#?}\n{:#}", gateway.api("problems")))
+    });
+}
+
+/// The messages of the diagnostics with this severity.
+fn messages(gateway: &Gateway, severity: &str) -> Vec<String> {
+    let answer = gateway.api("diagnostics");
+    let all = answer["diagnostics"].as_array().unwrap().iter();
+    all.filter(|diagnostic| diagnostic["severity"] == severity)
+        .map(|diagnostic| diagnostic["message"].as_str().unwrap().to_owned())
+        .collect()
+}
+
 fn assert_held(pki: &Pki, settings: &str, reason: &str, renewal: impl Fn(&str) -> PemPair) {
     let (gateway, old, _) = renewed(pki, settings, renewal);
     let gateway = through_interruptions(gateway, |gateway, when| {
         until_held(gateway, reason);
         assert_serves(gateway, pki, &old, when);
+        until_series(gateway, NOT_KEPT, "", 0);
         let problems = gateway.api("problems").to_string();
         assert!(
             SOURCES
@@ -281,5 +312,6 @@ fn keep_objects_false_writes_no_key_and_ends_holds_with_a_stop() {
     gateway.restart();
     assert_serves(&gateway, &pki, &old, "after a restart");
     assert!(!gateway.path(HELD).exists());
+    until_series(&gateway, NOT_KEPT, "held", SOURCES.len());
     until_served(&gateway.stop_and_start(), &staging, &new);
 }

@@ -1,11 +1,13 @@
 //! Chains complete themselves.
 
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::PemPair;
+use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
 
-use super::sites::{Pki, ingress, leaf_of, setup, through_interruptions, verified};
-use super::{assert_serves, has_keys, renewed, until_held, until_served};
+use super::sites::{self, Pki, SOURCES, ingress, leaf_of, setup, through_interruptions, verified};
+use super::{
+    NOT_KEPT, assert_serves, has_keys, messages, renewed, until_held, until_series, until_served,
+};
 use crate::manifests::secret;
 
 #[test]
@@ -17,7 +19,8 @@ fn from_the_previous_chain() {
     until_served(&gateway, &pki.root, &new);
     let gateway = through_interruptions(gateway, |gateway, when| {
         assert_serves(gateway, &pki, &new, when);
-        assert_eq!(gateway.reasons(), [""; 0], "{when}");
+        assert_eq!(gateway.reasons(), ["ChainCompleted"; 5], "{when}");
+        until_series(gateway, NOT_KEPT, "", 0);
     });
     assert!(!has_keys(&gateway));
 }
@@ -65,6 +68,11 @@ fn from_a_file_beside_the_leaf_that_comes_later() {
         gateway.write(name, &pair.chain_pem);
         eventually(name, || verified(&gateway, &pki.root.pem(), "shop.example"));
         assert_eq!(gateway.reasons(), [""; 0], "{name}");
+
+        std::fs::remove_file(gateway.path(&format!("manifests/{name}"))).unwrap();
+        eventually("the chain depends on memory", || {
+            gateway.reasons() == ["ChainCompleted"]
+        });
     }
 }
 
@@ -103,4 +111,116 @@ fn from_the_url_of_the_issuer_if_the_flag_and_the_address_rules_allow_it() {
     gateway.apply(allowed);
     until_served(&gateway, &pki.root, &new);
     assert_eq!(server.lines(), ["GET /second.der"]);
+}
+
+#[test]
+fn a_chain_from_memory_is_an_error_if_the_next_start_would_lack_it() {
+    let pki = Pki::new();
+    let (gateway, _, new) = renewed(&pki, "keep-objects: false", |host| {
+        pki.first.leaf(&[host]).issue().without_chain()
+    });
+    until_served(&gateway, &pki.root, &new);
+    until_series(&gateway, NOT_KEPT, "completed", SOURCES.len());
+    let errors = messages(&gateway, "error");
+    assert_eq!(errors.len(), SOURCES.len(), "{errors:#?}");
+    assert!(
+        errors
+            .iter()
+            .all(|message| message.contains("keep-objects is false"))
+    );
+
+    // With one whole chain in the namespace, a new replica can complete all others.
+    let whole = pki.first.leaf(&["other.example"]).issue();
+    gateway.write("other.yaml", &secret("other", &whole));
+    until_series(&gateway, NOT_KEPT, "", 0);
+    eventually("no problem", || gateway.reasons().is_empty());
+    assert_serves(
+        &gateway.stop_and_start(),
+        &pki,
+        &new,
+        "after a stop and start",
+    );
+}
+
+#[test]
+fn a_private_chain_ends_at_the_root_in_its_ca_crt() {
+    let (old_root, new_root) = (Authority::new("old root"), Authority::new("new root"));
+    let issuing = new_root.intermediate("issuing");
+    let cross_signed = old_root.cross_sign(&new_root, "new root");
+    let mut first = issuing.leaf(&["a.example"]).issue();
+    first.chain_pem += &cross_signed;
+    let gateway = setup("")
+        .named("tls.yaml", &secret("tls", &first))
+        .manifest(ingress("a.example", Some("tls")))
+        .start();
+    assert_eq!(
+        verified(&gateway, &old_root.pem(), "a.example"),
+        Ok(leaf_of(&first))
+    );
+
+    let second = issuing.leaf(&["a.example"]).issue();
+    let ca = format!("stringData:\n  ca.crt: {:?}\n", new_root.pem());
+    gateway.write(
+        "tls.yaml",
+        &secret("tls", &second).replacen("stringData:\n", &ca, 1),
+    );
+    eventually("the renewal", || {
+        verified(&gateway, &new_root.pem(), "a.example") == Ok(leaf_of(&second))
+    });
+    assert!(verified(&gateway, &old_root.pem(), "a.example").is_err());
+    assert_eq!(gateway.reasons(), [""; 0]);
+}
+
+#[test]
+fn a_public_chain_without_its_second_intermediate_is_held() {
+    let root = Authority::with_public_name();
+    let pki = Pki {
+        first: root.intermediate("R13"),
+        second: root.intermediate("Root YR").intermediate("YR1"),
+        root,
+    };
+    super::assert_held(&pki, "", "IntermediateMissing", |host| PemPair {
+        chain_pem: pki.second.pem(),
+        ..pki.second.leaf(&[host]).logged().issue()
+    });
+}
+
+#[test]
+fn a_public_root_that_is_newer_than_the_list_needs_one_acceptance_or_the_roots_of_the_machine() {
+    let (known, newer) = (Authority::with_public_name(), Authority::new("Root Z"));
+    let issuing = newer.intermediate("Z1");
+    let pairs = |issuer: &Authority, serial| {
+        SOURCES.map(|source| {
+            issuer
+                .leaf(&[&source.host()])
+                .logged()
+                .serial(serial)
+                .issue()
+        })
+    };
+    let renew = |gateway: &crate::gateway::Gateway, serial| {
+        let new = pairs(&issuing, serial);
+        for (source, pair) in SOURCES.iter().zip(&new) {
+            source.write(&gateway.folder, pair);
+        }
+        new
+    };
+    let old = pairs(&known.intermediate("R13"), 1);
+
+    let gateway = sites::start(&old, "");
+    let first = renew(&gateway, 2);
+    until_held(&gateway, "IntermediateMissing");
+    gateway.apply("accept-certificates: [\"02\"]");
+    until_served(&gateway, &newer, &first);
+    until_served(&gateway, &newer, &renew(&gateway, 3));
+    assert_eq!(messages(&gateway, "error"), [""; 0]);
+    assert_eq!(gateway.reasons(), ["IntermediateMissing"; 5]);
+
+    let roots = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&roots, newer.pem()).unwrap();
+    let gateway = sites::with_all_sources(&old, "")
+        .variable("SSL_CERT_FILE", roots.path().to_str().unwrap())
+        .start();
+    until_served(&gateway, &newer, &renew(&gateway, 4));
+    assert_eq!(gateway.reasons(), [""; 0]);
 }

@@ -1,6 +1,6 @@
 //! Hosts that change their source, and the choice among several certificates for one name.
 
-use portcullis::testing::certificates::PemPair;
+use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 
@@ -280,4 +280,32 @@ fn each_name_of_a_wide_listener_is_judged_alone() {
             .to_string()
             .contains("does not cover b.shop.example")
     );
+}
+
+#[test]
+fn of_several_files_for_a_name_the_newest_usable_one_is_served() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let issued = |issuer: &Authority, days_ago| {
+        issuer
+            .leaf(&HOSTS)
+            .valid(now() - days_ago * DAY, now() + 30 * DAY)
+            .issue()
+    };
+    let file = |pair: &PemPair| pair.certificates_pem() + &pair.key_pem;
+    let renewal = issued(&pki.first, 2);
+    let gateway = setup("")
+        .manifest(routes(None))
+        .named("cert-1.pem", &file(&issued(&pki.first, 60)))
+        .start();
+
+    gateway.until_applied(|| gateway.write("cert-2.pem", &file(&renewal)));
+    gateway.until_applied(|| gateway.write("cert-3.pem", &file(&issued(&staging, 1))));
+    through_interruptions(gateway, |gateway, when| {
+        for host in HOSTS {
+            assert!(
+                verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(&renewal)),
+                "{host} {when}"
+            );
+        }
+    });
 }

@@ -123,6 +123,10 @@ pub fn setup(settings: &str) -> Setup {
 }
 
 pub fn start(pairs: &[PemPair; 5], settings: &str) -> Gateway {
+    with_all_sources(pairs, settings).start()
+}
+
+pub fn with_all_sources(pairs: &[PemPair; 5], settings: &str) -> Setup {
     let routes = [
         ingress("ingress.example", Some("ingress")),
         edge(&[listener("listener.example", Some("listener"))]),
@@ -137,9 +141,7 @@ pub fn start(pairs: &[PemPair; 5], settings: &str) -> Gateway {
         .iter()
         .zip(pairs)
         .map(|(source, pair)| source.file(pair));
-    files
-        .fold(setup, |setup, (name, text)| setup.named(&name, &text))
-        .start()
+    files.fold(setup, |setup, (name, text)| setup.named(&name, &text))
 }
 
 /// Calls `check` now and after each interruption, with words for the moment.

@@ -1,0 +1,97 @@
+//! Each message about a hold names its way out, and none releases a certificate that no client
+//! accepts.
+
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis_base::clock::now;
+
+use super::sites::{Pki, SOURCES, edge, ingress, listener, setup};
+use super::{DAY, messages, renewed, until_held};
+use crate::manifests::secret;
+
+#[test]
+fn acceptance_is_only_offered_for_what_clients_can_work_with() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let expired = |host: &str| {
+        pki.first
+            .leaf(&[host])
+            .valid(now() - 9 * DAY, now() - DAY)
+            .issue()
+    };
+    let cases: [(&str, &dyn Fn(&str) -> PemPair, usize); 4] = [
+        (
+            "StagingCertificate",
+            &|host| staging.leaf(&[host]).issue(),
+            SOURCES.len(),
+        ),
+        ("CandidateExpired", &expired, 0),
+        (
+            "Precertificate",
+            &|host| pki.first.leaf(&[host]).precertificate().issue(),
+            0,
+        ),
+        (
+            "IntermediateMissing",
+            &|host| pki.second.leaf(&[host]).logged().issue().without_chain(),
+            0,
+        ),
+    ];
+
+    for (reason, renewal, acceptable) in cases {
+        let (gateway, ..) = renewed(&pki, "", renewal);
+        until_held(&gateway, reason);
+        let all = messages(&gateway, "error");
+        let count = |words| all.iter().filter(|message| message.contains(words)).count();
+        assert_eq!(count("replace it"), SOURCES.len(), "{all:#?}");
+        assert_eq!(count("replace its file"), 1, "{all:#?}");
+        assert_eq!(count("accept it"), acceptable, "{all:#?}");
+        assert_eq!(
+            count("the setting accept-certificates"),
+            acceptable.min(1),
+            "{all:#?}"
+        );
+    }
+}
+
+#[test]
+fn a_secret_of_cert_manager_is_repaired_through_its_certificate() {
+    let pki = Pki::new();
+    let hosts = ["ingress.example", "listener.example"];
+    let good = pki.first.leaf(&hosts).issue();
+    let owned = |pair: &PemPair| {
+        let annotation =
+            "namespace: default, annotations: {cert-manager.io/certificate-name: shop}";
+        secret("tls", pair).replace("namespace: default", annotation)
+    };
+    let gateway = setup("")
+        .named("tls.yaml", &owned(&good))
+        .manifest(ingress(hosts[0], Some("tls")) + &edge(&[listener(hosts[1], Some("tls"))]))
+        .start();
+
+    let other_key = pki.first.leaf(&hosts).issue().key_pem;
+    for bad in [
+        Authority::new("(STAGING) root").leaf(&hosts).issue(),
+        pki.first.leaf(&["other.example"]).issue(),
+        PemPair {
+            key_pem: other_key,
+            ..good.clone()
+        },
+    ] {
+        gateway.until_applied(|| gateway.write("tls.yaml", &owned(&bad)));
+        let mut holds = messages(&gateway, "error");
+        holds.retain(|message| message.contains("stays in use"));
+        assert_eq!(holds.len(), hosts.len(), "{holds:#?}");
+        assert!(
+            holds
+                .iter()
+                .all(|message| message.contains("correct Certificate default/shop")),
+            "{holds:#?}"
+        );
+
+        let problems = gateway.api("problems").to_string();
+        assert!(
+            problems.contains("cmctl -n default renew shop"),
+            "{problems}"
+        );
+        gateway.until_applied(|| gateway.write("tls.yaml", &owned(&good)));
+    }
+}

@@ -1,0 +1,131 @@
+//! A gateway without a previous certificate serves what it finds, and is as loud about a bad one as
+//! a gateway that holds it back.
+
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
+use portcullis_base::clock::now;
+
+use super::sites::{self, Pki, SOURCES};
+use super::{DAY, REJECTED, messages, renewed, until_held, until_series};
+use crate::gateway::Gateway;
+use crate::launcher::portcullis;
+
+fn start(pair: impl Fn(&[&str]) -> PemPair) -> Gateway {
+    sites::start(&SOURCES.map(|source| pair(&[&source.host()])), "")
+}
+
+fn command(gateway: &Gateway, arguments: &[&str]) -> (Option<i32>, String) {
+    let admin = gateway.admin.to_string();
+    let output = portcullis()
+        .args(arguments)
+        .args(["--admin", &admin])
+        .output()
+        .unwrap();
+    (
+        output.status.code(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
+}
+
+#[test]
+fn a_certificate_that_all_clients_reject_is_an_error_with_a_metric() {
+    let pki = Pki::new();
+    let staging = Authority::new("(STAGING) root");
+    let temporary = Authority::new("cert-manager.local");
+    let cases: [(&str, &dyn Fn(&[&str]) -> PemPair); 6] = [
+        ("StagingCertificate", &|host| staging.leaf(host).issue()),
+        ("TemporaryCertificate", &|host| temporary.leaf(host).issue()),
+        ("Precertificate", &|host| {
+            pki.first.leaf(host).precertificate().issue()
+        }),
+        ("ServerAuthUsageMissing", &|host| {
+            pki.first.leaf(host).only_for_clients().issue()
+        }),
+        ("IntermediateMissing", &|host| {
+            pki.first.leaf(host).logged().issue().without_chain()
+        }),
+        ("CertificateExpired", &|host| {
+            pki.first
+                .leaf(host)
+                .valid(now() - 9 * DAY, now() - DAY)
+                .issue()
+        }),
+    ];
+
+    for (reason, pair) in cases {
+        let gateway = start(pair);
+        until_series(&gateway, REJECTED, reason, SOURCES.len());
+        assert_eq!(messages(&gateway, "error").len(), SOURCES.len(), "{reason}");
+        for source in SOURCES {
+            let url = format!("https://{}/", source.host());
+            let (code, text) = command(&gateway, &["explain", &url]);
+            assert_eq!(code, Some(1), "{reason}: {text}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_without_a_usable_certificate_has_the_same_metric() {
+    let pki = Pki::new();
+    let gateway = start(|host| PemPair {
+        key_pem: pki.first.leaf(host).issue().key_pem,
+        ..pki.first.leaf(host).issue()
+    });
+
+    // Nothing refers to the file, so only its own error names it.
+    eventually("the series", || {
+        let text = gateway.admin("/metrics");
+        ["ingress", "listener", "listenerset", "default"]
+            .iter()
+            .all(|name| {
+                let label = format!("secret_name=\"{name}\"");
+                text.lines()
+                    .any(|line| line.starts_with(REJECTED) && line.contains(&label))
+            })
+    });
+}
+
+#[test]
+fn a_private_a_self_signed_and_an_accepted_certificate_are_no_error() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let accepted = start(|host| staging.leaf(host).serial(0x1f).issue());
+    until_series(&accepted, REJECTED, "", SOURCES.len());
+    accepted.apply("accept-certificates: [1f]");
+
+    let private = start(|host| pki.first.leaf(host).issue());
+    let self_signed = start(|host| pki.first.leaf(host).self_signed());
+    for gateway in [accepted, private, self_signed] {
+        eventually("no problem", || {
+            command(&gateway, &["problems", "--strict"]).0 == Some(0)
+        });
+        until_series(&gateway, REJECTED, "", 0);
+    }
+}
+
+#[test]
+fn certs_shows_each_hold_and_whether_it_is_kept() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    for (settings, outlook) in [("", "keeps it"), ("keep-objects: false", "would differ")] {
+        let (gateway, ..) = renewed(&pki, settings, |host| staging.leaf(&[host]).issue());
+        until_held(&gateway, "StagingCertificate");
+        eventually(outlook, || {
+            let (_, text) = command(&gateway, &["certs"]);
+            let holds = text.lines().filter(|line| {
+                line.contains("renewal held (StagingCertificate)") && line.ends_with(outlook)
+            });
+            (holds.count() == SOURCES.len())
+                .then_some(())
+                .ok_or(text.clone())
+        });
+    }
+}
+
+#[test]
+fn strict_problems_fails_for_a_degraded_host() {
+    let (pki, other) = (Pki::new(), Authority::new("other"));
+    let (gateway, ..) = renewed(&pki, "", |host| other.leaf(&[host]).issue());
+    eventually("a degraded host", || {
+        command(&gateway, &["problems", "--strict"]).0 == Some(1)
+    });
+    assert_eq!(command(&gateway, &["problems"]).0, Some(0));
+}
