@@ -61,8 +61,12 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         redirecting.retain(|set| classes.serves_as_main(set));
         let alias = Aliases { store, classes }.request(host);
 
-        // The oldest claim determines the owner. An ACME solver counts only if there is no other.
-        let with_rules = || sets.iter().copied().filter(|set| !set.index.is_solver);
+        // The oldest claim determines the owner. ACME challenges count only if there is no other.
+        let with_rules = || {
+            sets.iter()
+                .copied()
+                .filter(|set| !set.index.has_only_challenges)
+        };
         let claims = [
             with_rules().next(),
             alias.map(|(_, set)| set),

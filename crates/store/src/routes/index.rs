@@ -10,8 +10,8 @@ pub struct RuleIndex {
     by_backend: Few<Position>,
     /// Positions of the hosts, in the order of `spec.rules`.
     written: Few<usize>,
-    /// The rules are those of an ACME solver.
-    pub is_solver: bool,
+    /// All rules are for HTTP-01 challenges, so the set owns no host.
+    pub has_only_challenges: bool,
 }
 
 /// Positions of a host and of one of its rules.
@@ -36,7 +36,7 @@ impl RuleIndex {
         Self {
             by_backend: by_backend.into(),
             written: written.into(),
-            is_solver: only_challenges(rules.map(|rule| &*rule.path)),
+            has_only_challenges: only_challenges(rules.map(|rule| &*rule.path)),
         }
     }
 
@@ -77,7 +77,7 @@ pub fn is_challenge(path: &str) -> bool {
         .is_some_and(|token| !token.is_empty())
 }
 
-/// Whether these are the paths of an ACME solver, which owns no host.
+/// Whether there are paths, and all of them are those of HTTP-01 challenges.
 pub fn only_challenges<'a>(mut paths: impl Iterator<Item = &'a str>) -> bool {
     paths.next().is_some_and(is_challenge) && paths.all(is_challenge)
 }

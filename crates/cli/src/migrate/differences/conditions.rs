@@ -660,7 +660,11 @@ pub fn temporal_redirect_code(case: &Case<'_>) -> Option<String> {
 
 pub fn www_beside_rules(case: &Case<'_>) -> Option<String> {
     let redirected = &case.set.host_effects.redirected;
-    let has_rules = |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.index.is_solver);
+    let has_rules = |host: &HostPattern| {
+        case.sets_of(host)
+            .iter()
+            .any(|set| !set.index.has_only_challenges)
+    };
     case.find(|served| redirected.contains(&served.host.pattern) && has_rules(&served.host.pattern))
 }
 

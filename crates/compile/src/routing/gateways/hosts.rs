@@ -484,7 +484,10 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         ownership: Ownership<'_>,
         routes: &[&GatewayRoute],
     ) -> Option<HostOwnership> {
-        if routes.iter().all(|route| sharing::is_solver_route(route)) {
+        if routes
+            .iter()
+            .all(|route| sharing::has_only_challenges(route))
+        {
             return None;
         }
 

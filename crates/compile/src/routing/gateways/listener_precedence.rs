@@ -79,7 +79,7 @@ fn keeping_route<'a>(
         .iter()
         .filter(|attached| attached.listener == wider.id);
     let keeper = sharing::oldest(on_wider)?;
-    if sharing::is_solver_route(&keeper.route) {
+    if sharing::has_only_challenges(&keeper.route) {
         return None;
     }
 

@@ -19,7 +19,7 @@ use crate::routing::host_ingresses::HostIngresses;
 pub(super) type PathEntry = (PathMatch, Arc<str>, Arc<Route>);
 
 /// Whether a route has nothing but HTTP-01 challenges.
-pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
+pub(super) fn has_only_challenges(route: &GatewayRoute) -> bool {
     only_challenges(Candidate::all(route).map(|candidate| &*candidate.matched.path))
 }
 
@@ -30,7 +30,7 @@ pub(super) fn oldest<'a>(
 ) -> Option<&'a Attachment> {
     let serving = attachments
         .clone()
-        .find(|attached| !is_solver_route(&attached.route));
+        .find(|attached| !has_only_challenges(&attached.route));
     serving.or_else(|| attachments.next()).map(Arc::as_ref)
 }
 
@@ -45,7 +45,7 @@ pub(super) fn claims<'a>(ingresses: &HostIngresses<'a, '_>) -> Vec<&'a Arc<Route
         .iter()
         .filter(|set| set.has_host(host) || is_alias(set));
     let mut claims: Vec<_> = sets.chain(&ingresses.redirecting).copied().collect();
-    claims.retain(|set| !set.index.is_solver);
+    claims.retain(|set| !set.index.has_only_challenges);
     claims.sort_by_key(|set| set.owner.age_order());
     claims
 }
@@ -103,7 +103,7 @@ pub(super) fn challenges(
 }
 
 /// Whether the Ingresses of a host have nothing but challenges.
-pub(super) fn is_solver(host: &Host) -> bool {
+pub(super) fn is_challenge_host(host: &Host) -> bool {
     only_challenges(host.routes.iter().map(|route| &*route.path))
 }
 

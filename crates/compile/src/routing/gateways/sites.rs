@@ -29,10 +29,10 @@ impl GatewayCompiler<'_> {
         leaves: &mut LeafChanges,
         dirty: &mut Dirty,
     ) -> Arc<[(SiteKey, HostPattern)]> {
-        // Listeners with solvers are built again, so that finished challenges leave them.
+        // These listeners are built again, so that finished challenges leave them.
         dirty
             .parents
-            .extend(std::mem::take(&mut self.state.with_solvers));
+            .extend(std::mem::take(&mut self.state.with_challenge_hosts));
         let after = self.state.parents.clone();
 
         // All are removed first, because a hostname can move from one object to another.
@@ -47,13 +47,13 @@ impl GatewayCompiler<'_> {
         }
 
         for host in self.state.challenged.clone() {
-            self.add_solver(store, SiteKey::Http, &host);
-            self.add_solver(store, SiteKey::Https, &host);
+            self.add_challenge_host(store, SiteKey::Http, &host);
+            self.add_challenge_host(store, SiteKey::Https, &host);
         }
 
         let solving = self
             .state
-            .with_solvers
+            .with_challenge_hosts
             .iter()
             .filter_map(|key| after.get(key));
         let replaced = listeners(before, dirty)
@@ -188,15 +188,20 @@ impl GatewayCompiler<'_> {
         }
     }
 
-    /// The Ingress of a solver is more specific than a route for a wildcard, and would take all
-    /// requests for its host. The listener therefore gets that host with only the challenges, and
-    /// other paths fall through to the wildcard.
-    fn add_solver(&mut self, store: &Store, site: SiteKey, host: &HostPattern) -> Option<()> {
+    /// An Ingress with only challenges is more specific than a route for a wildcard, and would take
+    /// all requests for its host. The listener therefore gets that host with only the challenges,
+    /// and other paths fall through to the wildcard.
+    fn add_challenge_host(
+        &mut self,
+        store: &Store,
+        site: SiteKey,
+        host: &HostPattern,
+    ) -> Option<()> {
         let name = self
             .snapshot
             .hosts
             .get(host)
-            .filter(|host| sharing::is_solver(host))?
+            .filter(|host| sharing::is_challenge_host(host))?
             .pattern
             .to_string();
         let current = self.snapshot.gateways.site(site)?.listener(Some(&name))?;
@@ -239,7 +244,9 @@ impl GatewayCompiler<'_> {
         let mut served = Listener::clone(current);
         served.hosts.insert(host.clone(), challenges.into());
         self.set_listener(listener, Some(served.into()));
-        self.state.with_solvers.insert(listener.id.parent.clone());
+        self.state
+            .with_challenge_hosts
+            .insert(listener.id.parent.clone());
         Some(())
     }
 }

@@ -39,8 +39,8 @@ pub(crate) struct GatewayState {
     pub(super) accepted_sets: OrdMap<ObjectName, OrdSet<ObjectName>>,
     /// Hosts for which Ingresses have HTTP-01 challenges.
     pub(super) challenged: OrdSet<HostPattern>,
-    /// Parents to whose listeners the host of a solver was added.
-    pub(super) with_solvers: OrdSet<ObjectKey>,
+    /// Parents to whose listeners a host with only challenges was added.
+    pub(super) with_challenge_hosts: OrdSet<ObjectKey>,
     pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
     /// `last_good` of another process, until the next compile.
     pub(super) inherited: Inherited,

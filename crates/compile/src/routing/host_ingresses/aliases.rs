@@ -98,7 +98,7 @@ impl<'a> Aliases<'a, '_> {
 
         let with_rules = ingresses
             .own()
-            .find(|set| set.has_host(alias) && !set.index.is_solver);
+            .find(|set| set.has_host(alias) && !set.index.has_only_challenges);
         let why = match (with_rules, self.request(alias), first) {
             (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
             (_, Some((host, other)), _) => {
@@ -138,7 +138,7 @@ impl<'a> Aliases<'a, '_> {
             .routes_for(host)
             .into_iter()
             .filter(|set| self.classes.serves_as_main(set));
-        sets.min_by_key(|set| set.index.is_solver)
+        sets.min_by_key(|set| set.index.has_only_challenges)
     }
 }
 

@@ -55,7 +55,10 @@ impl HostWide {
         let is_taken =
             |path: &str| prefixes.contains(path) || prefixes.contains(path.trim_end_matches('/'));
 
-        for guest in guests.iter().filter(|guest| !guest.index.is_solver) {
+        for guest in guests
+            .iter()
+            .filter(|guest| !guest.index.has_only_challenges)
+        {
             if let Some(annotation) = lifting_annotation(host, guest) {
                 let field = annotations::field_in(guest, annotation, settings);
                 found.extend(ownership.report(

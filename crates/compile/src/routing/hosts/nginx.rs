@@ -18,7 +18,7 @@ impl<'a> Hosts<'a> {
     }
 
     /// The set whose annotations apply to the paths without a rule: the oldest one of the owner.
-    /// ACME solvers come last.
+    /// Sets with only ACME challenges come last.
     pub(super) fn covering_set(
         &self,
         ingresses: &HostIngresses<'a, '_>,
@@ -30,7 +30,9 @@ impl<'a> Hosts<'a> {
         if !is_needed {
             return None;
         }
-        ingresses.own().min_by_key(|set| set.index.is_solver)
+        ingresses
+            .own()
+            .min_by_key(|set| set.index.has_only_challenges)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.
