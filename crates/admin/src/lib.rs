@@ -99,5 +99,7 @@ fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &Host> {
 fn routes(snapshot: &Snapshot) -> impl Iterator<Item = &Route> {
     hosts(snapshot)
         .flat_map(rules_of)
-        .map(|(_, route)| &**route)
+        .map(|(_, route)| route)
+        .chain(snapshot.solver_routes())
+        .map(|route| &**route)
 }

@@ -51,7 +51,7 @@ use self::report::{Report, Subject};
 use self::routing::classes::Classes;
 pub use self::routing::header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
 use self::routing::state::RoutingState;
-use self::routing::{gateways, streams};
+use self::routing::{gateways, solvers, streams};
 use self::scope::Scope;
 use self::tls::certificates::RenewalGate;
 use self::tls::certificates::renewal_warnings::RenewalWarnings;
@@ -274,6 +274,10 @@ pub fn compile(
 
     // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges.
     let listeners = gateways::compile(&mut routing.gateways, input, gate, &mut leaves, out);
+
+    // Solvers depend on who owns their host, and on its listener.
+    solvers::compile(input, &routing.gateways, &listeners, out);
+
     next.changed_certificate_requests = listeners.requesting_hosts;
     next.replaced_listeners = listeners.replaced_listeners;
 

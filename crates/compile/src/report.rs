@@ -42,6 +42,8 @@ pub enum Subject {
     GatewayHost(HostPattern),
     /// `auth-url` and `mirror-target` of the routes of a host.
     Subrequests(HostPattern),
+    /// The challenges of cert-manager for a host.
+    Solvers(HostPattern),
     /// Guards of a host that something else outranks.
     Guards(HostPattern),
     /// OCSP staple of the leaf certificate with this fingerprint.

@@ -8,6 +8,7 @@ pub(crate) mod host_ingresses;
 pub(crate) mod host_wide;
 pub(crate) mod hosts;
 pub(crate) mod ownership;
+pub(crate) mod solvers;
 pub(crate) mod state;
 pub(crate) mod streams;
 pub(crate) mod subrequests;

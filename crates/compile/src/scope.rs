@@ -209,6 +209,7 @@ impl Scope {
                 | Subject::TicketKeys
                 | Subject::LimitServer
                 | Subject::Subrequests(_)
+                | Subject::Solvers(_)
                 | Subject::Guards(_)
                 | Subject::GatewayHost(_) => {}
             }

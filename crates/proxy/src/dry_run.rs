@@ -172,6 +172,7 @@ fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let admission = outcome.is_ok().then(Admission::default);
     Routing {
         is_relayed: true,
+        is_for_solver: false,
         of_gateway: None,
         listener_filters: None,
         route,

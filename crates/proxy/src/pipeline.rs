@@ -89,6 +89,12 @@ impl ClientConnection {
 
                 match admitted {
                     Ok(mut request) => {
+                        // An interim response would carry fields of a solver to the client.
+                        let interim = if context.plan.is_for_solver {
+                            None
+                        } else {
+                            interim
+                        };
                         break 'response forward::forward(&mut request, &mut context, interim)
                             .await;
                     }
@@ -102,6 +108,10 @@ impl ClientConnection {
             respond::refuse(*refusal, head.headers(), &mut context)
         };
 
+        if context.plan.is_for_solver {
+            let checked = respond::solvers::keep_key_authorization(response, &mut context);
+            response = Box::pin(checked).await;
+        }
         if context.plan.may_replace_errors() {
             response = Box::pin(respond::replace_error(response, &mut context)).await;
         }

@@ -41,6 +41,7 @@ use self::mesh::mesh_services::MeshServices;
 use self::mesh::workloads::Workloads;
 use self::routing::gateways::{Gateways, UdpListeners};
 use self::routing::hosts::{Host, HostMap};
+use self::routing::solvers::Solvers;
 use self::routing::streams::Streams;
 use self::routing::traces::TraceOptions;
 use self::tls::address_certificates::AddressCertificates;
@@ -64,6 +65,7 @@ pub struct Snapshot {
     /// Listeners and routes of the Gateway API.
     pub gateways: Arc<Gateways>,
     pub udp_listeners: Arc<UdpListeners>,
+    pub solvers: Solvers,
     /// An object has a login by OpenID Connect, so requests can have its cookies.
     pub has_logins: bool,
     pub reserved_fields: ReservedFields,
@@ -112,6 +114,7 @@ impl Snapshot {
             hosts: HostMap::default(),
             gateways: Arc::default(),
             udp_listeners: Arc::default(),
+            solvers: Solvers::default(),
             has_logins: false,
             reserved_fields: ReservedFields::default(),
             clusters: ClusterMap::default(),

@@ -18,6 +18,7 @@ pub mod rewrites;
 pub(crate) mod route_facts;
 pub mod route_policy;
 pub(crate) mod served;
+pub mod solvers;
 pub mod streams;
 pub mod subrequests;
 pub mod traces;

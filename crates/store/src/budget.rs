@@ -101,6 +101,7 @@ impl Store {
             // The stand-in supersedes any version that still waits for variables or for room.
             if key.0 == Kind::Ingress {
                 self.shared_variables.forget(&key.1);
+                self.solver_services.forget(&key.1);
             }
             self.ledger.take_waiting(&key);
 

@@ -11,15 +11,16 @@ use portcullis_base::few::Few;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
-use super::objects::{self, Ingress, IngressPath, Kind, PathType};
+use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions, author_limits, misplaced};
 use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
 use crate::routes::{
     Class, HostRules, Owner, RouteSet, Rule, RuleAction, RuleField, RuleIndex, ServiceBackend,
-    TlsBinding, TlsBindings, TlsSecret,
+    SolverRules, TlsBinding, TlsBindings, TlsSecret,
 };
+use crate::solvers::SolverServices;
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
@@ -35,9 +36,12 @@ struct WrittenHost<'a> {
     paths: Vec<(usize, &'a IngressPath)>,
 }
 
-/// Translates an Ingress without the variables of other objects and of the settings.
+type WrittenHosts<'a> = BTreeMap<HostPattern, WrittenHost<'a>>;
+
+/// Translates an Ingress without the labels of Services, and without the variables of other objects
+/// and of the settings.
 pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
-    translate_with(ingress, options, &[])
+    translate_with(ingress, options, &SolverServices::default(), &[])
 }
 
 /// Translates an Ingress: its annotations, its rules, `spec.tls`, and then the problems of the
@@ -45,6 +49,7 @@ pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
 pub(crate) fn translate_with(
     ingress: &Ingress,
     options: &AnnotationOptions,
+    solver_services: &SolverServices,
     shared: &[Box<str>],
 ) -> RouteSet {
     let metadata = &ingress.metadata;
@@ -60,11 +65,15 @@ pub(crate) fn translate_with(
     let mut diagnostics = read.diagnostics;
     diagnostics.extend(misplaced::among_labels(&object, &metadata.labels));
 
-    let mut written = group_by_host(ingress);
+    let (mut written, mut for_solvers) = group_by_host(ingress, solver_services);
+    if for_solvers.is_empty() {
+        diagnostics.extend(problems::check_solver_label(ingress, &object));
+    }
     if options.limits.forbids_catch_all {
         // A forbidden Ingress already gets an error that covers all its rules.
         let removed = written.remove(&HostPattern::Any);
-        if let Some(catch_all) = removed
+        let removed_solver = for_solvers.remove(&HostPattern::Any);
+        if let Some(catch_all) = removed.or(removed_solver)
             && forbidden.is_none()
         {
             diagnostics.push(problems::catch_all_forbidden(&object, catch_all.position));
@@ -84,10 +93,8 @@ pub(crate) fn translate_with(
         effects: &effects,
         is_forbidden: forbidden.is_some(),
     };
-    let hosts: Few<_> = written
-        .into_iter()
-        .map(|(host, written)| builder.host_rules(host, &written))
-        .collect();
+    let hosts = builder.hosts(written);
+    let solvers = SolverRules::new(builder.hosts(for_solvers));
     let default = match &ingress.default_backend {
         Some(backend) if !options.limits.forbids_catch_all => Some(builder.default_rule(backend)),
         _ => None,
@@ -114,6 +121,7 @@ pub(crate) fn translate_with(
         index: RuleIndex::new(&hosts, default.as_ref()),
         hosts,
         default: default.map(Box::new),
+        solvers,
         guards: guard_annotations::among(&metadata.annotations, &options.prefix, &effects),
         effects,
         host_effects,
@@ -138,27 +146,44 @@ pub(crate) fn translate_with(
     set
 }
 
-fn group_by_host(ingress: &Ingress) -> BTreeMap<HostPattern, WrittenHost<'_>> {
-    let mut hosts = BTreeMap::new();
+/// Returns the hosts as they were before cert-manager added its paths, and those paths.
+fn group_by_host<'a>(
+    ingress: &'a Ingress,
+    solver_services: &SolverServices,
+) -> (WrittenHosts<'a>, WrittenHosts<'a>) {
+    let is_solver = |path: &IngressPath| solver_services.is_solver_path(ingress, path);
+    // cert-manager adds a whole rule if the Ingress has none for the host.
+    let is_added = |rule: &IngressRule| !rule.paths.is_empty() && rule.paths.iter().all(is_solver);
+
+    let mut hosts = WrittenHosts::new();
+    let mut for_solvers = WrittenHosts::new();
     for (position, rule) in ingress.rules.iter().enumerate() {
         // The decoder has reported invalid hosts.
         let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or("")) else {
             continue;
         };
-        let written = hosts.entry(host).or_insert_with(|| WrittenHost {
+        let first = || WrittenHost {
             position,
             paths: Vec::new(),
-        });
-        written
-            .paths
-            .extend(rule.paths.iter().map(|path| (rule.index, path)));
+        };
+
+        for path in rule.paths.iter().filter(|path| is_solver(path)) {
+            let written = for_solvers.entry(host.clone()).or_insert_with(first);
+            written.paths.push((rule.index, path));
+        }
+        if !is_added(rule) {
+            let own = rule.paths.iter().filter(|path| !is_solver(path));
+            let written = hosts.entry(host).or_insert_with(first);
+            written.paths.extend(own.map(|path| (rule.index, path)));
+        }
     }
 
-    // Without rules, the default backend serves all hosts.
-    if ingress.rules.is_empty() {
+    // Without rules, the default backend serves all hosts. The Ingress of a solver has neither.
+    let is_only_solver = !ingress.rules.is_empty() && ingress.default_backend.is_none();
+    if ingress.rules.iter().all(is_added) && !is_only_solver {
         hosts.insert(HostPattern::Any, WrittenHost::default());
     }
-    hosts
+    (hosts, for_solvers)
 }
 
 /// Whether a path or the default backend of an Ingress names `service`.
@@ -198,6 +223,13 @@ struct RuleBuilder<'a> {
 }
 
 impl RuleBuilder<'_> {
+    fn hosts(&self, written: WrittenHosts<'_>) -> Few<HostRules> {
+        written
+            .into_iter()
+            .map(|(host, written)| self.host_rules(host, &written))
+            .collect()
+    }
+
     fn host_rules(&self, host: HostPattern, written: &WrittenHost<'_>) -> HostRules {
         let rules = written
             .paths

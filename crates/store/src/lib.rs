@@ -29,6 +29,7 @@ mod references;
 pub mod routes;
 mod secrets;
 pub mod shared_variables;
+mod solvers;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -60,6 +61,7 @@ use portcullis_certs::stapler::StapleEvent;
 use portcullis_snapshot::access::providers::ClusterIssuer;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use shared_variables::SharedVariables;
+use solvers::SolverServices;
 use table::Table;
 
 use crate::annotations::AnnotationOptions;
@@ -173,6 +175,7 @@ pub struct Store {
     routes_by_host: Index<HostPattern>,
     routes_by_redirected_host: Index<HostPattern>,
     routes_by_alias: Index<HostPattern>,
+    routes_by_solver_host: Index<HostPattern>,
     /// Route sets with aliases, by their own hosts.
     aliasing_by_host: Index<HostPattern>,
     routes_by_reference: Index<Reference>,
@@ -189,6 +192,7 @@ pub struct Store {
     /// Warnings about access annotations on objects that do not support them.
     misplaced: BTreeMap<(Kind, ObjectName), Vec<Diagnostic>>,
     shared_variables: SharedVariables,
+    solver_services: SolverServices,
     ledger: Ledger,
     changes: Changes,
 }
@@ -524,6 +528,16 @@ impl Store {
     /// Route sets with rules for `host` that have aliases, the oldest first.
     pub fn routes_aliasing(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
         self.oldest_first(self.aliasing_by_host.get(host))
+    }
+
+    /// Route sets with a solver for exactly this pattern, the oldest first.
+    pub fn routes_with_solver(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
+        self.oldest_first(self.routes_by_solver_host.get(host))
+    }
+
+    /// The hosts for which an Ingress has a solver.
+    pub fn solver_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.routes_by_solver_host.keys()
     }
 
     fn oldest_first<'a>(

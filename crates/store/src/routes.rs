@@ -12,6 +12,7 @@ mod index;
 pub mod oidc;
 pub mod path_patterns;
 pub mod references;
+mod solvers;
 pub mod streams;
 mod tls;
 pub mod tokens;
@@ -36,6 +37,7 @@ use portcullis_snapshot::routing::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 pub use references::Reference;
 use references::Use;
+pub use solvers::SolverRules;
 pub use tls::{TlsBinding, TlsBindings, TlsSecret};
 
 /// All routes of one object.
@@ -50,6 +52,8 @@ pub struct RouteSet {
     pub default: Option<Box<Rule>>,
     /// An index of `hosts` and `default`.
     pub index: RuleIndex,
+    /// The paths for cert-manager's solvers. All other fields are as they would be without them.
+    pub solvers: Option<Box<SolverRules>>,
     /// Options that apply to all rules of the object.
     pub effects: Arc<Effects>,
     pub host_effects: Arc<HostEffects>,
@@ -200,13 +204,7 @@ impl RouteSet {
 
     /// The rules for exactly this host pattern.
     pub fn rules_of(&self, host: &HostPattern) -> &[Rule] {
-        let found = self
-            .hosts
-            .binary_search_by(|rules| rules.host.cmp(host))
-            .ok();
-        found
-            .and_then(|at| self.hosts.get(at))
-            .map_or(&[], |rules| &rules.rules)
+        rules_of(&self.hosts, host)
     }
 
     pub fn rules(&self) -> impl Iterator<Item = &Rule> {
@@ -214,6 +212,10 @@ impl RouteSet {
             .iter()
             .flat_map(|host| &host.rules)
             .chain(self.default.as_deref())
+    }
+
+    pub fn solver_rules(&self) -> impl Iterator<Item = &Rule> {
+        self.solvers.iter().flat_map(|solvers| solvers.all())
     }
 
     /// The paths that need an automaton if they are regular expressions.
@@ -239,6 +241,7 @@ impl RouteSet {
         self.index
             .first_to(&self.hosts, backend)
             .or(self.default.as_deref().filter(forwards_there))
+            .or_else(|| self.solvers.as_ref()?.first_to(backend))
     }
 
     /// Whether an entry of `spec.tls` names `secret`.
@@ -261,12 +264,22 @@ impl RouteSet {
         matches!(self.role, Role::Canary(_))
     }
 
+    /// The backends of the rules, including those of solvers.
     pub fn backends(&self) -> impl Iterator<Item = &ServiceBackend> {
-        self.rules().filter_map(|rule| match &rule.answer {
+        let rules = self.rules().chain(self.solver_rules());
+        rules.filter_map(|rule| match &rule.answer {
             RuleAction::Forward(backend) => Some(backend),
             RuleAction::NotFound | RuleAction::Refuse => None,
         })
     }
+}
+
+/// `hosts` must be sorted.
+fn rules_of<'a>(hosts: &'a [HostRules], host: &HostPattern) -> &'a [Rule] {
+    let found = hosts.binary_search_by(|rules| rules.host.cmp(host)).ok();
+    found
+        .and_then(|at| hosts.get(at))
+        .map_or(&[], |rules| &rules.rules)
 }
 
 impl Owner {

@@ -132,16 +132,24 @@ impl Store {
         translate_with(
             ingress,
             &self.annotation_options,
+            &self.solver_services,
             &shared.unwrap_or_default(),
         )
     }
 
     pub(crate) fn put_ingress(&mut self, ingress: Ingress) {
+        self.solver_services.track(&ingress);
+
         let name = ingress.metadata.name.clone();
         let shared = &mut self.shared_variables;
         let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
             shared.forget(&name);
-            let set = translate_with(&ingress, &self.annotation_options, &[]);
+            let set = translate_with(
+                &ingress,
+                &self.annotation_options,
+                &self.solver_services,
+                &[],
+            );
             self.submit_version(Version::Ingress(set.into()));
             return;
         };
@@ -188,7 +196,12 @@ impl Store {
             return None;
         }
 
-        let set = translate_with(&reader.ingress, &self.annotation_options, &variables);
+        let set = translate_with(
+            &reader.ingress,
+            &self.annotation_options,
+            &self.solver_services,
+            &variables,
+        );
         self.shared_variables
             .readers
             .get_mut(&name.namespace)?

@@ -122,6 +122,7 @@ impl Store {
             Kind::Secret => self.set_secret(name, None),
             Kind::Ingress => {
                 self.shared_variables.forget(name);
+                self.solver_services.forget(name);
                 self.set_routes(name, None);
             }
             _ if kind.is_route() => self.gateways.remove(kind, name, &mut self.changes),
@@ -239,6 +240,8 @@ impl Store {
                 .labels
                 .contains_key(gateways::SERVICE_LABEL);
         }
+
+        self.update_solver_service(name);
     }
 
     fn set_endpoint_slice(&mut self, name: &ObjectName, new: Option<Arc<EndpointSlice>>) {
@@ -270,6 +273,7 @@ impl Store {
         for (set, update) in self.routes.replace(name, new) {
             if set
                 .rules()
+                .chain(set.solver_rules())
                 .any(|rule| rule.effects.backend.by_service == Some(true))
             {
                 update.count(&mut self.routes_by_service);
@@ -316,6 +320,10 @@ impl Store {
             self.changes.hosts.insert(host.clone());
             self.routes_by_redirected_host
                 .apply(host.clone(), name, update);
+        }
+        for host in set.solvers.iter().flat_map(|solvers| solvers.hosts()) {
+            self.changes.hosts.insert(host.clone());
+            self.routes_by_solver_host.apply(host.clone(), name, update);
         }
     }
 

@@ -139,6 +139,9 @@ reasons! {
         "Remove oidc-pass-groups, or let the provider send only the groups that the application needs.";
     SignIn: "sign_in", FOUND, "The client is redirected to the login page.";
     Snippet: "snippet", FORBIDDEN, "A snippet of the Ingress responds.";
+    SolverResponseInvalid: "solver_response_invalid", BAD_GATEWAY,
+        "The solver of an ACME challenge did not respond with the key authorization.",
+        "Read the log of the solver pod. If the backend is no solver, remove the label acme.cert-manager.io/http01-solver.";
     SourceDenied: "source_denied", FORBIDDEN, "The client address is not allowed.";
     SubrequestLoop: "subrequest_loop", INTERNAL_SERVER_ERROR,
         "The route of auth-url requires the same authentication.",

@@ -144,6 +144,8 @@ topics! {
         CanaryOfOtherNamespace: "The main Ingress of a canary is in another namespace.", "Move the canary there.";
         CanaryWithoutMain: "No Ingress has the host and path of a canary.",
             "Give both the same host, path and path type.";
+        ChallengeBlocked: "An HTTP-01 challenge does not reach the solver of cert-manager.",
+            "Remove the cause in the message; see [cert-manager](cert-manager.md#a-challenge-is-blocked).";
         DuplicatePath: "An Ingress has a path twice; the first one is used.", "Remove one.";
         HostContested: "Objects of several namespaces claim a host.",
             "Check that this is intended; see [shared hosts](shared-hosts.md).";

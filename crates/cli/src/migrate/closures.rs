@@ -144,12 +144,12 @@ pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
 pub(super) struct ServedPaths<'a>(HashSet<(&'a HostPattern, &'a str)>);
 
 impl<'a> ServedPaths<'a> {
-    pub fn new(routes: impl Iterator<Item = &'a Served<'a>>) -> Self {
-        Self(
-            routes
-                .map(|served| (&served.host.pattern, served.path()))
-                .collect(),
-        )
+    pub fn new(routes: impl Iterator<Item = &'a Served<'a>>, snapshot: &'a Snapshot) -> Self {
+        let of_hosts = routes.map(|served| (&served.host.pattern, served.path()));
+        let of_solvers = snapshot
+            .solver_routes()
+            .map(|route| (&route.host, &*route.path));
+        Self(of_hosts.chain(of_solvers).collect())
     }
 
     /// URLs of the rules for which no Ingress has a route. Diagnostics are limited in number, so

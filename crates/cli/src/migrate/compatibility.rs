@@ -73,7 +73,7 @@ impl<'a> Judge<'a> {
         let store = &self.examined.store;
         let snapshot = &self.examined.compiled.snapshot;
         let served = Served::by_ingress(snapshot);
-        let paths = ServedPaths::new(served.values().flatten());
+        let paths = ServedPaths::new(served.values().flatten(), snapshot);
 
         let mut reports = Vec::new();
         let mut skipped = Vec::new();

@@ -93,7 +93,9 @@ impl ClosedBackends {
             .chain(&hosts.any)
             .chain(snapshot.gateways.hosts());
         let closed = all.filter(|host| host.routes.iter().any(|route| self.closes(route)));
-        let closed: BTreeSet<_> = closed.map(|host| &host.pattern).collect();
+        let mut closed: BTreeSet<_> = closed.map(|host| &host.pattern).collect();
+        let solvers = snapshot.solver_routes().filter(|route| self.closes(route));
+        closed.extend(solvers.map(|route| &route.host));
         if closed.is_empty() {
             return None;
         }

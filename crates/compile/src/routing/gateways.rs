@@ -37,6 +37,7 @@ pub mod services;
 mod sharing;
 mod single_sets;
 mod sites;
+pub(crate) mod solvers;
 mod state;
 mod status;
 mod unattached;

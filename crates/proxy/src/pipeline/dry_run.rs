@@ -25,6 +25,8 @@ use crate::client::body::RequestBody;
 pub struct Routing {
     /// The connection is passed on as bytes.
     pub is_relayed: bool,
+    /// `route` is that of a solver of cert-manager, and no guard applies.
+    pub is_for_solver: bool,
     /// Set if the request gets past the address rules and the closures of a Gateway with guards.
     pub of_gateway: Option<Admission>,
     /// Set if they must allow the request first.
@@ -104,6 +106,7 @@ impl ClientConnection {
             .map(|pass| pass.filters);
         Routing {
             is_relayed: false,
+            is_for_solver: context.plan.is_for_solver,
             of_gateway: admissions.of_gateway,
             listener_filters,
             route: context.record.route.take(),

@@ -16,6 +16,7 @@ pub mod plan;
 mod planning;
 mod protocol;
 pub mod rules;
+pub mod solvers;
 mod substitutions;
 
 use std::mem;

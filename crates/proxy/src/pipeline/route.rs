@@ -17,6 +17,7 @@ pub mod readings;
 pub mod redirects;
 mod reserved;
 pub mod snippets;
+mod solvers;
 mod trace;
 pub mod view;
 mod waiting;
@@ -99,6 +100,11 @@ fn select_in(
         return Ok(Selection::NeedsFilters(due));
     }
     removal?;
+
+    // A CA has no credentials, so its request for a solver precedes all phases and their guards.
+    if let Some(matched) = solvers::intercept(request, snapshot, context) {
+        return Ok(Selection::Matched(matched));
+    }
 
     // If a rule has read data that is unavailable, its refusal is as unreliable as its match.
     let selection = find(request, snapshot, context);

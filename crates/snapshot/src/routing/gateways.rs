@@ -130,6 +130,12 @@ impl Gateways {
         self.0.get(&key)
     }
 
+    /// The listener for a canonical host on a site, even if an Ingress serves that host.
+    #[inline]
+    pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {
+        self.site(site)?.listener(host)
+    }
+
     /// Hosts of all listeners.
     pub fn hosts(&self) -> impl Iterator<Item = &Arc<Host>> {
         let listeners = self.0.values().flat_map(|site| site.listeners.values());
@@ -381,7 +387,7 @@ impl Snapshot {
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses,
     /// there is none if an Ingress has a more specific host.
     pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {
-        let listener = self.gateways.site(site)?.listener(host)?;
+        let listener = self.gateways.listener(site, host)?;
         if !site.has_ingresses() {
             return Some(listener);
         }
@@ -403,7 +409,7 @@ impl Snapshot {
 }
 
 /// Exact names first, then longer wildcards.
-fn specificity(pattern: &HostPattern) -> (bool, usize) {
+pub(super) fn specificity(pattern: &HostPattern) -> (bool, usize) {
     match pattern {
         HostPattern::Exact(name) => (true, name.as_str().len()),
         HostPattern::Wildcard(parent) => (false, parent.as_str().len()),

@@ -55,6 +55,7 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
         index: RuleIndex::new(&hosts, default.as_ref()),
         hosts,
         default: default.map(Box::new),
+        solvers: None,
         host_effects: host_effects(set).into(),
         effects,
         guards: Box::default(),
@@ -83,6 +84,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
             hosts: Few::default(),
             default: None,
             index: RuleIndex::default(),
+            solvers: None,
             effects: effects(),
             host_effects: Arc::default(),
             guards: Box::default(),
@@ -102,6 +104,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         rules: route.rules.iter().map(rule).collect(),
         annotated: Some(annotated.into()),
         pattern_text: 0,
+        is_solver: false,
     }
 }
 

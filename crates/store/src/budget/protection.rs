@@ -10,13 +10,14 @@ use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::conditions::ValueMatch;
 use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::routing::solvers::Token;
 
 use super::UNKNOWN_HOST;
 use crate::objects::gateway::{FrontendTls, ListenerSpec};
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey, RuleMatch};
 use crate::routes::guards::NamedGuard;
-use crate::routes::{PathType, RouteSet};
+use crate::routes::{PathType, RouteSet, Rule};
 
 /// Limits the search for a shorter prefix.
 const MAX_SEGMENTS: usize = 16;
@@ -57,10 +58,19 @@ impl<'a> Protection<'a> {
             return Self::default();
         }
 
+        // The path of a challenge is an ordinary rule while its Service is not known as a solver.
+        // No guard is lost when it goes, or the host that was added for it.
+        let is_challenge = |rule: &Rule| Token::of_path(&rule.path).is_some();
+
         let mut places: Vec<_> = set.host_effects.aliases.iter().map(Place::Host).collect();
         for rules in set.hosts.iter().filter(|rules| !is_unknown(&rules.host)) {
+            if !rules.rules.is_empty() && rules.rules.iter().all(is_challenge) {
+                continue;
+            }
+
             places.push(Place::Host(&rules.host));
-            for rule in rules.rules.iter().chain(set.default.as_deref()) {
+            let lasting = rules.rules.iter().filter(|rule| !is_challenge(rule));
+            for rule in lasting.chain(set.default.as_deref()) {
                 let path = match rule.path_type {
                     PathType::Prefix => without_final_slash(&rule.path),
                     _ => &rule.path,

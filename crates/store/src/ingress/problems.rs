@@ -7,7 +7,7 @@ use portcullis_base::names::HostPattern;
 
 use super::responds;
 use crate::annotations::{self, AnnotationOptions};
-use crate::objects::{self, Ingress, IngressPath, IngressRule};
+use crate::objects::{self, Ingress, IngressPath, IngressRule, Metadata};
 use crate::routes::{RouteSet, RuleAction, RuleField};
 
 /// Empty rules that are reported. A warning takes thirty times the memory of its rule.
@@ -52,6 +52,26 @@ pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagno
         Reason::ForbiddenByOperator,
         message,
     )
+}
+
+/// The warning for an Ingress without the path of a solver, if it has the label of one.
+pub(super) fn check_solver_label(ingress: &Ingress, object: &ObjectRef) -> Option<Diagnostic> {
+    if !ingress.metadata.has_solver_label() {
+        return None;
+    }
+
+    let message = format!(
+        "The Ingress has the label {}, but its paths are ordinary routes to which all guards \
+         apply. A solver has the path /.well-known/acme-challenge/TOKEN and a Service.",
+        Metadata::SOLVER_LABEL
+    );
+    Some(Diagnostic::new(
+        Severity::Warning,
+        object.clone(),
+        "spec.rules",
+        Reason::ChallengeBlocked,
+        message,
+    ))
 }
 
 /// Errors about paths without a backend.

@@ -11,6 +11,7 @@ mod filters;
 mod ineffective;
 mod matches;
 mod sessions;
+mod solver;
 mod values;
 
 use filters::{FilterContext, decode_backend, decode_filters};
@@ -18,6 +19,7 @@ use matches::PatternText;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::paths::PathMatch;
+use solver::is_solver;
 use values::list;
 
 use super::gateway::{decode_host, generation};
@@ -96,6 +98,7 @@ impl RouteObject {
         warn_about_default_gateways(&spec, diagnostics);
 
         let route = GatewayRoute {
+            is_solver: kind == Kind::HttpRoute && is_solver(&metadata, &rules, &spec, diagnostics),
             annotated,
             owner,
             generation: generation(object),

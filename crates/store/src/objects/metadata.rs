@@ -17,6 +17,14 @@ use crate::near_misses::words::nearest;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 impl Metadata {
+    /// cert-manager sets it on the objects of its HTTP-01 solvers.
+    pub(crate) const SOLVER_LABEL: &str = "acme.cert-manager.io/http01-solver";
+
+    pub(crate) fn has_solver_label(&self) -> bool {
+        let label = self.labels.get(Self::SOLVER_LABEL);
+        label.is_some_and(|value| value == "true")
+    }
+
     /// Metadata with only a name: without age, labels and annotations.
     pub fn named(name: ObjectName) -> Self {
         Self {

@@ -45,6 +45,9 @@ pub struct GatewayRoute {
     /// Bytes of the regular expressions in `rules`. Those beyond the budget of an object are not
     /// parsed.
     pub pattern_text: usize,
+    /// It is the HTTPRoute of a solver of cert-manager: each rule has only the paths of challenges
+    /// and one backend. It attaches to listeners, but is no part of their hosts.
+    pub is_solver: bool,
 }
 
 impl GatewayRoute {

@@ -106,18 +106,20 @@ impl Question {
         });
 
         // The lowest rank wins. A URL that names the address of a site leaves no doubt.
-        let rank =
-            |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(self.host.as_str()))) {
-                (SiteKey::Own(address), _)
-                    if self.host.as_str().trim_matches(['[', ']']).parse() == Ok(address.ip()) =>
-                {
-                    0
-                }
-                (_, Some(HostPattern::Exact(_))) => 1,
-                (_, Some(HostPattern::Wildcard(_))) => 2,
-                (_, Some(HostPattern::Any)) => 3,
-                (_, None) => 4,
-            };
+        let name = self.host.as_str();
+        let path = self.request.uri().path();
+        let rank = |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(name))) {
+            (SiteKey::Own(address), _)
+                if name.trim_matches(['[', ']']).parse() == Ok(address.ip()) =>
+            {
+                0
+            }
+            (_, Some(HostPattern::Exact(_))) => 1,
+            _ if snapshot.solver(*site, name, path).is_some() => 2,
+            (_, Some(HostPattern::Wildcard(_))) => 3,
+            (_, Some(HostPattern::Any)) => 4,
+            (_, None) => 5,
+        };
         own.chain([shared]).min_by_key(rank).unwrap_or(shared)
     }
 }

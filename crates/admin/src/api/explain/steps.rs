@@ -202,9 +202,37 @@ impl<'a> Steps<'a> {
 
     /// Returns the status, if the gateway determines it.
     pub fn explain_request(&mut self, routing: &Routing) -> Option<StatusCode> {
+        if routing.is_for_solver
+            && let (Some(route), Ok(forwarding)) = (&routing.route, &routing.outcome)
+        {
+            return self.explain_solver(route, forwarding);
+        }
+
         self.is_relayed = routing.is_relayed;
         let status = self.explain_stages(routing);
         if routing.is_relayed { None } else { status }
+    }
+
+    /// Describes a challenge for a solver of cert-manager, which is no route of a host.
+    fn explain_solver(&mut self, route: &Route, forwarding: &Forwarding) -> Option<StatusCode> {
+        let object = ObjectRef::new(route.kind, &route.owner);
+        let text = format!("The ACME solver for {}{} matches.", route.host, route.path);
+        self.add_about(Stage::Route, text, Some(object.to_string()));
+        self.add_rule(
+            "No guard applies to a challenge. Only a key authorization is returned; any other \
+             response becomes 502.",
+        );
+
+        let cluster = &forwarding.cluster;
+        if cluster.endpoints.is_empty() {
+            let text = format!(
+                "Service {} has no ready endpoint. Check the solver pod.",
+                cluster.key
+            );
+            self.add(Stage::Backend, State::Fails, text);
+        }
+        let failure = self.explain_backend(forwarding, &[]);
+        self.explain_backend_response(forwarding, failure, false)
     }
 
     /// Describes the stages after the handshake, up to the first that ends the request. Returns the

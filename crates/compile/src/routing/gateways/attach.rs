@@ -76,13 +76,15 @@ impl ClosedPlaces {
 }
 
 impl GatewayState {
-    /// Replaces the attachments of the dirty routes, and returns the new ones.
+    /// Replaces the attachments of the dirty routes, and returns the new ones, except those of
+    /// solvers.
     pub(super) fn attach_routes(&mut self, store: &Store, dirty: &mut Dirty) -> ByHost {
         // The budgets come first, because exceeding one makes further routes dirty.
         self.charge_routes(store, dirty);
         for key in dirty.routes.clone() {
             if let Some(old) = self.routes.remove(&key) {
                 self.record(store, &old, -1, dirty);
+                self.remove_solvers(&old, dirty);
             }
         }
 
@@ -112,10 +114,12 @@ impl GatewayState {
             let new: Vec<_> = new.into_iter().map(Arc::new).collect();
             self.record(store, &new, 1, dirty);
             for attachment in &new {
-                added
-                    .entry(attachment.host.clone())
-                    .or_default()
-                    .push(attachment.clone());
+                if attachment.route.is_solver {
+                    self.add_solver(attachment, dirty);
+                } else {
+                    let of_host = added.entry(attachment.host.clone()).or_default();
+                    of_host.push(attachment.clone());
+                }
             }
             self.routes.insert(key, new.into());
         }

@@ -316,7 +316,11 @@ impl GatewayState {
 
     /// The message about the hosts that Ingresses keep from these attachments.
     fn kept_from(&self, attachments: &[Attachment]) -> String {
-        let kept = attachments.iter().filter_map(|attached| {
+        // A solver gets its path even on such a host.
+        let ordinary = attachments
+            .iter()
+            .filter(|attached| !attached.route.is_solver);
+        let kept = ordinary.filter_map(|attached| {
             self.listeners
                 .get(&attached.listener)?
                 .kept

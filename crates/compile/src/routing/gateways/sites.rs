@@ -204,7 +204,7 @@ impl GatewayCompiler<'_> {
             .filter(|host| sharing::is_challenge_host(host))?
             .pattern
             .to_string();
-        let current = self.snapshot.gateways.site(site)?.listener(Some(&name))?;
+        let current = self.snapshot.gateways.listener(site, Some(&name))?;
         let wider = current
             .hosts
             .covering(Some(&name))

@@ -41,6 +41,8 @@ pub(crate) struct GatewayState {
     pub(super) challenged: OrdSet<HostPattern>,
     /// Parents to whose listeners a host with only challenges was added.
     pub(super) with_challenge_hosts: OrdSet<ObjectKey>,
+    /// The HTTPRoutes of cert-manager's solvers. They are in `routes`, but not in `hosts`.
+    pub(super) solvers: OrdMap<HostPattern, Vec<Arc<Attachment>>>,
     pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
     /// `last_good` of another process, until the next compile.
     pub(super) inherited: Inherited,

@@ -99,6 +99,11 @@ impl<'a> ClientRequest<'a> {
         self.path.is_tolerated
     }
 
+    /// Whether the client has sent the path in its canonical form.
+    pub fn was_sent_canonical(&self) -> bool {
+        self.path.is_as_sent()
+    }
+
     /// The canonical path and the query.
     pub fn canonical_target(&self) -> String {
         with_query(self.path(), self.uri().query())

@@ -154,6 +154,10 @@ impl CanonicalPath {
         })
     }
 
+    pub fn is_as_sent(&self) -> bool {
+        self.path.is_none()
+    }
+
     /// `uri` must be the target of the request.
     pub fn of<'a>(&'a self, uri: &'a Uri) -> &'a str {
         self.path.as_deref().unwrap_or(uri.path())

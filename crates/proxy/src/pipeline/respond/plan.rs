@@ -46,6 +46,8 @@ pub struct ResponsePlan {
     pub rules: Option<Box<ResponseRules>>,
     pub auth_service_cookies: Option<Box<AuthServiceCookies>>,
     pub login_role: LoginRole,
+    /// The request goes to a solver and skips all guards, so only a key authorization may return.
+    pub is_for_solver: bool,
     /// Set if the default backend can replace error responses.
     pub(super) error_page: Option<Box<ErrorPage>>,
     #[expect(clippy::box_collection, reason = "every request moves this field")]

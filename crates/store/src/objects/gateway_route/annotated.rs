@@ -76,6 +76,7 @@ pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteS
         hosts: Few::default(),
         default: None,
         index: Default::default(),
+        solvers: None,
         guards: guard_annotations::among(&supported, OWN_PREFIX, &effects),
         effects: effects.into(),
         host_effects: host_effects.into(),

@@ -1,0 +1,153 @@
+//! The HTTPRoutes of cert-manager's solvers, and what [`crate::routing::solvers`] needs to know
+//! about listeners.
+
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
+use portcullis_store::Store;
+use portcullis_store::routes::Owner;
+
+use super::backends;
+use super::listeners::CheckedListener;
+use super::rules::Candidate;
+use super::state::{self, Attachment, Dirty, GatewayState};
+
+/// One path of a solver's HTTPRoute, on one listener.
+pub(crate) struct AttachedPath<'a> {
+    pub owner: &'a Owner,
+    pub path: &'a str,
+    pub backend: ClusterKey,
+    pub listener: ListenerView<'a>,
+}
+
+/// A listener, as far as it decides about solvers.
+#[derive(Clone, Copy)]
+pub(crate) struct ListenerView<'a>(&'a CheckedListener);
+
+impl<'a> ListenerView<'a> {
+    /// The same as [`Listener::id`].
+    pub fn id(self) -> String {
+        self.0.id.to_string()
+    }
+
+    /// The namespace of its Gateway or ListenerSet.
+    pub fn namespace(self) -> &'a str {
+        &self.0.id.parent.1.namespace
+    }
+
+    pub fn sites(self) -> &'a [SiteKey] {
+        &self.0.sites
+    }
+
+    pub fn is_https(self) -> bool {
+        self.0.is_https()
+    }
+
+    pub fn is_closed(self) -> bool {
+        self.0.closed_by.is_some()
+    }
+
+    pub fn allows_namespace(self, store: &Store, namespace: &str) -> bool {
+        self.0.allows_namespace(store, namespace)
+    }
+}
+
+impl GatewayState {
+    pub(super) fn add_solver(&mut self, attachment: &Arc<Attachment>, dirty: &mut Dirty) {
+        let of_host = self.solvers.entry(attachment.host.clone()).or_default();
+        of_host.push(attachment.clone());
+
+        // The status of the listener counts the route, although none of its hosts has it.
+        dirty.parents.insert(attachment.listener.parent.clone());
+    }
+
+    /// Removes those of `attachments` that belong to a solver.
+    pub(super) fn remove_solvers(&mut self, attachments: &[Arc<Attachment>], dirty: &mut Dirty) {
+        for attachment in attachments.iter().filter(|old| old.route.is_solver) {
+            if let Some(of_host) = self.solvers.get_mut(&attachment.host) {
+                of_host.retain(|other| !Arc::ptr_eq(other, attachment));
+                if of_host.is_empty() {
+                    self.solvers.remove(&attachment.host);
+                }
+            }
+            dirty.parents.insert(attachment.listener.parent.clone());
+        }
+    }
+
+    /// The hosts for which an HTTPRoute is a solver.
+    pub(crate) fn solver_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.solvers.keys()
+    }
+
+    /// The hosts of the solvers with the Service of `backend`.
+    pub(crate) fn solver_hosts_of(&self, store: &Store, backend: &ClusterKey) -> Vec<&HostPattern> {
+        // Endpoints change often, and most of the time no challenge is pending.
+        if self.solvers.is_empty() {
+            return Vec::new();
+        }
+
+        let service = (Kind::Service, backend.service.clone());
+        let routes = store.gateways().routes_using(&service);
+        routes
+            .iter()
+            .filter_map(|key| self.routes.get(key))
+            .flat_map(|attachments| attachments.iter())
+            .filter(|attachment| attachment.route.is_solver)
+            .map(|attachment| &attachment.host)
+            .collect()
+    }
+
+    /// The paths of the solvers for exactly this host. Those with an invalid backend are left out:
+    /// the status of the route reports them.
+    pub(crate) fn solver_paths(&self, store: &Store, host: &HostPattern) -> Vec<AttachedPath<'_>> {
+        let mut attachments = Vec::from_iter(self.solvers.get(host).into_iter().flatten());
+        attachments.sort_by_key(|attachment| &attachment.listener);
+
+        let mut paths = Vec::new();
+        for attachment in attachments {
+            let Some((_, listener)) = state::find(&self.parents, &attachment.listener) else {
+                continue;
+            };
+            let route = &attachment.route;
+            for Candidate { rule, matched, .. } in Candidate::all(route) {
+                if let Some(backend) = rule.backends.first()
+                    && let Ok((backend, _)) = backends::resolve(store, route, backend)
+                {
+                    paths.push(AttachedPath {
+                        owner: &route.owner,
+                        path: &matched.path,
+                        backend,
+                        listener: ListenerView(listener),
+                    });
+                }
+            }
+        }
+        paths
+    }
+
+    /// The object behind `served`, which is a listener for `name` in the snapshot.
+    pub(crate) fn view_of(
+        &self,
+        served: &Listener,
+        name: Option<&str>,
+    ) -> Option<ListenerView<'_>> {
+        let mut covering = self.by_hostname.covering(name).flatten();
+        let id = covering.find(|id| id.to_string() == *served.id)?;
+        let (_, listener) = state::find(&self.parents, id)?;
+        Some(ListenerView(listener))
+    }
+
+    /// Whether a route of `namespace` is attached to any listener for exactly this host.
+    pub(crate) fn has_route_in(&self, namespace: &str, host: &HostPattern) -> bool {
+        self.hosts.get(host).is_some_and(|state| {
+            let mut owners = state
+                .attachments
+                .iter()
+                .map(|attached| &attached.route.owner);
+            owners.any(|owner| *owner.name.namespace == *namespace)
+        })
+    }
+}

@@ -1,0 +1,288 @@
+//! Compiles the solvers of cert-manager, and reports the challenges that do not reach theirs
+//! (`docs/adr/0080-solvers-are-no-routes.md`).
+//!
+//! This phase reads the finished hosts and listeners, and changes none of them.
+
+mod obstacles;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use obstacles::{Obstacle, SolverHost};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::solvers::Solver;
+use portcullis_store::routes::{Owner, RouteSet, RuleAction, RuleField};
+
+use super::gateways::solvers::ListenerView;
+use super::gateways::{GatewayState, ListenerChanges};
+use super::hosts::routes::shared_key;
+use crate::phase::{Input, Output};
+use crate::report::Subject;
+
+/// The path of one challenge in an Ingress or an HTTPRoute.
+struct Challenge<'a> {
+    owner: &'a Owner,
+    path: &'a str,
+    backend: ClusterKey,
+    source: Source<'a>,
+}
+
+enum Source<'a> {
+    Ingress(&'a RouteSet, RuleField),
+    /// An HTTPRoute on these listeners.
+    Route(Vec<ListenerView<'a>>),
+}
+
+/// A port on which a challenge can arrive.
+#[derive(Clone, Copy)]
+struct Entrance<'a> {
+    site: SiteKey,
+    /// The listener that the HTTPRoute is attached to. `None` for an Ingress.
+    listener: Option<ListenerView<'a>>,
+}
+
+/// Identifies a challenge among those of one host.
+type ChallengeKey<'a> = (Kind, &'a ObjectName, &'a str);
+
+/// Updates the solvers of all hosts that the changes can affect.
+pub(crate) fn compile(
+    input: Input<'_>,
+    gateways: &GatewayState,
+    listeners: &ListenerChanges,
+    out: &mut Output<'_>,
+) {
+    // The scope of a full compile lacks the hosts whose last solver was deleted.
+    let changed = input.changes.hosts.iter();
+    let changed = changed.chain(&input.scope.hosts).chain(&listeners.hosts);
+    for host in changed.clone() {
+        update_host(input, gateways, host, out);
+    }
+
+    // The diagnostic of an HTTPRoute depends on the endpoints of its solver.
+    for backend in &input.scope.clusters {
+        for host in gateways.solver_hosts_of(input.store, backend) {
+            update_host(input, gateways, host, out);
+        }
+    }
+
+    // Wildcards and listeners also decide about other hosts, and namespaces select listeners.
+    let mut patterns = changed;
+    let affects_all = patterns.any(|host| !matches!(host, HostPattern::Exact(_)))
+        || !listeners.replaced_listeners.is_empty()
+        || !input.changes.namespaces.is_empty()
+        || input.scope.gateways;
+    if affects_all {
+        for host in input.store.solver_hosts().chain(gateways.solver_hosts()) {
+            update_host(input, gateways, host, out);
+        }
+    }
+}
+
+fn update_host(
+    input: Input<'_>,
+    gateways: &GatewayState,
+    pattern: &HostPattern,
+    out: &mut Output<'_>,
+) {
+    let mut challenges = challenges_of_ingresses(input, pattern);
+    challenges.extend(challenges_of_routes(input, gateways, pattern));
+
+    let mut found = Vec::new();
+    let mut solvers = Vec::new();
+    if !challenges.is_empty() {
+        let host = SolverHost::new(input, gateways, out.snapshot, pattern);
+        let served = assign_paths(&host, &mut challenges, &mut found);
+        solvers = build_solvers(&host, served);
+    }
+
+    let table = &mut out.snapshot.solvers;
+    if !solvers.is_empty() {
+        table.insert(pattern.clone(), solvers.into());
+    } else if table.get(pattern).is_some() {
+        table.remove(pattern);
+    }
+    out.report.set(Subject::Solvers(pattern.clone()), found);
+}
+
+fn challenges_of_ingresses<'a>(input: Input<'a>, host: &HostPattern) -> Vec<Challenge<'a>> {
+    let mut challenges = Vec::new();
+    for set in input.store.routes_with_solver(host) {
+        for rule in set.solvers.iter().flat_map(|solvers| solvers.of(host)) {
+            // An Ingress that the operator's limits forbid has no backends, and an error for that.
+            let RuleAction::Forward(backend) = &rule.answer else {
+                continue;
+            };
+            let by_service = rule.effects.backend.by_service;
+
+            challenges.push(Challenge {
+                owner: &set.owner,
+                path: &rule.path,
+                backend: ClusterKey {
+                    by_service: by_service.unwrap_or(input.settings.service_upstream),
+                    ..backend.cluster()
+                },
+                source: Source::Ingress(set, rule.field),
+            });
+        }
+    }
+    challenges
+}
+
+fn challenges_of_routes<'a>(
+    input: Input<'a>,
+    gateways: &'a GatewayState,
+    host: &HostPattern,
+) -> Vec<Challenge<'a>> {
+    let mut by_path = BTreeMap::new();
+    for attached in gateways.solver_paths(input.store, host) {
+        let key = (&attached.owner.name, attached.path);
+        let challenge = by_path.entry(key).or_insert_with(|| Challenge {
+            owner: attached.owner,
+            path: attached.path,
+            backend: attached.backend,
+            source: Source::Route(Vec::new()),
+        });
+        if let Source::Route(listeners) = &mut challenge.source {
+            listeners.push(attached.listener);
+        }
+    }
+    by_path.into_values().collect()
+}
+
+/// Decides which challenge gets each path on each port, and reports the others.
+fn assign_paths<'c, 'a>(
+    host: &SolverHost<'_>,
+    challenges: &'c mut [Challenge<'a>],
+    found: &mut Vec<Diagnostic>,
+) -> BTreeMap<(&'a str, SiteKey), &'c Challenge<'a>> {
+    // The objects of solvers are always young, so age alone would let a guest take their paths.
+    challenges
+        .sort_by_cached_key(|challenge| (host.is_guest(challenge), challenge.owner.age_order()));
+
+    let mut served = BTreeMap::new();
+    for challenge in &*challenges {
+        if !host.serves_class_of(challenge) {
+            found.extend(host.report_other_class(challenge));
+            continue;
+        }
+
+        let mut over_http = Vec::new();
+        for entrance in challenge.entrances() {
+            let mut obstacle = host.obstacle(challenge, entrance);
+            if obstacle.is_none() {
+                let key = (challenge.path, entrance.site);
+                let holder: &Challenge<'_> = served.entry(key).or_insert(challenge);
+                if holder.backend != challenge.backend {
+                    obstacle = Some(Obstacle::PathTaken(holder.owner.object()));
+                }
+            }
+            if !entrance.is_https() {
+                over_http.push(obstacle);
+            }
+        }
+        found.extend(host.report(challenge, over_http));
+    }
+    served
+}
+
+/// Builds the table of a host. A challenge has one route for all ports, and keeps its counters.
+fn build_solvers(
+    host: &SolverHost<'_>,
+    served: BTreeMap<(&str, SiteKey), &Challenge<'_>>,
+) -> Vec<Solver> {
+    let snapshot = host.snapshot;
+    let before = snapshot.solvers.get(host.pattern);
+    let mut previous = BTreeMap::<ChallengeKey<'_>, _>::new();
+    for Solver { route, .. } in before.into_iter().flat_map(|solvers| solvers.iter()) {
+        previous.insert((route.kind, &route.owner, &route.path), route);
+    }
+
+    let mut routes = BTreeMap::new();
+    let mut solvers = Vec::new();
+    for ((_, site), challenge) in served {
+        let route = routes.entry(challenge.key()).or_insert_with_key(|key| {
+            let mut route = challenge.route(host.pattern, snapshot);
+            if let Some(old) = previous.get(key) {
+                route.stats = old.stats.clone();
+            }
+            Arc::new(route)
+        });
+        solvers.push(Solver {
+            route: route.clone(),
+            site,
+            listener: host.listener(site).map(|listener| listener.id.clone()),
+        });
+    }
+    solvers
+}
+
+impl<'a> Challenge<'a> {
+    fn key(&self) -> ChallengeKey<'a> {
+        (self.owner.kind, &self.owner.name, self.path)
+    }
+
+    fn namespace(&self) -> &'a str {
+        &self.owner.name.namespace
+    }
+
+    fn entrances(&self) -> Vec<Entrance<'a>> {
+        let Source::Route(listeners) = &self.source else {
+            let shared = [SiteKey::Http, SiteKey::Https];
+            return Vec::from(shared.map(|site| Entrance {
+                site,
+                listener: None,
+            }));
+        };
+
+        let mut entrances = Vec::new();
+        for listener in listeners {
+            entrances.extend(listener.sites().iter().map(|site| Entrance {
+                site: *site,
+                listener: Some(*listener),
+            }));
+        }
+        entrances
+    }
+
+    fn route(&self, host: &HostPattern, snapshot: &Snapshot) -> Route {
+        let action = RouteAction::Forward(shared_key(self.backend.clone(), &snapshot.clusters));
+        let policy = self.policy(&snapshot.settings);
+        Route {
+            host: host.clone(),
+            path: self.path.into(),
+            ..self.owner.catch_all(action, policy.into())
+        }
+    }
+
+    /// Has no guard or header rule, not even those of the settings.
+    fn policy(&self, settings: &Settings) -> RoutePolicy {
+        let mut policy = RoutePolicy::new(settings);
+
+        // The annotations of an Ingress with other paths describe the backends of those.
+        if let Source::Ingress(set, _) = self.source
+            && set.hosts.is_empty()
+            && set.effects.backend.mtls
+        {
+            policy.backend_mtls = true;
+            policy.protocol = set.effects.backend.protocol();
+        }
+        policy
+    }
+}
+
+impl Entrance<'_> {
+    fn is_https(self) -> bool {
+        match self.listener {
+            Some(listener) => listener.is_https(),
+            None => self.site == SiteKey::Https,
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The response to a request for a solver. That request has skipped all guards, so the gateway
+//! writes the response itself, and takes only a key authorization from the backend.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
+use http_body::Body;
+use portcullis_base::fields::Fields;
+use portcullis_base::message::Response;
+use portcullis_snapshot::routing::solvers::Token;
+use portcullis_telemetry::reasons::Reason;
+
+use super::{Unfinished, discard_body, refuse};
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::refusal::Refusal;
+use crate::upstream::body::ResponseBody;
+
+/// In bytes: room for the longest key authorization, and for whitespace after it.
+const MAX_BODY: usize = 512;
+
+/// Replaces the response of a solver with its key authorization, or else with an error.
+pub async fn keep_key_authorization(
+    mut response: Unfinished,
+    context: &mut RequestContext<'_>,
+) -> Unfinished {
+    // The gateway's own errors contain nothing from the backend.
+    if !context.plan.is_from_backend {
+        return response;
+    }
+    context.plan.is_from_backend = false;
+
+    let body = read_body(&mut response).await.unwrap_or_default();
+    discard_body(&mut response, context.connection);
+    let route = context.record.route.as_ref();
+    let token = route.and_then(|route| Token::of_path(&route.path));
+
+    let Some(authorization) = token.and_then(|token| token.key_authorization(&body)) else {
+        context.record.discard_upstream(Some(response.status()));
+        let refusal = Refusal::new(
+            Reason::SolverResponseInvalid,
+            "the solver did not respond with the key authorization",
+        );
+        return refuse(*refusal, &Fields::new(), context);
+    };
+
+    let mut response = Response::new(Bytes::copy_from_slice(authorization));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.map(ResponseBody::from)
+}
+
+/// `None` unless the status is 200, and the body is short and complete.
+async fn read_body(response: &mut Unfinished) -> Option<Vec<u8>> {
+    if response.status() != StatusCode::OK {
+        return None;
+    }
+
+    let mut body = Vec::new();
+    while let Some(frame) = poll_fn(|cx| Pin::new(response.body_mut()).poll_frame(cx)).await {
+        if let Some(data) = frame.ok()?.data_ref() {
+            if body.len() + data.len() > MAX_BODY {
+                return None;
+            }
+            body.extend_from_slice(data);
+        }
+    }
+    Some(body)
+}

@@ -1,0 +1,50 @@
+//! Recognizes the HTTPRoute that cert-manager creates for an HTTP-01 challenge.
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::routing::solvers::Token;
+
+use crate::objects::{Diagnostics, Field, Metadata};
+use crate::routes::gateway::{Filters, GatewayRule, RuleMatch};
+
+/// Whether an HTTPRoute is that of a solver. Warns about one that only has the label.
+pub(super) fn is_solver(
+    metadata: &Metadata,
+    rules: &[GatewayRule],
+    spec: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> bool {
+    if !metadata.has_solver_label() {
+        return false;
+    }
+    if !rules.is_empty() && rules.iter().all(is_solver_rule) {
+        return true;
+    }
+
+    let message = format!(
+        "the route has the label {}, but is an ordinary route to which all guards apply: a solver \
+         has only the path /.well-known/acme-challenge/TOKEN, one backend and no filters",
+        Metadata::SOLVER_LABEL
+    );
+    diagnostics.warning(spec, Reason::ChallengeBlocked, message);
+    false
+}
+
+/// Whether a rule of an HTTPRoute does nothing but send the paths of challenges to one backend.
+fn is_solver_rule(rule: &GatewayRule) -> bool {
+    let [backend] = &*rule.backends else {
+        return false;
+    };
+    let is_challenge = |matched: &RuleMatch| {
+        matched.kind != PathMatch::Pattern
+            && matched.conditions.is_empty()
+            && Token::of_path(&matched.path).is_some()
+    };
+
+    rule.matches.iter().all(is_challenge)
+        && rule.unsupported.is_none()
+        && *rule.filters == Filters::default()
+        && backend.weight > 0
+        && backend.unsupported.is_none()
+        && *backend.filters == Filters::default()
+}

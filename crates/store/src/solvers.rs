@@ -1,0 +1,99 @@
+//! Recognizes the paths of an Ingress that lead to HTTP-01 solvers of cert-manager
+//! (`docs/adr/0080-solvers-are-no-routes.md`).
+//!
+//! cert-manager labels the objects that it creates. If it adds a path to an existing Ingress
+//! instead, only the Service has the label. The store keeps the source of such an Ingress, and
+//! translates it again when that label appears or disappears.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portcullis_snapshot::routing::solvers::Token;
+
+use crate::Store;
+use crate::objects::{Ingress, IngressBackend, IngressPath, ObjectName};
+
+/// The start of the names that cert-manager generates. It deletes the Service before the path, and
+/// the watches of both can be in any order, so the label alone would leave gaps.
+const GENERATED_NAME: &str = "cm-acme-http-solver-";
+
+/// The Services of solvers, and the Ingresses that could name one.
+#[derive(Default)]
+pub(crate) struct SolverServices {
+    labelled: BTreeSet<ObjectName>,
+    /// The Ingresses with the path of a challenge.
+    dependents: BTreeMap<ObjectName, Ingress>,
+}
+
+impl SolverServices {
+    /// Whether a path of `ingress` is that of a challenge, and leads to a solver.
+    pub fn is_solver_path(&self, ingress: &Ingress, path: &IngressPath) -> bool {
+        let Some(service) = service_of_challenge(path) else {
+            return false;
+        };
+        if ingress.metadata.has_solver_label() || service.starts_with(GENERATED_NAME) {
+            return true;
+        }
+
+        let namespace = ingress.metadata.name.namespace.clone();
+        self.labelled.contains(&ObjectName::new(namespace, service))
+    }
+
+    /// Records the newest version of an Ingress.
+    pub fn track(&mut self, ingress: &Ingress) {
+        let name = &ingress.metadata.name;
+        if services_of_challenges(ingress).next().is_some() {
+            self.dependents.insert(name.clone(), ingress.clone());
+        } else {
+            self.forget(name);
+        }
+    }
+
+    pub fn forget(&mut self, ingress: &ObjectName) {
+        self.dependents.remove(ingress);
+    }
+
+    fn dependents_of(&self, service: &ObjectName) -> Vec<Ingress> {
+        let first = ObjectName::new(service.namespace.clone(), "");
+        self.dependents
+            .range(first..)
+            .take_while(|(name, _)| name.namespace == service.namespace)
+            .map(|(_, ingress)| ingress)
+            .filter(|ingress| services_of_challenges(ingress).any(|name| *name == *service.name))
+            .cloned()
+            .collect()
+    }
+}
+
+impl Store {
+    /// Translates the Ingresses again for which a changed Service starts or stops being a solver.
+    pub(crate) fn update_solver_service(&mut self, name: &ObjectName) {
+        let service = self.services.get(name);
+        let has_changed = if service.is_some_and(|service| service.metadata.has_solver_label()) {
+            self.solver_services.labelled.insert(name.clone())
+        } else {
+            self.solver_services.labelled.remove(name)
+        };
+        if !has_changed {
+            return;
+        }
+
+        for ingress in self.solver_services.dependents_of(name) {
+            self.put_ingress(ingress);
+        }
+    }
+}
+
+fn services_of_challenges(ingress: &Ingress) -> impl Iterator<Item = &str> {
+    let paths = ingress.rules.iter().flat_map(|rule| &rule.paths);
+    paths.filter_map(service_of_challenge)
+}
+
+/// `None` unless the path is that of a challenge. Its type does not matter: cert-manager writes
+/// `Exact` or `ImplementationSpecific`, depending on its version.
+fn service_of_challenge(path: &IngressPath) -> Option<&str> {
+    Token::of_path(&path.path)?;
+    match &path.backend {
+        IngressBackend::Service { name, .. } => Some(name),
+        IngressBackend::Resource | IngressBackend::Missing | IngressBackend::Invalid => None,
+    }
+}
