@@ -108,6 +108,7 @@ mod site;
 mod sizes;
 mod slow_clients;
 mod snippets;
+mod solvers;
 mod starting;
 mod subrequests;
 mod tcp_services;

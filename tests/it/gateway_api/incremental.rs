@@ -123,6 +123,10 @@ impl World {
                 ));
             }
         }
+        for solver in snapshot.solvers.values().flat_map(|solvers| solvers.iter()) {
+            let route = describe(&solver.route);
+            lines.push(format!("{:?} {:?} {route}", solver.site, solver.listener));
+        }
         for host in ["a.example", "b.example"] {
             let found = [SiteKey::Http, SiteKey::Https].map(|site| {
                 let listener = snapshot.listener(site, Some(host))?;
@@ -150,7 +154,11 @@ impl World {
 static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let selector = "{namespaces: {from: Selector, selector: {matchLabels: {edge: a}}}}";
     let ca = "caCertificateRefs: [{kind: ConfigMap, name: ca}]";
+    let label = "labels: {acme.cert-manager.io/http01-solver: 'true'}";
+    let challenge = "/.well-known/acme-challenge/token";
     let mut yaml = service("web", &[]) + USERS;
+    // With the label, the Service turns the challenge of the Ingress `old` into a solver.
+    yaml += &service("web", &[]).replace("name: web,", &format!("name: web, {label},"));
     for (host, tls) in [
         ("a.example", "HTTPS"),
         ("'*.example'", "TLS, tls: {mode: Passthrough}"),
@@ -202,6 +210,11 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
             yaml += &object("HTTPRoute", metadata, &spec);
         }
         yaml += &object("TLSRoute", "a", &spec);
+        let matches = format!("rules: [{{matches: [{{path: {{value: {challenge}}}}}], ");
+        for name in ["a", "solver", "solver, namespace: team"] {
+            let metadata = format!("{name}, {label}");
+            yaml += &object("HTTPRoute", &metadata, &spec.replace("rules: [{", &matches));
+        }
         // Namespaces with their own Gateways, in any order of age.
         for (namespace, year) in [
             ("team", 2001),
@@ -253,7 +266,7 @@ static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     yaml += &ingress("/")
         .own_annotation("prefer-gateway-api", "true")
         .yaml();
-    yaml += &ingress("/.well-known/acme-challenge/token").yaml();
+    yaml += &ingress(challenge).yaml();
     yaml += &ingress("/")
         .created("2002-06-01T00:00:00Z")
         .yaml()
