@@ -12,6 +12,7 @@ use portcullis_snapshot::mesh::policies::PathTemplate;
 use super::peer_authentication::port_number;
 use super::reference_grant::{Referent, decode_referent};
 use super::{Decode, Diagnostics, Element, Field, Metadata, quoted, selector};
+use crate::near_misses::words::nearest;
 
 const DRY_RUN: &str = "istio.io/dry-run";
 const HEADERS: &str = "request.headers[";
@@ -265,13 +266,20 @@ impl PolicyAction {
     /// Decodes `spec.action`, whose default is ALLOW, and checks that `provider` agrees with it.
     fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         let field = spec.member("action");
-        let text = if field.is_null() {
-            None
-        } else {
-            field.some_text(diagnostics)
+        let mut keys = spec.entries(&mut Diagnostics::new());
+        let is_misspelled =
+            keys.any(|(key, _)| key != "action" && nearest(key, ["action"]).is_some());
+        let text = match (field.is_null(), is_misspelled) {
+            (true, false) => Some("ALLOW"),
+            (true, true) => None,
+            (false, _) => field.some_text(diagnostics),
         };
+
+        // An action that is not understood counts as DENY. An invalid ALLOW policy would not stop
+        // the clients that another one allows.
         let action = match text {
-            None | Some("ALLOW") => Self::Allow,
+            None => Self::Deny,
+            Some("ALLOW") => Self::Allow,
             Some("DENY") => Self::Deny,
             Some("AUDIT") => Self::Audit,
             Some("CUSTOM") => Self::Custom,
@@ -281,8 +289,6 @@ impl PolicyAction {
                     quoted(other)
                 );
                 diagnostics.error(&field, Reason::InvalidAction, message);
-                // A misspelt DENY must not become ALLOW: an invalid ALLOW policy would not stop the
-                // clients that another one allows.
                 Self::Deny
             }
         };

@@ -470,3 +470,22 @@ fn a_deny_policy_without_rules_is_reported() {
             .allowed
     );
 }
+
+#[test]
+fn an_action_that_is_not_understood_denies_what_another_policy_allows() {
+    for action in [
+        "action: DENI",
+        "action: [DENY]",
+        "action: ''",
+        "acton: DENY",
+    ] {
+        let (_, mut authorization, _) = decode(&policy(&format!("{{{action}, rules: [{{}}]}}")));
+        let (_, mut allowing, _) = decode(&policy("{rules: [{}]}"));
+        allowing[0].metadata.name = portcullis_store::objects::ObjectName::new("foo", "allowing");
+        authorization.append(&mut allowing);
+
+        let policies = compile_policies(&Mesh::default(), &[], &authorization);
+        let workload = policies.workload("foo", &app_a());
+        assert!(!workload.decide(&connection(None, 80)).allowed, "{action}");
+    }
+}
