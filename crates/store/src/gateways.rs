@@ -180,8 +180,10 @@ impl GatewayObjects {
 
         for key in self.dependents(&changed, [Kind::BackendTlsPolicy]) {
             // New CA certificates affect all routes to the Services of the policy.
-            if matches!(kind, Kind::ConfigMap | Kind::ClusterTrustBundle)
-                && let Some(policy) = self.tls_policies.get(&key.1)
+            if matches!(
+                kind,
+                Kind::ConfigMap | Kind::Secret | Kind::ClusterTrustBundle
+            ) && let Some(policy) = self.tls_policies.get(&key.1)
             {
                 self.touch_targets(policy, changes);
             }
@@ -200,14 +202,20 @@ impl GatewayObjects {
         }
     }
 
-    /// Whether a Gateway uses `object` for its routes: as a client certificate or in an annotation.
+    /// Whether a Gateway uses `object` for its routes: as a client certificate, as a CA or in an
+    /// annotation.
     fn routes_depend_on(&self, gateway: &ObjectName, object: &ObjectKey) -> bool {
         let Some(gateway) = self.gateways.get(gateway) else {
             return false;
         };
 
         let client = gateway.client_certificate.as_ref();
+        let mut authorities = gateway
+            .frontend
+            .all()
+            .flat_map(|validation| &validation.authorities);
         client.is_some_and(|client| client.name == object.1)
+            || authorities.any(|ca| ca.name == object.1)
             || references_of(gateway.annotated()).any(|reference| reference == *object)
     }
 

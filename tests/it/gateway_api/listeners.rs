@@ -167,6 +167,32 @@ fn the_last_good_certificate_survives_an_invalid_secret_and_a_restart() {
 }
 
 #[test]
+fn a_secret_verifies_clients() {
+    let (web, authorities) = (backend("web"), ["first", "second"].map(Authority::new));
+    let [first, second] = authorities
+        .each_ref()
+        .map(|ca| ca.leaf(&[]).common_name("a").for_clients().issue());
+    let in_secret = |authority: &Authority| {
+        ca(&authority.pem())
+            .replace("ConfigMap", "Secret")
+            .replace(" data:", " stringData:")
+    };
+    let gateway = setup(&web)
+        .named(
+            "gateway.yaml",
+            &validating("AllowValidOnly").replace("ConfigMap", "Secret"),
+        )
+        .named("ca.yaml", &in_secret(&authorities[0]))
+        .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
+        .start();
+
+    let statuses = || [&first, &second].map(|pair| status(&mut connect(&gateway, pair)));
+    assert_eq!(statuses(), [Some(200), None]);
+    gateway.write("ca.yaml", &in_secret(&authorities[1]));
+    eventually("the new CA", || statuses() == [None, Some(200)]);
+}
+
+#[test]
 fn a_cluster_trust_bundle_verifies_clients() {
     let (web, authorities) = (backend("web"), ["first", "second"].map(Authority::new));
     let [first, second] = authorities
@@ -228,6 +254,55 @@ fn a_terminated_tls_route_is_encrypted_again_with_the_client_certificate() {
         &secret("client", &authority.leaf(&["edge.example"]).issue()),
     );
     eventually("a warning about the usage", is_reported);
+
+    // The backend requires the certificate, which a deletion withdraws after the grace period.
+    gateway.write(
+        "client.yaml",
+        &secret(
+            "client",
+            &authority.leaf(&["edge.example"]).for_clients().issue(),
+        ),
+    );
+    gateway.apply("secret-grace-period: 2s");
+    let is_relayed = || {
+        let mut client = Some(gateway.tls_client("a.example"));
+        status(&mut client) == Some(200)
+    };
+    eventually("the next certificate", is_relayed);
+    std::fs::remove_file(gateway.path("manifests/client.yaml")).unwrap();
+    eventually("the key of the deleted Secret stays", || !is_relayed());
+}
+
+#[test]
+fn a_secret_provides_the_ca_of_a_backend_policy_with_its_revocation_list() {
+    let authority = Authority::new("backends");
+    let web = Backend::describing_tls(&authority.leaf(&["web.example"]).serial(7).issue(), None);
+    let policy = "targetRefs: [{kind: Service, name: web}], \
+                  validation: {hostname: web.example, caCertificateRefs: [{group: '', kind: Secret, name: ca}]}";
+    // cert-manager writes `ca.crt` beside a key pair.
+    let ca_secret = |revoked: &[u64]| {
+        let fields = format!(
+            "stringData:\n  ca.crt: {:?}\n  ca.crl: {:?}\n",
+            authority.pem(),
+            authority.revocation_list(revoked)
+        );
+        secret("ca", &authority.leaf(&["other.example"]).issue()).replacen(
+            "stringData:\n",
+            &fields,
+            1,
+        )
+    };
+    let gateway = setup(&web)
+        .named("gateway.yaml", &edge(&format!("listeners: [{HTTPS}]")))
+        .named("ca.yaml", &ca_secret(&[]))
+        .manifest(object("BackendTLSPolicy", "web", policy))
+        .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
+        .start();
+    let answer = || get(&mut gateway.tls_client("a.example"), "a.example", "/");
+
+    assert!(answer().starts_with("200 web.example"), "{}", answer());
+    gateway.write("ca.yaml", &ca_secret(&[7]));
+    eventually("the revocation", || answer().starts_with("502"));
 }
 
 /// Service `dns`, whose endpoint responds to each datagram with `reply`.

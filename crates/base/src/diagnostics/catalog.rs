@@ -378,7 +378,7 @@ topics! {
             "Remove the Ingress, or set `prefer-gateway-api` on it.";
         IneffectiveFilter: "A filter, or a part of it, has no effect.", "Change it as the message says.";
         Invalid: "The object, or a listener of it, is invalid.", "Correct what the message names.";
-        InvalidCACertificateKind: "A reference to a CA has an unsupported kind.", "Name a ConfigMap.";
+        InvalidCACertificateKind: "A reference to a CA has an unsupported kind.", "Name a ConfigMap or a Secret.";
         InvalidCACertificateRef: "A reference to a CA cannot be resolved.", "Name an object with a valid `ca.crt`.";
         InvalidCertificateRef: "The certificate of a listener is missing or invalid.",
             "Correct `certificateRefs` or its Secret.";

@@ -59,6 +59,7 @@ impl Referent {
     pub fn authority_kind(&self) -> Kind {
         match (&*self.group, &*self.kind) {
             ("certificates.k8s.io", "ClusterTrustBundle") => Kind::ClusterTrustBundle,
+            ("", "Secret") => Kind::Secret,
             _ => Kind::ConfigMap,
         }
     }
@@ -161,12 +162,10 @@ impl Decode for ReferenceGrant {
             understood(item, check(item, &GRANT_TO), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
 
-            // Without a name, the entry covers all objects of the kind. An empty name counts as
-            // none, whereas an empty kind makes the entry invalid.
+            // Without a name, the entry covers all objects of the kind. An empty name is more likely
+            // an unset variable of a template, so it makes the entry invalid.
             let name = match item.get("name") {
-                Some(name) => {
-                    Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty())
-                }
+                Some(name) => Some(name.some_text(diagnostics)?.to_owned()),
                 None => None,
             };
             let kind = item.member("kind").some_text(diagnostics)?.to_owned();

@@ -768,3 +768,30 @@ fn services_have_cluster_ips() {
     assert!(addresses(json!({"clusterIP": "None", "clusterIPs": ["None"]})).is_empty());
     assert!(addresses(json!({})).is_empty());
 }
+
+#[test]
+fn a_grant_with_an_empty_name_permits_nothing() {
+    let permits = |mut to: Value| {
+        to["group"] = json!("");
+        to["kind"] = json!("Secret");
+        let from =
+            json!({ "group": "gateway.networking.k8s.io", "kind": "Gateway", "namespace": "edge" });
+        let (object, _) = decode(&json!({
+            "apiVersion": "gateway.networking.k8s.io/v1", "kind": "ReferenceGrant",
+            "metadata": { "name": "grant" }, "spec": { "from": [from], "to": [to] },
+        }));
+        let Some(Object::ReferenceGrant(grant)) = object else {
+            panic!("no grant");
+        };
+        let secret = reference_grant::Referent::secret(ObjectName::new("default", "tls"));
+        let from = reference_grant::Referrer {
+            group: "gateway.networking.k8s.io".into(),
+            kind: "Gateway".into(),
+            namespace: "edge".into(),
+        };
+        grant.permits(&from, &secret)
+    };
+
+    assert!(permits(json!({})) && permits(json!({ "name": "tls" })));
+    assert!(!permits(json!({ "name": "" })));
+}

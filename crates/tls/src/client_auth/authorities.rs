@@ -55,6 +55,16 @@ impl AuthoritiesError {
 }
 
 impl ClientCa {
+    /// The content of `ca.crt`.
+    pub fn certificates(&self) -> &[u8] {
+        &self.certificates
+    }
+
+    /// The content of `ca.crl`.
+    pub fn lists(&self) -> Option<&[u8]> {
+        self.lists.as_deref()
+    }
+
     /// Returns the shared instance for these contents, so that equal bundles are parsed only once.
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
         static KNOWN: LazyLock<Mutex<HashMap<Sha256, Weak<ClientCa>>>> =

@@ -1,4 +1,4 @@
-//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps and
+//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps, Secrets and
 //! ClusterTrustBundles with CA certificates.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::gateway::ObjectKey;
-use portcullis_tls::client_auth::{ClientAuthorities, ClientCa};
+use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities, ClientCa};
 
 use super::assessments::{ConditionResult, GatewayProblem};
 use crate::tls::certificates::{RenewalGate, date};
@@ -197,20 +197,30 @@ pub(super) fn authorities(
     }
 
     // An invalid reference fails the condition, but the valid ones are still used.
-    let mut all = String::new();
+    let mut certificates = Vec::new();
+    let mut lists = None;
     let mut objects = Vec::new();
     let mut resolved = Ok(());
     for reference in references {
         match read_bundle(store, owner, reference, wrong_kind) {
-            Ok(pem) => {
-                all.extend([pem, "\n"]);
+            Ok(bundle) => {
+                certificates.extend(bundle.certificates().iter().chain(b"\n"));
+                if let Some(own) = bundle.lists() {
+                    lists
+                        .get_or_insert_with(Vec::new)
+                        .extend(own.iter().chain(b"\n"));
+                }
                 objects.push((reference.authority_kind(), reference.name.clone()));
             }
             Err(problem) => resolved = Err(problem),
         }
     }
 
-    let authorities = parse_bundle(&all).and_then(|own| store.with_downloads(&own, objects).ok());
+    let all = ClientCa::new(&certificates, lists.as_deref());
+    let authorities = all
+        .authorities()
+        .ok()
+        .and_then(|own| store.with_downloads(own, objects).ok());
     match (authorities, resolved) {
         (Some(authorities), resolved) => (Ok(authorities), resolved),
         (None, Err(problem)) => without_authorities(problem),
@@ -218,45 +228,60 @@ pub(super) fn authorities(
     }
 }
 
-/// The PEM text in a ConfigMap or ClusterTrustBundle, if it has a valid certificate.
-fn read_bundle<'a>(
-    store: &'a Store,
+/// The CA certificates in a ConfigMap, Secret or ClusterTrustBundle, if they are valid.
+fn read_bundle(
+    store: &Store,
     owner: &ObjectKey,
     reference: &Referent,
     wrong_kind: Reason,
-) -> Result<&'a str, GatewayProblem> {
+) -> Result<Arc<ClientCa>, GatewayProblem> {
     let kind = reference.authority_kind();
     let name = &reference.name;
-    let (pem, field) = if kind == Kind::ConfigMap {
+    if kind != Kind::ClusterTrustBundle {
         check_reference(store, owner, reference, kind, wrong_kind)?;
-        let pem = store.config_map(name).and_then(|map| map.data.get(CA_KEY));
-        (pem, CA_KEY)
-    } else if name.namespace.is_empty() {
-        let bundle = store.cluster_trust_bundle(name);
-        let pem = bundle.map(|bundle| &bundle.certificates);
-        (pem, "spec.trustBundle")
-    } else {
+    } else if !name.namespace.is_empty() {
         let message = format!(
             "{kind} {} has no namespace: remove it from the reference.",
             name.name
         );
         return Err(invalid_bundle(message));
+    }
+
+    let of_text = |pem: &String| ClientCa::new(pem.as_bytes(), None);
+    let (bundle, field) = match kind {
+        Kind::Secret => (
+            store
+                .secret(name)
+                .and_then(|secret| secret.client_ca.clone()),
+            CA_KEY,
+        ),
+        Kind::ConfigMap => (
+            store
+                .config_map(name)
+                .and_then(|map| map.data.get(CA_KEY))
+                .map(of_text),
+            CA_KEY,
+        ),
+        _ => (
+            store
+                .cluster_trust_bundle(name)
+                .map(|bundle| of_text(&bundle.certificates)),
+            "spec.trustBundle",
+        ),
     };
 
     if let Err(error) = store.list_urls(&(kind, name.clone())) {
         return Err(invalid_bundle(format!("In {kind} {name}: {error}.")));
     }
-    match pem {
-        Some(pem) if parse_bundle(pem).is_some() => Ok(pem),
+    match bundle.as_ref().map(|bundle| (bundle, bundle.authorities())) {
+        Some((bundle, Ok(_))) => Ok(bundle.clone()),
+        Some((_, Err(error @ (AuthoritiesError::NoList | AuthoritiesError::List(_))))) => {
+            Err(invalid_bundle(format!("In {kind} {name}: {error}.")))
+        }
         _ => Err(invalid_bundle(format!(
             "{kind} {name} is missing or has no valid certificate in {field}."
         ))),
     }
-}
-
-fn parse_bundle(pem: &str) -> Option<Arc<ClientAuthorities>> {
-    let bundle = ClientCa::new(pem.as_bytes(), None);
-    bundle.authorities().ok().cloned()
 }
 
 fn invalid_bundle(message: impl Into<String>) -> GatewayProblem {
