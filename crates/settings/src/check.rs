@@ -492,7 +492,6 @@ const KUBERNETES_ONLY: &[&str] = &[
     "validating-webhook-certificate",
     "validating-webhook-key",
     "ca-pod-certificate-signer",
-    "keep-objects",
     "update-status",
     "publish-status-address",
     "publish-service",
@@ -656,10 +655,7 @@ mod tests {
             .iter()
             .map(|warning| warning.key)
             .collect();
-        assert_eq!(
-            keys,
-            ["watch-namespace", "keep-objects", "publish-status-address"]
-        );
+        assert_eq!(keys, ["watch-namespace", "publish-status-address"]);
         settings.source = Source::Kubernetes;
         assert_eq!(warnings(&settings), []);
         assert!(KUBERNETES_ONLY.iter().all(|key| field(key).is_some()));
