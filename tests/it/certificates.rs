@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
-use std::thread::sleep;
-use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
@@ -371,7 +369,7 @@ fn the_default_certificate_can_be_a_secret() {
     );
     site.until_served("unknown.test", 0x22);
 
-    // An invalid or missing Secret keeps the last good certificate.
+    // An invalid Secret keeps the last good certificate, and a deleted one withdraws it.
     let (good, other) = (pair(0x23, &["default.test"]), pair(0x24, &["default.test"]));
     site.write(
         "default.yaml",
@@ -383,14 +381,9 @@ fn the_default_certificate_can_be_a_secret() {
     eventually("the end of the mismatch", || {
         !site.reasons().contains(&"KeyMismatch".into())
     });
-    // Outlasts the grace period. A later change shows that the gateway has noticed.
-    sleep(Duration::from_millis(1500));
-    site.until_applied(|| site.write("later.yaml", ingress("later", "later.test", &[])));
-    assert_eq!(
-        site.served("unknown.test"),
-        Some(0x22),
-        "the certificate outlives the grace period"
-    );
+    eventually("the end of the grace period", || {
+        site.served("unknown.test").is_none()
+    });
 
     write_as(
         &site,

@@ -51,6 +51,7 @@ fn secret(name: &str) -> Object {
         kind: "kubernetes.io/tls".into(),
         origin: SecretOrigin::Object,
         pair: None,
+        completion: None,
         fields: Default::default(),
         ticket_keys: None,
         account: None,

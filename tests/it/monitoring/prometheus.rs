@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::process::Process;
 use portcullis::testing::{eventually, ports};
@@ -16,7 +17,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{dashboard, faults};
+use crate::gateway::Setup;
 use crate::launcher::portcullis;
+use crate::manifests::{Ingress, secret};
 use crate::required::program;
 
 const RULE_FILES: [&str; 2] = ["prometheus-rule.yaml", "ca-prometheus-rule.yaml"];
@@ -298,4 +301,58 @@ fn the_dashboard_shows_the_demo_and_no_alert_is_raised() {
             .collect::<BTreeSet<_>>(),
         alerts
     );
+}
+
+#[test]
+#[ignore = "requires Prometheus: cargo xtask test it"]
+fn a_bad_certificate_raises_an_alert_whether_it_is_held_or_served() {
+    let folder = TempDir::new().unwrap();
+    write_rules(folder.path());
+    let (issuer, staging) = (
+        Authority::new("root").intermediate("issuing"),
+        Authority::new("(STAGING) root"),
+    );
+    let site = |name: &str, pair: &PemPair| {
+        let ingress = Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
+        secret(name, pair) + &ingress.tls(name).yaml()
+    };
+    let good = |name| issuer.leaf(&[&format!("{name}.example")]).issue();
+    let bad = |name| staging.leaf(&[&format!("{name}.example")]).issue();
+
+    let gateway = Setup::new()
+        .named(
+            "sites.yaml",
+            &["held", "completed", "private"]
+                .map(|name| site(name, &good(name)))
+                .concat(),
+        )
+        .manifest(site("served", &bad("served")))
+        .start();
+    let other = Authority::new("other").leaf(&["private.example"]).issue();
+    let renewals = [
+        site("held", &bad("held")),
+        site("completed", &good("completed").without_chain()),
+        site("private", &other),
+    ];
+    gateway.write("sites.yaml", &renewals.concat());
+
+    let prometheus = Prometheus::start(folder.path(), gateway.admin);
+    eventually("the alerts", || {
+        let all = prometheus.query(r#"ALERTS{severity="critical",secret_name!=""}"#);
+        let text = |alert: &Value| {
+            format!("{} {}", alert["secret_name"], alert["alertname"]).replace('"', "")
+        };
+        let raised: BTreeSet<_> = all.iter().map(text).collect();
+        let expected = [
+            "completed PortcullisCertificateNotKept",
+            "held PortcullisCertificateHeld",
+            "held PortcullisCertificateNotKept",
+            "served PortcullisCertificateRejected",
+        ];
+        raised
+            .iter()
+            .eq(expected)
+            .then_some(())
+            .ok_or(format!("{raised:?}"))
+    });
 }

@@ -42,7 +42,24 @@ spec:
       labels: { severity: critical }
       annotations:
         summary: "The renewal of Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} is held ({{ $labels.reason }})"
-        description: "Running pods serve the previous certificate, but a new pod will serve the held one. Run `portcullis problems`."
+        description: "The previous certificate is served until it expires. Run `portcullis problems`."
+    - alert: PortcullisCertificateNotKept
+      expr: max by (namespace, exported_namespace, secret_name, fallback) (portcullis_certificate_not_kept)
+      for: 5m
+      labels: { severity: critical }
+      annotations:
+        summary: "A new pod would not serve the {{ $labels.fallback }} certificate of Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }}"
+        description: "Repair the Secret before the next rollout. Run `portcullis problems`."
+    - alert: PortcullisCertificateRejected
+      # Expired and revoked certificates have their own alerts.
+      expr: |
+        max by (namespace, exported_namespace, secret_name, reason) (
+          portcullis_certificate_rejected{reason!~"CertificateExpired|CertificateRevoked"})
+      for: 5m
+      labels: { severity: critical }
+      annotations:
+        summary: "Clients reject what is served for Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} ({{ $labels.reason }})"
+        description: "Their handshakes fail. Run `portcullis problems`."
     - alert: PortcullisTrustExpires
       expr: |
         min by (kind, namespace, exported_namespace, name, subject, issuer) (

@@ -1,6 +1,6 @@
 # Generated from config/kubernetes/rbac.yaml by `cargo xtask generate copies`. Do not edit.
 # Minimum permissions of the gateway. It writes only the status of Ingresses, Gateway API objects and AuthorizationPolicies,
-# Events, and the Lease for leader election.
+# Events, the Lease for leader election, and its own Secrets.
 #
 # To watch a single namespace (--watch-namespace), replace the ClusterRoleBinding with a RoleBinding in this
 # namespace. IngressClasses and Namespaces are then not readable, and Ingresses are selected by the name of their
@@ -128,10 +128,32 @@ rules:
   resources: [services]
   resourceNames: [portcullis]
   verbs: [get]
-# Only with --validating-webhook or create-session-ticket-secret. RBAC cannot restrict `create` by name.
+# For fallbacks, --validating-webhook and create-session-ticket-secret. RBAC cannot restrict `create` by name.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create]
+# Fallbacks: the previous certificates that all replicas serve while a renewal is held. The names start with
+# --election-id, without -leader.
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames:
+  - portcullis-fallbacks-00
+  - portcullis-fallbacks-01
+  - portcullis-fallbacks-02
+  - portcullis-fallbacks-03
+  - portcullis-fallbacks-04
+  - portcullis-fallbacks-05
+  - portcullis-fallbacks-06
+  - portcullis-fallbacks-07
+  - portcullis-fallbacks-08
+  - portcullis-fallbacks-09
+  - portcullis-fallbacks-10
+  - portcullis-fallbacks-11
+  - portcullis-fallbacks-12
+  - portcullis-fallbacks-13
+  - portcullis-fallbacks-14
+  - portcullis-fallbacks-15
+  verbs: [list, watch, patch]
 # Only with --validating-webhook: the shared root certificate of the webhook.
 - apiGroups: [""]
   resources: [secrets]

@@ -362,6 +362,7 @@ fn basic_authentication_uses_the_secret_of_the_ingress() {
             kind,
             origin,
             pair,
+            completion: None,
             fields,
             ticket_keys,
             account: None,

@@ -94,7 +94,7 @@ super::generate::topic! {
     /// Stores objects in `state-dir`. In a cluster they include Secrets with private keys, so that
     /// the gateway can start while the API server is unavailable. For a folder they are the last
     /// good manifests, without Secrets. Both keep a certificate with its key while [its replacement
-    /// is held](certificates.md#the-gate).
+    /// is held](certificates.md#the-gate); pods also [share it in Secrets](certificates.md#replicas).
     keep_objects: bool = true,
         Restart("sources are started with the process"), None, "false";
     /// What happens if a restart-requiring setting changes: `automatic` starts a new generation,

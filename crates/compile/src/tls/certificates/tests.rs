@@ -481,13 +481,10 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
         assert!(
             diagnostic
                 .message
-                .ends_with("the previous certificate stays in use"),
+                .ends_with("stays in use: correct the name of the Secret"),
             "{diagnostic}"
         );
-        world
-            .delete(Kind::Secret, "s")
-            .after(GRACE * 2)
-            .expect(&["01"], &["SecretNotFound"]);
+        world.after(GRACE * 2).expect(&["01"], &["SecretNotFound"]);
     }
     world
         .secret("t", &pair(2, hosts))

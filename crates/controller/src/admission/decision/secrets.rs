@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
@@ -50,6 +50,8 @@ pub(super) fn review(
         store.secret(&name).map_or(0, |secret| chain_length(secret))
     });
 
+    // The warning below also covers a chain that no host uses yet.
+    found.retain(|diagnostic| diagnostic.reason != Reason::ChainCompleted);
     let mut warnings = warnings_about(&ObjectRef::new(Kind::Secret, &name), found);
     if served_length > submitted_length {
         warnings.push(INCOMPLETE_CHAIN.into());
