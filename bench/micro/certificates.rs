@@ -135,6 +135,7 @@ fn secret(number: usize, pair: &Arc<KeyPair>) -> Object {
         kind: "kubernetes.io/tls".into(),
         origin: SecretOrigin::Object,
         pair: Some(Ok(pair.clone())),
+        completion: None,
         fields: Default::default(),
         ticket_keys: None,
         account: None,

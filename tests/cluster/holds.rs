@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
-use super::rights::{kubeconfig, rbac_in};
+use super::rights::{expect_denied, kubeconfig, rbac_in};
 use super::secrets::ingress;
 
 const DAY: i64 = 24 * 3600;
@@ -104,7 +104,10 @@ impl Site {
         let site = Self {
             plane: ControlPlane::shared(),
             namespace,
-            good: issuer.leaf(&[HOST]).issue(),
+            good: issuer
+                .leaf(&[HOST])
+                .valid(now() - 9 * DAY, now() + 9 * DAY)
+                .issue(),
             bad: Authority::new("(STAGING) root").leaf(&[HOST]).issue(),
             issuer,
         };
@@ -228,9 +231,24 @@ fn a_hold_that_ended_while_no_replica_ran_is_removed() {
 fn a_secret_that_was_deleted_while_no_replica_ran_stays_withdrawn() {
     let site = Site::new("hold-withdrawn");
     site.holding().crash();
+    let created = site.plane.fields(
+        site.namespace,
+        "secret",
+        "tls",
+        "metadata/creationTimestamp",
+    );
+    eventually("a second has passed", || {
+        now().to_rfc3339().unwrap() > created
+    });
     site.plane.delete(site.namespace, "secret", "tls");
 
-    assert!(!serves(&site.replica(&[]), HOST, &site.good));
+    let mut replica = site.replica(&[]);
+    assert!(!serves(&replica, HOST, &site.good));
+
+    // That replica had no time to remove the copy. The Secret of the same name is another one.
+    replica.crash();
+    site.renew(&site.bad);
+    assert!(serves(&site.replica(&[]), HOST, &site.bad));
 }
 
 #[test]
@@ -282,7 +300,8 @@ fn a_namespace_that_is_created_again_gets_no_old_key() {
 fn without_the_right_to_write_the_gateway_says_that_a_new_pod_would_differ() {
     let site = Site::new("hold-rights");
     // The rules of earlier releases allow to create Secrets, but not to change these.
-    let account = site.account(|rules| rules.replace("portcullis-fallbacks-", "other-"));
+    let without_right = |rules: String| rules.replace("portcullis-fallbacks-", "other-");
+    let account = site.account(without_right);
     let first = site.replica_as(&account, &[]);
     site.renew(&site.bad);
     eventually("the error", || {
@@ -304,12 +323,30 @@ fn without_the_right_to_write_the_gateway_says_that_a_new_pod_would_differ() {
     let second = site.replica_as(&account, &[]);
     assert!(serves(&second, HOST, &site.bad));
 
-    // With the right, the replica that already serves the bad certificate follows the other.
+    // Now both hold a certificate, and the bad one is newer.
+    site.renew(&PemPair {
+        key_pem: site.good.key_pem.clone(),
+        ..site.bad.clone()
+    });
+    until_fallbacks(&second, 1, false);
+
+    // With the right, the replica that serves the bad certificate follows the other.
     site.account(|rules| rules);
     for replica in [&first, &second] {
         until_fallbacks(replica, 1, true);
         eventually("the good certificate", || serves(replica, HOST, &site.good));
     }
+
+    // A key that cannot be removed again is an error too.
+    site.account(without_right);
+    let patch = json!({ "namespace": site.namespace, "resource": "secrets", "verb": "patch", "name": "portcullis-fallbacks-00" });
+    expect_denied(site.plane, site.namespace, patch);
+    site.renew(&site.good);
+    eventually("the error about the removal", || {
+        [&first, &second]
+            .iter()
+            .any(|replica| replica.log().contains("FallbackNotRemoved"))
+    });
 }
 
 #[test]

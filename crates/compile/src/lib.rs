@@ -152,7 +152,7 @@ impl Compiled {
             && changes.is_empty()
             && self.certificates.inherited.is_empty()
             && !self.routing.gateways.has_inherited_certificates()
-            && withdrawals::affected_holds(changes, self).is_empty()
+            && withdrawals::affected_places(changes, self).is_empty()
             && !mesh::state::has_changes(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)

@@ -109,7 +109,7 @@ impl Scope {
         for subject in due_subjects(store, changes, previous, now) {
             scope.add_due(subject);
         }
-        for subject in withdrawals::affected_holds(changes, previous) {
+        for subject in withdrawals::affected_places(changes, previous) {
             scope.add_due(&subject);
         }
 

@@ -85,6 +85,30 @@ fn so_does_one_that_only_a_hold_still_uses() {
 }
 
 #[test]
+fn so_does_one_that_clients_reject() {
+    let pki = Pki::new();
+    let old = pki
+        .first
+        .leaf(&HOSTS)
+        .valid(now() - 9 * DAY, now() - DAY)
+        .issue();
+    let gateway = setup("secret-grace-period: 1s")
+        .named("old.yaml", &secret("old", &old))
+        .named("routes.yaml", &routes("old"))
+        .start();
+    let is_served = || {
+        gateway
+            .admin("/api/v1/certificates")
+            .contains("default/old")
+    };
+
+    gateway.until_applied(|| gateway.write("routes.yaml", &routes("missing")));
+    assert!(is_served());
+    delete(&gateway, "old.yaml");
+    eventually("the key stays", || !is_served());
+}
+
+#[test]
 fn a_namespace_that_is_created_again_gets_no_old_key() {
     let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
     let created = |manifest: String, name: &str, year: u32| {
@@ -153,6 +177,15 @@ fn a_name_that_is_removed_from_spec_tls_causes_no_hold() {
         assert_eq!(messages(&gateway, "error"), [""; 0]);
         assert!(!has_keys(&gateway));
     }
+
+    // cert-manager drops a name only on request, which also tells a gateway that missed the edit.
+    let gateway = start("a.example");
+    let annotation = "namespace: default, annotations: {cert-manager.io/certificate-name: shop}";
+    gateway.write(
+        renewal.0,
+        &renewal.1.replace("namespace: default", annotation),
+    );
+    until_unserved(&gateway, &pki, "b.example");
 
     // A name that was never listed shows no intent, so it is still protected.
     let gateway = start("a.example");

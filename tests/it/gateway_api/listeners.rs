@@ -456,3 +456,36 @@ fn adding_and_removing_1000_routes_and_listeners_loses_no_request() {
         thread.join().expect("a request failed");
     }
 }
+
+#[test]
+fn the_client_certificate_of_a_gateway_is_held_like_that_of_a_listener() {
+    let authority = Authority::new("backends");
+    let web = Backend::describing_tls(&authority.leaf(&["web.example"]).issue(), Some(&authority));
+    let policy = format!(
+        "targetRefs: [{{kind: Service, name: web}}], validation: {{hostname: web.example, {CA_REFS}}}"
+    );
+    let client = || authority.leaf(&["edge.example"]).for_clients().issue();
+    let gateway = setup(&web)
+        .setting("state-dir: state")
+        .named(
+            "gateway.yaml",
+            &edge(&format!(
+                "listeners: [{HTTPS}], tls: {{backend: {{clientCertificateRef: {{name: client}}}}}}"
+            )),
+        )
+        .named("client.yaml", &secret("client", &client()))
+        .manifest(ca(&authority.pem()) + &object("BackendTLSPolicy", "web", &policy))
+        .manifest(http_route("web", &format!("{{{TO_WEB}}}")))
+        .start();
+
+    let mismatched = PemPair {
+        key_pem: client().key_pem,
+        ..client()
+    };
+    gateway.until_applied(|| gateway.write("client.yaml", &secret("client", &mismatched)));
+    let gateway = gateway.stop_and_start();
+    assert_eq!(
+        status(&mut Some(gateway.tls_client("a.example"))),
+        Some(200)
+    );
+}

@@ -307,6 +307,8 @@ topics! {
             "Remove one of the entries.";
         FallbackNotKept: "A new replica would not serve a previous certificate or a remembered intermediate.",
             "Repair the certificate before the next rollout, or let the gateway [store it](certificates.md#replicas).";
+        FallbackNotRemoved: "The copy of a previous key stays in the cluster, although its hold has ended.",
+            "Let the gateway patch its Secret, or delete that.";
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
         CrlDownloadFailed: "A CRL from `portcullis.dev/crl-urls` cannot be downloaded or used.",
             "Remove the cause in the message before the previous list expires.";

@@ -407,9 +407,9 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
     }
 }
 
-/// The sort key of certificate files for one name, the best first. Of the usable ones that is the
-/// newest, because some ACME clients write each renewal to new files.
-pub(crate) fn rank_of_file(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
+/// The sort key of certificates that compete for one name. The best comes first: the newest of
+/// those that clients accept.
+pub fn rank(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
     let pair = &binding.certificate.pair;
     (
         !pair.is_accepted_at(now),
@@ -420,7 +420,8 @@ pub(crate) fn rank_of_file(binding: &Binding, now: Timestamp) -> impl Ord + use<
     )
 }
 
-/// PEM files with this host among their DNS names, by [`rank_of_file`] and then by name.
+/// PEM files with this host among their DNS names, by [`rank`] and then by name. Some ACME clients
+/// write each renewal to new files.
 fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Binding> {
     let present = resolver
         .gate
@@ -444,7 +445,7 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
         }
     }
 
-    bindings.sort_by_key(|binding| rank_of_file(binding, resolver.gate.now));
+    bindings.sort_by_key(|binding| rank(binding, resolver.gate.now));
     for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
         resolver.diagnostics.push(Diagnostic::new(
             Severity::Warning,

@@ -19,7 +19,7 @@ use portcullis_store::routes::RouteSet;
 use super::certificates::gate::fallback_of;
 use super::certificates::{self, Outcome, RenewalGate, TlsEntries};
 use super::cipher_suites;
-use super::inherited_certificates::InheritedCertificates;
+use super::inherited_certificates::{InheritedCertificates, last_good_certificates};
 use super::staples::{LeafChanges, Leaves};
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -64,8 +64,8 @@ pub(crate) struct CertificateState {
     /// Hosts whose result depends on their fallback: the certificate of their wildcard, or else
     /// the default one.
     hosts_using_fallback: OrdSet<HostPattern>,
-    /// Hosts that serve a previous certificate in place of another one.
-    pub hosts_with_holds: OrdSet<HostPattern>,
+    /// Hosts that serve a certificate which their objects no longer provide.
+    pub hosts_with_last_good: OrdSet<HostPattern>,
 }
 
 impl CertificateState {
@@ -75,7 +75,7 @@ impl CertificateState {
             inherited: InheritedCertificates::default(),
             leaves: Leaves::default(),
             hosts_using_fallback: OrdSet::new(),
-            hosts_with_holds: OrdSet::new(),
+            hosts_with_last_good: OrdSet::new(),
         }
     }
 
@@ -242,7 +242,6 @@ impl<'a> CertificateCompiler<'a> {
 
         if !same(&before, &after) {
             leaves.replace(before.as_deref(), after.as_deref());
-            self.track_holds(host, after.as_deref());
             if let Some(address) = host.address() {
                 out.snapshot
                     .address_certificates
@@ -254,14 +253,14 @@ impl<'a> CertificateCompiler<'a> {
             self.recertified.push(host.clone());
         }
 
+        self.track_last_good(host, out.snapshot);
         out.report.set(subject.clone(), outcome.diagnostics);
         out.rechecks.set(subject, outcome.recheck_at);
     }
 
-    fn track_holds(&mut self, host: &HostPattern, certificates: Option<&HostCertificates>) {
-        let mut bindings = certificates.into_iter().flat_map(HostCertificates::iter);
-        let hosts = &mut self.state.hosts_with_holds;
-        if bindings.any(|binding| binding.hold.is_some()) {
+    fn track_last_good(&mut self, host: &HostPattern, snapshot: &Snapshot) {
+        let hosts = &mut self.state.hosts_with_last_good;
+        if !last_good_certificates(snapshot, self.gate.store, host).is_empty() {
             hosts.insert(host.clone());
         } else if hosts.contains(host) {
             hosts.remove(host);

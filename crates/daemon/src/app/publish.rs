@@ -80,7 +80,18 @@ impl Control {
     /// Compiles all changes, and makes the workers serve the result.
     pub(super) fn publish(&mut self) {
         // Until every source has listed its objects, a snapshot would lack routes or their guards.
-        if !self.inputs.sources.synced || self.awaits_fallbacks() {
+        if !self.inputs.sources.synced {
+            self.publish_view();
+            return;
+        }
+
+        // This starts after the objects, because an API server that is starting denies everything.
+        if let (Some(cluster), Some(namespace)) = (&self.cluster, self.inputs.pod.namespace()) {
+            self.certificates
+                .fallbacks
+                .start(&cluster.api, namespace, &self.settings);
+        }
+        if self.awaits_fallbacks() {
             self.publish_view();
             return;
         }
@@ -135,10 +146,10 @@ impl Control {
         // The first snapshot replaces that of another generation, so it must be complete.
         let is_first = !self.handover.ready_sent;
 
-        let gate = self.handover.successor_state.gate();
+        let state = &self.handover.successor_state;
         self.certificates
             .fallbacks
-            .adopt(gate, &mut self.config, &self.settings);
+            .adopt(state, &mut self.config, &self.settings);
         self.compile_changes();
 
         if is_first {

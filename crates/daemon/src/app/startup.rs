@@ -271,12 +271,6 @@ impl Control {
         let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
         self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
 
-        if let Some(namespace) = self.inputs.pod.namespace() {
-            self.certificates
-                .fallbacks
-                .start(&api, namespace, &self.settings);
-        }
-
         let outbox = Outbox::start(
             api.client().clone(),
             self.settings.clone(),

@@ -8,7 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
+use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::gateway::ObjectKey;
@@ -70,7 +70,9 @@ impl Certificates {
         secret: &Referent,
         mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
     ) -> Self {
-        let previous = previous.find(|served| secret_of(served) == Some(&secret.name));
+        let previous = previous.find(|served| {
+            secret_of(served) == Some(&secret.name) && !gate.is_of_earlier_namespace(served.first())
+        });
         let serving = |binding: Binding| match previous {
             Some(same) if same.first().is_same(&binding) => vec![same.clone()],
             _ => vec![HostCertificates::new(binding, []).into()],
@@ -86,7 +88,10 @@ impl Certificates {
             Ok(pair) => {
                 let certificate = match previous.map(|served| &served.first().certificate) {
                     Some(same) if same.pair.digest == pair.digest => same.clone(),
-                    _ => ServedCertificate::new(pair, Some(secret.name.clone())).into(),
+                    _ => Arc::new(ServedCertificate {
+                        secret_created: gate.creation_of(&secret.name),
+                        ..ServedCertificate::new(pair, Some(secret.name.clone()))
+                    }),
                 };
                 return Self {
                     served: serving(Binding::new(certificate, None)),
@@ -102,6 +107,14 @@ impl Certificates {
             }
             _ => None,
         };
+        let kept = kept.map(|kept| {
+            let is_held = kept.missing_since.is_none() && gate.is_good(&kept);
+            Binding {
+                hold: is_held.then_some(Hold::Replacement(problem.reason)),
+                ..kept
+            }
+        });
+
         match kept {
             Some(kept) => Self {
                 resolved: Err(with_fallback_note(gate, problem, &secret.name, &kept)),

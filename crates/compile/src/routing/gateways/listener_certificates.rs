@@ -25,7 +25,7 @@ use super::listener_id::ListenerId;
 use crate::rechecks::earliest;
 use crate::report::Finding;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
-use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank_of_file};
+use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank};
 use crate::tls::cipher_suites;
 
 /// Previous certificates that one listener keeps for single names.
@@ -272,7 +272,7 @@ impl<'a> ListenerCertificates<'a> {
 
         result
             .served
-            .sort_by_key(|served| rank_of_file(served.first(), self.gate.now));
+            .sort_by_key(|served| rank(served.first(), self.gate.now));
 
         // A new generation adds the issued certificates after its first compile, so the inherited
         // ones stay for a second.

@@ -139,7 +139,7 @@ impl<'a> ClaimResolver<'a> {
             // The DNS names of a PEM file changed on purpose.
             Cause::OtherHost if claim.is_pem_pair() => false,
             // So did those of a renewal, if the host was removed from `spec.tls`.
-            Cause::OtherHost if !is_intended && self.was_listed(claim) => false,
+            Cause::OtherHost if !is_intended && self.was_removed(claim) => false,
             Cause::OtherHost => self.was_served(claim),
             Cause::Missing | Cause::Unusable => is_intended || self.was_served(claim),
         }
@@ -150,6 +150,18 @@ impl<'a> ClaimResolver<'a> {
             Some(secret) => self.served(secret).next().is_some(),
             None => !self.last_good_certificates(claim).is_empty(),
         }
+    }
+
+    /// Whether the operator has taken a host that `spec.tls` does not name out of the certificate.
+    fn was_removed(&self, claim: &Claim<'_>) -> bool {
+        // cert-manager issues exactly the names that it is asked for. That also shows the intent to
+        // a replica which has not seen the edit.
+        let secret = claim
+            .secret
+            .as_ref()
+            .and_then(|name| self.gate.store.secret(name));
+        self.was_listed(claim)
+            || secret.is_some_and(|secret| secret.cert_manager_certificate().is_some())
     }
 
     /// Whether `spec.tls` has named the host while it was served from the claim's Secret.

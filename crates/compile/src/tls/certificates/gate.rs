@@ -19,7 +19,7 @@ use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 
-/// Seconds between two checks of a hold whose end is no event, as when it depends on routes.
+/// Seconds between two checks of a hold whose end causes no event, as when it depends on routes.
 pub(crate) const RECHECK: i64 = 60;
 
 /// Decides, during one compile, whether a new certificate may replace those in use.

@@ -81,9 +81,9 @@ impl RenewalGate<'_> {
     }
 }
 
-/// The holds whose Secret or Namespace has changed, which may end them. No object has to refer to
+/// The places that serve a previous certificate whose Secret or Namespace has changed. No object has to refer to
 /// the Secret of a previous certificate, so the store cannot name them.
-pub(crate) fn affected_holds(changes: &Changes, previous: &Compiled) -> Vec<Subject> {
+pub(crate) fn affected_places(changes: &Changes, previous: &Compiled) -> Vec<Subject> {
     if changes.secrets.is_empty() && changes.namespaces.is_empty() {
         return Vec::new();
     }
@@ -96,16 +96,12 @@ pub(crate) fn affected_holds(changes: &Changes, previous: &Compiled) -> Vec<Subj
 
     let mut affected = Vec::new();
     let map = &previous.snapshot.certificates;
-    for host in &previous.certificates.hosts_with_holds {
+    for host in &previous.certificates.hosts_with_last_good {
         if map.get(host).is_some_and(|all| all.iter().any(is_affected)) {
             affected.push(Subject::Certificates(host.clone()));
         }
     }
-    if map
-        .default
-        .iter()
-        .any(|binding| binding.hold.is_some() && is_affected(binding))
-    {
+    if map.default.iter().any(is_affected) {
         affected.push(Subject::DefaultCertificate);
     }
     for (kind, name) in previous

@@ -26,6 +26,7 @@ use self::document::Entry;
 use self::report::ReportBuilder;
 use super::gate_state::{GateState, Place};
 use crate::app::config::Config;
+use crate::app::handover::successor_state::SuccessorState;
 
 /// The storage of fallbacks, and what was last reported about them.
 #[derive(Default)]
@@ -50,10 +51,12 @@ enum Keeping {
 }
 
 impl Fallbacks {
-    /// Starts to read the fallbacks of the other replicas in `namespace`.
+    /// Starts to read the fallbacks of the other replicas in `namespace`, unless it does so already.
     pub fn start(&mut self, api: &Api, namespace: &str, settings: &Settings) {
-        self.cluster = Some(ClusterStorage::start(api, namespace, settings));
-        self.is_outdated = true;
+        if self.cluster.is_none() {
+            self.cluster = Some(ClusterStorage::start(api, namespace, settings));
+            self.is_outdated = true;
+        }
     }
 
     /// A draining generation follows no objects, so it would store holds that have ended.
@@ -76,11 +79,11 @@ impl Fallbacks {
     }
 
     /// Offers the fallbacks that other replicas have stored to the next compile.
-    pub fn adopt(&mut self, gate: &GateState, config: &mut Config, settings: &Settings) {
+    pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config, settings: &Settings) {
         if settings.keep_objects
             && let Some(cluster) = &mut self.cluster
         {
-            cluster.adopt(gate, config);
+            cluster.adopt(state, config);
         }
     }
 
@@ -109,6 +112,12 @@ impl Fallbacks {
         let (in_use, diagnostics) = self.report(gate, config, settings).finish();
         self.in_use = Arc::new(in_use);
         self.diagnostics = diagnostics;
+
+        let cause = self
+            .cluster
+            .as_ref()
+            .and_then(ClusterStorage::failed_removal);
+        self.diagnostics.extend(cause.map(report::failed_removal));
     }
 
     fn report(&self, gate: &GateState, config: &Config, settings: &Settings) -> ReportBuilder {

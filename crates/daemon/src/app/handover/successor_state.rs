@@ -198,6 +198,14 @@ impl SuccessorState {
             .map(|(fingerprint, answer)| (*fingerprint, *answer))
     }
 
+    pub fn is_revoked(&self, leaf: &Fingerprint) -> bool {
+        let by_ocsp = self
+            .withdrawals
+            .get(leaf)
+            .is_some_and(|withdrawal| withdrawal.revoked);
+        by_ocsp || self.revocations.contains_key(leaf)
+    }
+
     fn record_crl_status(&mut self, fingerprint: Fingerprint, status: &RevocationStatus) {
         let Some(&answer) = status.crl_answer() else {
             return;

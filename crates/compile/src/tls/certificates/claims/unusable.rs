@@ -79,9 +79,9 @@ impl ClaimResolver<'_> {
             }
         }
 
-        // An unreadable file is in no index, so there is no event when it is deleted.
+        // An unreadable file is in no index, so its deletion causes no event.
         if error.cause != Cause::Missing && claim.is_pem_pair() {
-            self.recheck(self.gate.now + self.gate.grace());
+            self.recheck(self.gate.now + self.gate.grace().max(1));
         }
 
         self.report_fallback(claim, error, &kept);
@@ -104,7 +104,7 @@ impl ClaimResolver<'_> {
         }
 
         if is_good && self.is_in_unreadable_file(&binding) {
-            // The deletion of such a file is no event.
+            // The deletion of such a file causes no event.
             self.recheck(self.gate.now + RECHECK);
             return Some(binding);
         }

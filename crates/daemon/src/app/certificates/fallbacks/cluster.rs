@@ -1,14 +1,15 @@
 //! The fallbacks of all replicas, in Secrets of the gateway's namespace.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::clock::now;
 use portcullis_base::pem;
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::Binding;
+use portcullis_compile::tls::certificates::rank;
 use portcullis_kube::{Api, SecretDocument};
 use portcullis_settings::Settings;
 use portcullis_store::objects::{FALLBACKS_TYPE, ObjectName};
@@ -22,13 +23,14 @@ use super::entries;
 use super::shard::{Shard, ShardState};
 use crate::app::certificates::gate_state::{GateState, Place};
 use crate::app::config::Config;
+use crate::app::handover::successor_state::SuccessorState;
 
 /// The control loop's side of the tasks that follow the Secrets.
 pub(super) struct ClusterStorage {
     shards: Vec<ShardHandle>,
     changed: Rc<Notify>,
-    /// The stored entries that this replica has served or considered. Each is offered to the gate
-    /// only once, so that a hold which has ended here does not start again.
+    /// The stored entries that this replica has served or considered. An entry is offered to the
+    /// gate only when it appears, so that it cannot prolong a hold which has ended here.
     seen: BTreeSet<Entry>,
     /// Dropping it stops the tasks.
     _tasks: JoinSet<()>,
@@ -130,8 +132,26 @@ impl ClusterStorage {
         }
     }
 
+    /// Why a key stays stored although this replica does not serve it.
+    pub fn failed_removal(&self) -> Option<String> {
+        for shard in &self.shards {
+            let state = shard.state.borrow();
+            let wanted = shard.wanted.borrow();
+            let is_unused_key = |entry: &Entry| {
+                matches!(entry, Entry::Held(_))
+                    && wanted
+                        .as_ref()
+                        .is_some_and(|wanted| !wanted.contains_key(entry))
+            };
+            if state.error.is_some() && state.stored.keys().any(is_unused_key) {
+                return state.error.clone();
+            }
+        }
+        None
+    }
+
     /// Offers what other replicas have newly stored to the next compile, whose gate decides.
-    pub fn adopt(&mut self, gate: &GateState, config: &mut Config) {
+    pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config) {
         let mut pairs = BTreeMap::new();
         let mut offers = BTreeMap::<Place, Vec<Binding>>::new();
         for (entry, pem) in self.take_new_entries() {
@@ -145,7 +165,9 @@ impl ClusterStorage {
                     let pair = pairs.entry(held.content.clone()).or_insert_with(|| {
                         KeyPair::parse(pem.as_bytes(), pem.as_bytes()).map(Arc::new)
                     });
+                    // The store forgets the revocation of a certificate that is no longer served.
                     if let Ok(pair) = pair
+                        && !state.is_revoked(&pair.fingerprint)
                         && let Some((place, binding)) =
                             entries::to_binding(&config.store, &held, pair.clone())
                     {
@@ -158,17 +180,11 @@ impl ClusterStorage {
             return;
         }
 
-        let mut own = gate.by_place();
+        let mut own = state.gate().by_place();
         for (place, offered) in offers {
-            // A replica that missed a good renewal holds an older certificate. All take the newest.
-            let mut bindings = own.remove(&place).unwrap_or_default();
-            bindings.extend(offered);
-            bindings.sort_by_key(|binding| {
-                let pair = &binding.certificate.pair;
-                (Reverse(pair.not_before), pair.digest)
-            });
-            bindings.dedup_by_key(|binding| binding.certificate.pair.digest);
-            place.inherit(&mut config.compiled, bindings);
+            let own = own.remove(&place).unwrap_or_default();
+            let previous = best_first(&place, own, offered);
+            place.inherit(&mut config.compiled, previous);
         }
     }
 
@@ -198,4 +214,29 @@ impl ClusterStorage {
         }
         new
     }
+}
+
+/// Merges the previous certificates of this replica with those of others, in an order that is the
+/// same everywhere. They differ if a replica has missed a renewal, or has started with a bad one.
+fn best_first(place: &Place, mut own: Vec<Binding>, mut offered: Vec<Binding>) -> Vec<Binding> {
+    // A host has one certificate of each key type. One of another Secret could displace the only one
+    // that its Ingress may use.
+    if matches!(place, Place::Host(_)) && !own.is_empty() {
+        offered.retain(|offer| {
+            own.iter()
+                .any(|own| own.certificate.secret == offer.certificate.secret)
+        });
+    }
+    own.append(&mut offered);
+
+    let now = now();
+    let identity = |binding: &Binding| {
+        (
+            binding.certificate.pair.digest,
+            binding.certificate.secret.clone(),
+        )
+    };
+    own.sort_by_key(|binding| (rank(binding, now), identity(binding)));
+    own.dedup_by_key(|binding| identity(binding));
+    own
 }

@@ -47,9 +47,17 @@ pub(super) struct Held {
     pub listener: Option<String>,
     pub ingress: Option<(String, String)>,
     pub hold: SavedHold,
-    pub was_listed: bool,
-    /// When the namespace was created. One that is created again has another time.
-    pub owner_since: Timestamp,
+    pub owner: Owner,
+}
+
+/// The creation times that tell a Secret from a later one with the same name, as UIDs would.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Owner {
+    /// `None` for a certificate that the gateway has issued.
+    pub secret: Option<Timestamp>,
+    /// The younger of the namespaces of the Secret and the Ingress. `None` if the gateway may not
+    /// read Namespaces.
+    pub namespace: Option<Timestamp>,
 }
 
 /// The JSON form. `E` is [`Entry`], or any value while it is read.
@@ -97,7 +105,8 @@ pub(super) fn encode(entries: &Entries) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(serde_json::to_vec(&document).unwrap_or_default())
 }
 
-/// Returns `None` if the document is damaged. Skips the entries of later versions.
+/// Returns `None` if the document is damaged. Leaves out the entries that it does not understand,
+/// so the next write removes them.
 pub(super) fn decode(json: &[u8]) -> Option<Entries> {
     let document: Document<serde_json::Value> = serde_json::from_slice(json).ok()?;
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
-use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, ServedCertificate};
@@ -11,7 +10,7 @@ use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
 
-use super::document::{Entry, Held};
+use super::document::{Entry, Held, Owner};
 use crate::app::certificates::gate_state::Place;
 
 /// The entry of a hold. `None` if `binding` holds nothing back, or its Secret was deleted.
@@ -22,13 +21,12 @@ pub(super) fn of_hold(store: &Store, place: Place, binding: &Binding) -> Option<
 
     Some(Entry::Held(Held {
         hold: binding.hold?.into(),
-        owner_since: owner_since(store, secret, binding.ingress.as_ref())?,
+        owner: owner(store, secret, binding.ingress.as_ref())?,
         secret: fields(secret),
         content: HEXLOWER.encode(binding.certificate.pair.digest.as_bytes()),
         host,
         listener,
         ingress: binding.ingress.as_ref().map(fields),
-        was_listed: binding.was_listed,
     }))
 }
 
@@ -49,19 +47,16 @@ pub(super) fn to_binding(
     let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
     let secret = name(&held.secret);
     let ingress = held.ingress.as_ref().map(name);
-    if owner_since(store, &secret, ingress.as_ref()) != Some(held.owner_since) {
+    if owner(store, &secret, ingress.as_ref()) != Some(held.owner) {
         return None;
     }
 
     let certificate = ServedCertificate {
-        secret_created: store
-            .secret(&secret)
-            .and_then(|secret| secret.metadata.created),
+        secret_created: held.owner.secret,
         ..ServedCertificate::new(pair, Some(secret))
     };
     let binding = Binding {
         hold: Some(held.hold.into()),
-        was_listed: held.was_listed,
         ..Binding::new(certificate.into(), ingress)
     };
     Some((
@@ -70,29 +65,21 @@ pub(super) fn to_binding(
     ))
 }
 
-/// The creation time that identifies the owner of a key: that of the namespace of its Secret, or of
-/// its Ingress if that one is younger. `None` if the Secret was deleted.
+/// The current owner of `secret`, or `None` if that was deleted.
 ///
-/// A gateway that may not read Namespaces takes the object's own time, which is stricter.
-fn owner_since(
-    store: &Store,
-    secret: &ObjectName,
-    ingress: Option<&ObjectName>,
-) -> Option<Timestamp> {
+/// Both times count, because the watch of Secrets or that of Namespaces can lag. A replica that has
+/// seen a Secret return within the grace period stores its hold again, with the new time.
+fn owner(store: &Store, secret: &ObjectName, ingress: Option<&ObjectName>) -> Option<Owner> {
     let namespace_created =
         |object: &ObjectName| store.namespace(&object.namespace)?.metadata.created;
 
-    let mut since = Timestamp::EPOCH;
-    if !is_issued(secret) {
-        let created = store.secret(secret)?.metadata.created;
-        since = namespace_created(secret).or(created)?;
-    }
-
-    if let Some(ingress) = ingress
-        && ingress.namespace != secret.namespace
-    {
-        let created = store.routes_of(ingress).and_then(|set| set.owner.created);
-        since = since.max(namespace_created(ingress).or(created)?);
-    }
-    Some(since)
+    let secret_created = if is_issued(secret) {
+        None
+    } else {
+        Some(store.secret(secret)?.metadata.created?)
+    };
+    Some(Owner {
+        secret: secret_created,
+        namespace: namespace_created(secret).max(ingress.and_then(namespace_created)),
+    })
 }

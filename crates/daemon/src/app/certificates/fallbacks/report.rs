@@ -69,6 +69,14 @@ impl ReportBuilder {
     }
 }
 
+pub(super) fn failed_removal(cause: String) -> Diagnostic {
+    let message = format!(
+        "The copy of a private key stays in the cluster, although its hold has ended: {cause}. \
+         Restore the permission, or delete that Secret."
+    );
+    Diagnostic::general(Severity::Error, "", Reason::FallbackNotRemoved, message)
+}
+
 /// One error for all, because they mostly have one cause, such as a missing permission.
 fn lost_holds(all: &BTreeMap<ObjectName, String>) -> Option<Diagnostic> {
     let (secret, cause) = all.first_key_value()?;

@@ -17,9 +17,11 @@ use crate::runtime::wait_until;
 
 /// Changes within this time share one write. A random part lets one replica write first.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long the entry of another replica stays although this one does not serve it. This one may
-/// not have seen the renewal yet.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long the key of another replica stays although this one does not serve it. This one may not
+/// have seen the renewal yet.
+const OTHER_KEY_STAYS: Duration = Duration::from_secs(10);
+/// The same for an intermediate. It is public, and replicas can use two editions of one for long.
+const OTHER_INTERMEDIATE_STAYS: Duration = Duration::from_secs(24 * 3600);
 /// How long a new replica waits for a Secret that it cannot read.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a write is checked again if the watch does not report its result.
@@ -112,7 +114,7 @@ impl Shard {
             WatchEvent::Applied(secret) => self.observe(Some(&secret)),
             WatchEvent::Deleted(_) => self.observe(None),
             WatchEvent::Failed(error) => {
-                // Waiting does not help against a missing permission.
+                // The API server has just listed the objects, so the permission is really missing.
                 let is_forbidden = matches!(error, ApiError::Refused { code: 403, .. });
                 self.observed = Observed::Unusable;
                 self.report_error(format!("cannot read Secret {}: {error}", self.secret.name));
@@ -198,7 +200,8 @@ impl Shard {
         let wanted = self.wanted.borrow().clone()?;
         let now = Instant::now();
 
-        // The key of an own hold is removed as soon as that has ended.
+        // Own entries get a time that has passed, so the first pass that does not want them removes
+        // them.
         let mut removals: BTreeMap<_, _> =
             wanted.keys().map(|entry| (entry.clone(), now)).collect();
         let mut next = wanted.clone();
@@ -207,7 +210,11 @@ impl Shard {
             if wanted.contains_key(entry) {
                 continue;
             }
-            let at = self.removals.get(entry).copied().unwrap_or(now + PATIENCE);
+            let stay = match entry {
+                Entry::Held(_) => OTHER_KEY_STAYS,
+                Entry::Intermediate { .. } => OTHER_INTERMEDIATE_STAYS,
+            };
+            let at = self.removals.get(entry).copied().unwrap_or(now + stay);
             removals.insert(entry.clone(), at);
             if now < at {
                 next.insert(entry.clone(), pem.clone());

@@ -15,8 +15,10 @@ fn held(namespace: &str, number: usize, pem_bytes: usize) -> (Entry, Arc<SecretT
         listener: None,
         ingress: Some((namespace.into(), name)),
         hold: SavedHold::Replacement,
-        was_listed: true,
-        owner_since: Timestamp::from_unix(1_700_000_000),
+        owner: Owner {
+            secret: Some(Timestamp::from_unix(1_700_000_000)),
+            namespace: Some(Timestamp::from_unix(1_600_000_000)),
+        },
     });
     let pem = ("A".repeat(64) + "\n").repeat(pem_bytes / 65);
     (entry, Arc::new(pem.into()))
@@ -49,6 +51,18 @@ fn a_thousand_large_holds_fit_in_one_namespace_or_in_many() {
 }
 
 #[test]
+fn one_certificate_can_be_held_for_2000_hosts() {
+    let hosts = (0..2000).map(|number| {
+        let (Entry::Held(entry), pem) = held("shop", number, LARGE_PAIR) else {
+            panic!("no hold");
+        };
+        let content = "0".repeat(64);
+        (Entry::Held(Held { content, ..entry }), pem)
+    });
+    assert_eq!(stored(hosts).len(), 2000);
+}
+
+#[test]
 fn a_namespace_beyond_its_budget_displaces_no_other() {
     for (count, pem_bytes) in [(4000, LARGE_PAIR), (200, 250_000)] {
         // These names sort before and after that of the modest namespace.
@@ -71,7 +85,7 @@ fn a_namespace_beyond_its_budget_displaces_no_other() {
 
 #[test]
 fn the_first_format_is_read_and_entries_of_later_versions_are_skipped() {
-    let held = r#"{"kind":"held","secret":["shop","tls"],"content":"ab","host":"shop.example","listener":null,"ingress":["shop","web"],"hold":"replacement","was_listed":true,"owner_since":7}"#;
+    let held = r#"{"kind":"held","secret":["shop","tls"],"content":"ab","host":"shop.example","listener":null,"ingress":["shop","web"],"hold":"replacement","owner":{"secret":8,"namespace":7}}"#;
     let intermediate = r#"{"kind":"intermediate","namespace":"shop","content":"cd"}"#;
     let document =
         |entries: &str| format!(r#"{{"entries":[{entries}],"pem":{{"ab":"pair","cd":"issuer"}}}}"#);
