@@ -191,6 +191,8 @@ pub fn read(
     let found = &mut read.diagnostics;
     found.extend(annotated.report(&misses, is_canary));
     found.extend(annotated.empty());
+
+    // A canary has the guards of its main Ingress, so an option without its guard is no mistake.
     if !is_canary {
         found.extend(annotated.incomplete());
     }
@@ -231,6 +233,8 @@ fn apply(
         .iter()
         .flat_map(|given| snippets::variables_of(given.name, given.text));
     let variables: Vec<_> = own.chain(shared.iter().cloned()).collect();
+
+    // Other Ingresses of the hosts can read these variables, even if the snippet is refused.
     if let Some(snippet) = given.iter().find(|given| given.name == "server-snippet") {
         read.stated.host.variables = snippets::variables_of(snippet.name, snippet.text).into();
     }
@@ -354,7 +358,8 @@ impl<'a> Given<'a> {
         let is_given = match known {
             Some(Known::Row(_, row)) => row.is_set_by(text),
             Some(_) => !text.trim().is_empty(),
-            // An unknown name is reported even if its value is empty.
+            // An unknown name is reported even if its value is empty. The exception is
+            // `issue-certificate` under the other prefix, which is ignored if empty.
             None => !text.is_empty() || !KNOWN.contains_key(name),
         };
         is_given.then_some(Self {
@@ -442,6 +447,7 @@ impl<'a> Given<'a> {
 
     /// The message about an annotation that is not known, with the likely mistake.
     fn describe_unknown(&self) -> String {
+        // This name is unknown only under the wrong prefix.
         if self.name == ISSUE_CERTIFICATE {
             let prefix = self.key.split_once('/').map_or("", |(prefix, _)| prefix);
             return format!(

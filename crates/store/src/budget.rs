@@ -145,6 +145,7 @@ impl Store {
                 "The object is refused, and its requests get 503."
             }
             (_, Some(_)) => "This version is refused, and the last good one stays in use.",
+            // `version` knows only Ingresses and routes, so another kind may still be in use.
             (_, None) => {
                 "This version is refused. The last good one stays in use, if there is one."
             }
@@ -302,6 +303,7 @@ impl Store {
             // Nothing says which requests to close.
             None if refused.has_unknown_hosts() => return,
             None => {
+                // A closed form needs no budget.
                 self.ledger.charge(&key, Cost::default());
                 refused.closed()
             }

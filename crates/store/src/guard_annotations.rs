@@ -33,6 +33,7 @@ pub(crate) fn among(
     if let Some(name) = effects.refusal.map(Cause::name)
         && guards.iter().all(|guard| guard.name != name)
     {
+        // The cause has only a name, so there is no value to compare.
         guards.push(NamedGuard { name, digest: 0 });
     }
     guards.into()

@@ -122,6 +122,7 @@ pub(crate) fn translate_with(
         hosts,
         default: default.map(Box::new),
         solvers,
+        // All annotations count here, even if a limit is broken: the author has not removed them.
         guards: guard_annotations::among(&metadata.annotations, &options.prefix, &effects),
         effects,
         host_effects,
@@ -139,6 +140,8 @@ pub(crate) fn translate_with(
     if !responds(&set.effects) {
         diagnostics.extend(problems::check_missing_backends(ingress, &set));
     }
+
+    // A canary is served with the certificates of its main Ingress, so its `spec.tls` is unused.
     if !set.is_canary() {
         diagnostics.extend(problems::check_tls(ingress, &set));
     }

@@ -260,6 +260,7 @@ impl Store {
                 self.ledger.set_file(file);
             }
             Event::Intermediates(namespace, certificates) => {
+                // `take_changes` completes the chains with them, and records those changes.
                 for certificate in certificates {
                     self.intermediates.add(&namespace, certificate);
                 }
@@ -279,9 +280,12 @@ impl Store {
                     Some(status) => self.revocations.insert(leaf, status),
                     None => self.revocations.remove(&leaf),
                 };
+
+                // This set has every leaf with a new status, also from a CRL or ARI.
                 self.changes.staples.insert(leaf);
             }
             Event::ClusterIssuer(issuer) => {
+                // Any route can have `jwt-issuer: cluster`, and no index lists those that do.
                 self.changes.all_hosts |= self.cluster_issuer.as_ref() != Some(&issuer);
                 self.cluster_issuer = Some(issuer);
             }

@@ -158,6 +158,7 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
         .filter(|url| !url.is_empty())
         .take(MAX_URLS + 1)
         .collect();
+    // An empty value is an error too: it also stands for a value that was not a string.
     if !(1..=MAX_URLS).contains(&urls.len()) {
         return Err(format!(
             "{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"

@@ -161,7 +161,8 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
                 content: Ok(element),
             }),
             None => break,
-            // A flow mapping of YAML starts with a brace too.
+            // A flow mapping of YAML starts with a brace too. A text that ends too early is no YAML
+            // either.
             Some(Err(error)) if documents.is_empty() && !error.is_eof() => return None,
             Some(Err(error)) => {
                 let line = line + (error.line() as u64).saturating_sub(1);
@@ -202,6 +203,7 @@ fn parse_yaml<'a>(
     // The copy can contain private keys.
     let mut text = Zeroizing::new(String::new());
     for _ in 0..attempts {
+        // The copy is empty until the first repair.
         let current = if text.is_empty() { chunk } else { &text };
         let Some(spaced) = with_spaced_comment(current, &error) else {
             break;

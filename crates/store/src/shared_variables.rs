@@ -138,6 +138,7 @@ impl Store {
     }
 
     pub(crate) fn put_ingress(&mut self, ingress: Ingress) {
+        // A later change of a Service can turn one of its paths into that of a solver.
         self.solver_services.track(&ingress);
 
         let name = ingress.metadata.name.clone();
@@ -261,6 +262,8 @@ impl Store {
 
         let namespace = &ingress.metadata.name.namespace;
         let class = class(ingress);
+
+        // The `server-snippet` of a canary never runs, so it assigns nothing.
         let is_assigning = |set: &&Arc<RouteSet>| {
             set.name().namespace == *namespace
                 && Some(set.name()) != except
@@ -270,6 +273,7 @@ impl Store {
 
         let mut of_hosts = Vec::new();
         for host in hosts_of(ingress) {
+            // The key lacks `except`, so a cache must not be shared between different values of it.
             let key = (namespace.clone(), host, name_of(&class).map(Box::from));
             let names = cache.entry(key).or_insert_with_key(|(_, host, _)| {
                 let names = self

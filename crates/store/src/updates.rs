@@ -60,6 +60,7 @@ impl Store {
             Object::UnreadablePolicy(Kind::Authorization, _) => {
                 self.changes.policies |= self.ready_policies.put_unreadable(name);
             }
+            // The only other kind that can be unreadable is AuthorizationPolicy.
             Object::UnreadablePolicy(_, _) => {
                 self.changes.policies |= self.authorization_policies.put_unreadable(name);
             }
@@ -297,7 +298,8 @@ impl Store {
         }
     }
 
-    /// Indexes the hosts, aliases and redirected hosts of a route set, and marks them as changed.
+    /// Indexes the hosts of a route set, with its aliases, redirected hosts and those of solvers,
+    /// and marks them as changed.
     fn index_hosts(&mut self, name: &ObjectName, set: &RouteSet, update: IndexUpdate) {
         // An alias serves all routes of its host, even if another Ingress declares the alias.
         self.changes
@@ -371,6 +373,8 @@ impl Store {
                 match used_for {
                     // A rotation replaces the certificates of a host, and keeps its routes.
                     Use::Certificates => {
+                        // The hosts of `from-to-www-redirect` use the same certificates, but none
+                        // of the routes.
                         self.changes.certificates.extend(hosts);
                         self.changes
                             .certificates

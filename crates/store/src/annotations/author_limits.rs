@@ -114,9 +114,12 @@ pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<Stri
         "auth-tls-verify-client",
         "auth-tls-verify-depth",
         "canary",
+        // Without it, another route could serve `/ADMIN` in place of the forbidden `/admin`.
         "guard-path-variants",
         "server-alias",
         "use-regex",
+        // This entry changes nothing that is served: the CA reads the annotation from the Ingress
+        // itself, whatever the limits.
         ISSUE_CERTIFICATE,
     ];
 

@@ -54,6 +54,7 @@ pub fn balancing(
         &mut problems,
     );
 
+    // `compile` fills in `shared` and `hints`, which come from Ingresses and EndpointSlices.
     let balancing = Balancing {
         shared: None,
         ejects: ejects.unwrap_or(settings.eject_endpoints),

@@ -293,6 +293,7 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
         ("auth-always-set-cookie", &always_set_cookie),
     ];
 
+    // Settings belong to no object. With empty names, `with_own_names` replaces no variable.
     let owner = ObjectName::new("", "");
     let mut stated = Stated::default();
     let mut variables = snippets::variables_of(

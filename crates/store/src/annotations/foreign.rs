@@ -63,6 +63,7 @@ pub(super) fn unread(
 
 /// The message about `key`, if it was probably meant to configure the gateway.
 fn advice(key: &str, annotations: &BTreeMap<String, String>, prefix: &str) -> Option<String> {
+    // Some controllers, such as Traefik, have a dot before the last part of a key.
     let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key));
     let known = row_named(name).map(|row| row.name);
     let counterpart = known.or_else(|| {

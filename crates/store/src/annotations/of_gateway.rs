@@ -104,6 +104,8 @@ impl Selected {
                 OnGateway::Guard => {}
             }
         }
+
+        // Unknown keys are passed on too, so that `annotations::read` reports them as on a route.
         self.annotations.insert(key.to_owned(), text.to_owned());
         Ok(())
     }

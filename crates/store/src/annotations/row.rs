@@ -193,6 +193,8 @@ impl Annotation {
             OnInvalid::Closes => CLOSES.to_owned(),
             OnInvalid::Narrows { consequence, .. } => consequence.to_owned(),
         };
+
+        // The error of a snippet names the rejected directives, so the value is not quoted.
         if let Invalid::Snippet(_) = invalid {
             return format!(
                 "{} must be {}; {invalid}. {consequence}.",

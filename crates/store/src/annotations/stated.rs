@@ -67,6 +67,7 @@ impl Stated {
             password: self.auth.finish(),
             login: self.login.finish(),
             limits: Limits::new(&self.limits),
+            // A limit of 0 means no limit, and needs no window.
             lacks_rate_window: self.limits.global.requests > Some(0)
                 && self.limits.global.window.is_none(),
             lacks_global_rate: self.limits.global.requests.is_none()

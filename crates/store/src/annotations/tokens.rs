@@ -178,6 +178,7 @@ fn listed_issuer(
         list.references.append(&mut value.references);
     }
 
+    // `issuer` and `audiences` are required. The issuer is empty if the entry does not set it.
     let issuer = stated.route.token.map(|token| token.single);
     issuer
         .filter(|issuer| !issuer.provider.issuer.is_empty() && issuer.audiences.is_some())

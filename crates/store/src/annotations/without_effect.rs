@@ -44,6 +44,7 @@ impl Treatment {
                      modsecurity.conf that does, {FIREWALL}."
                 ),
             )),
+            // This arm is never reached: `Detection` closes no route, so the arm above takes it.
             Self::Detection => None,
             Self::Unsupported => Some(Problem::warning(
                 Reason::UnsupportedAnnotation,

@@ -59,6 +59,7 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
         host_effects: host_effects(set).into(),
         effects,
         guards: Box::default(),
+        // The hosts keep their certificates, so that clients get the 503 and no TLS error.
         tls: set.tls.clone(),
         references: set.references.clone(),
         diagnostics: Box::default(),
@@ -103,6 +104,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         hosts: route.hosts.clone(),
         rules: route.rules.iter().map(rule).collect(),
         annotated: Some(annotated.into()),
+        // The widened matches have no regular expressions left to count.
         pattern_text: 0,
         is_solver: false,
     }
@@ -143,6 +145,7 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
     ingress(&RouteSet {
         hosts: hosts.into_values().collect(),
         default: new.default.clone().or(old.default.clone()),
+        // The new version may be a stand-in whose `spec.tls` was unreadable.
         tls: if new.tls.is_empty() {
             old.tls.clone()
         } else {
@@ -194,6 +197,8 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
 
     let own = &*new.host_effects;
     let earlier = &*old.host_effects;
+
+    // The options are taken as a group: those of the new version only if it names a CA.
     let client_certificates = match own.client_certificates.secret {
         Some(_) => &own.client_certificates,
         None => &earlier.client_certificates,
@@ -263,7 +268,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     }
 
     // A rewrite makes all paths of the host regular expressions. That must outlast the rewrite,
-    // which the closed form drops.
+    // which the closed form drops. A target that equals the path of its rule is no rewrite.
     let is_rewritten = |rule: &Rule| {
         rewriting
             .target

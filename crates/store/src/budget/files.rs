@@ -111,6 +111,7 @@ impl Files {
             budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1),
         };
         for key in &file.objects {
+            // A file can define an object twice, which is charged only once.
             let is_duplicate = self.numbers.insert(key.clone(), self.last_number).is_some();
             if is_duplicate {
                 continue;

@@ -63,6 +63,8 @@ impl<'a> Protection<'a> {
         let is_challenge = |rule: &Rule| Token::of_path(&rule.path).is_some();
 
         let mut places: Vec<_> = set.host_effects.aliases.iter().map(Place::Host).collect();
+
+        // The placeholder for the unreadable hosts of a stand-in is not a host to compare.
         for rules in set.hosts.iter().filter(|rules| !is_unknown(&rules.host)) {
             if !rules.rules.is_empty() && rules.rules.iter().all(is_challenge) {
                 continue;
@@ -79,6 +81,7 @@ impl<'a> Protection<'a> {
                     host: Some(&rules.host),
                     path,
                     is_exact: rule.path_type == PathType::Exact,
+                    // The paths of an Ingress have no conditions.
                     conditions: 0,
                 });
             }
@@ -117,7 +120,8 @@ impl<'a> Protection<'a> {
             return all;
         }
 
-        // A guard also reaches other requests if the hostnames or the parents change.
+        // A guard also reaches other requests if the hostnames or the parents change. The
+        // placeholder for the unreadable hosts of a stand-in is left out.
         let hosts = route.hostnames().iter().filter(|host| !is_unknown(host));
         all.places.extend(hosts.map(Place::Host));
         for parent in &route.parents {
@@ -143,7 +147,8 @@ impl<'a> Protection<'a> {
                 single.push((guard, place.clone()));
             }
 
-            // Client certificates are a guard only where they are required.
+            // Client certificates are a guard only where they are required. `tls.frontend` applies
+            // only to HTTPS listeners.
             if let Some(validation) = frontend.and_then(|tls| tls.of_port(listener.port))
                 && !validation.is_optional
                 && listener.protocol == "HTTPS"

@@ -24,6 +24,7 @@ pub(super) fn check_operator_limits(
         .broken_by(&ingress.metadata.annotations, &options.prefix)
     {
         Some((key, why)) => (annotations::field_of_key(key), why),
+        // A rule without a host does not forbid the whole Ingress: `translate_with` only drops it.
         None if options.limits.forbids_catch_all && ingress.default_backend.is_some() => (
             "spec.defaultBackend".into(),
             "disable-catch-all forbids a default backend".into(),
@@ -189,6 +190,7 @@ pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     for entry in &ingress.tls {
         for written in &entry.hosts {
+            // The decoder has already reported and dropped invalid hosts.
             let Ok(host) = HostPattern::parse(&written.host) else {
                 continue;
             };

@@ -32,7 +32,8 @@ fn invisible(line: &str) -> Option<&'static str> {
 /// Lines that look wrong, but can be valid, for example within a block scalar.
 fn doubtful(line: &str) -> Option<&'static str> {
     let text = line.trim();
-    // En and em dashes count too, because they look like the hyphens of `---`.
+    // En and em dashes count too, because they look like the hyphens of `---`. The length is in
+    // bytes, so one such dash is enough, while one hyphen is a list item.
     let is_dashes = text
         .chars()
         .all(|char| matches!(char, '-' | '\u{2013}' | '\u{2014}'))

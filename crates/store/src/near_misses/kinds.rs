@@ -18,6 +18,7 @@ const OF_OTHERS: [(&str, &str); 4] = [
 fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
     let versioned =
         Kind::with_api().filter_map(|kind| Some((kind.as_str(), *kind.api_versions().first()?)));
+    // Endpoints are no `Kind`: the folder source converts them to EndpointSlices.
     versioned.chain([("Endpoints", "v1")])
 }
 
@@ -40,6 +41,8 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
             ignored()
         ));
     }
+
+    // A letter of another script can look like the right one, so a suggestion would not help.
     if !kind.is_ascii() {
         return Some(format!("{}: retype the kind with ASCII letters", ignored()));
     }
@@ -74,6 +77,7 @@ pub fn untyped(document: &Element<'_>) -> String {
             .into_iter()
             .filter(|key| document.get(key).is_none())
         {
+            // A key with a null value counts as missing, but is not misspelled.
             let is_misspelled = |key: &str| key != meant && nearest(key, [meant]).is_some();
             if let Some((key, _)) = entries.iter().find(|(key, _)| is_misspelled(key)) {
                 return format!(

@@ -34,6 +34,7 @@ pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
     }
 
     let place = match key {
+        // These two, and `backend` directly under `spec`, are from the Ingress API v1beta1.
         "serviceName" | "servicePort" => {
             return Some("write service: { name: NAME, port: { number: PORT } } instead".into());
         }
@@ -50,6 +51,7 @@ pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
         "path" | "pathType" | "backend" => "in an item of http.paths",
         "service" => "under backend",
         "secretName" => "in an item of spec.tls",
+        // A key with a prefix is probably an annotation.
         _ if key.contains('/') => "under metadata.annotations",
         _ => return None,
     };

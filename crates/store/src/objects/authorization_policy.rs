@@ -255,6 +255,9 @@ pub(super) fn decode_targets(
         item.only(&["group", "kind", "name", "namespace"], diagnostics);
         decode_referent(item, "", namespace, diagnostics)
     };
+
+    // An empty `targetRefs` counts as missing. Invalid targets instead give `Some` of an empty
+    // list, so that the policy does not apply to the whole namespace.
     match (one, several) {
         (Some(one), _) => Some(decode(&one, diagnostics).into_iter().collect()),
         (None, Some(list)) if has_several => Some(list.list(diagnostics, decode)),
@@ -271,6 +274,7 @@ impl PolicyAction {
             keys.any(|(key, _)| key != "action" && nearest(key, ["action"]).is_some());
         let text = match (field.is_null(), is_misspelled) {
             (true, false) => Some("ALLOW"),
+            // The caller has reported the unknown key. It may hold DENY, so the default is unsafe.
             (true, true) => None,
             (false, _) => field.some_text(diagnostics),
         };
@@ -384,11 +388,13 @@ impl Side {
             }
         }
 
+        // A term without clauses would match every request.
         if term.is_empty() {
             let message = format!("the {} must have at least one field", self.term);
             diagnostics.error(&field, Reason::EmptyMatch, message);
         }
 
+        // Istio rejects this combination too.
         let is_named = |clause: &Clause| {
             matches!(
                 clause.values,
@@ -414,6 +420,7 @@ fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics
     } else {
         field.some_text(diagnostics)
     };
+    // A missing key is reported below, as the unknown condition "".
     let key = key.unwrap_or_default();
     let Some(attribute) = attribute_of_key(key) else {
         let message = format!("unknown condition {}", quoted(key));
@@ -430,6 +437,7 @@ fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics
         }
     }
 
+    // A term without clauses would match every request.
     if term.is_empty() {
         let message = format!("{} needs values or notValues", quoted(key));
         diagnostics.error(&field, Reason::EmptyMatch, message);
@@ -487,6 +495,9 @@ impl Attribute {
             | Self::Claim
             | Self::Unsupported => {
                 let texts = values(field, diagnostics, Reason::InvalidValue, text);
+                // An unsupported value does not make the policy invalid. `compile` warns, and
+                // counts it against the client: it matches in a DENY rule, and never in an ALLOW
+                // rule.
                 let values = self.http_values(name, texts);
                 ClauseValues::Http(name.into(), values.unwrap_or(HttpValues::Unsupported))
             }

@@ -14,7 +14,7 @@ pub struct BackendTlsPolicy {
     pub targets: Vec<PolicyTarget>,
     /// For SNI, and for verification without `names`.
     pub host: String,
-    /// ConfigMaps with `ca.crt`.
+    /// ConfigMaps, Secrets or ClusterTrustBundles with CA certificates.
     pub authorities: Vec<Referent>,
     /// `wellKnownCACertificates: System`.
     pub uses_public_roots: bool,
@@ -86,6 +86,7 @@ impl Decode for BackendTlsPolicy {
                 .some_text(diagnostics)?
                 .to_owned(),
             authorities,
+            // An unknown value sets `not_understood`, which closes the Services of the policy.
             uses_public_roots: well_known == Some("System"),
             names,
             not_understood: check_object(object, &BACKEND_TLS_POLICY),

@@ -56,6 +56,7 @@ impl Decode for EndpointSlice {
             return None;
         }
 
+        // A slice without the label is still returned, so that it replaces a version that had it.
         let service = metadata.labels.get(SERVICE_NAME).cloned();
         if service.is_none() {
             let message = format!("the EndpointSlice has no label {SERVICE_NAME} and is ignored");

@@ -241,6 +241,7 @@ impl Decode for Gateway {
 
         let requested = spec.list_of("addresses", diagnostics, RequestedAddress::decode);
         let status = object.member("status");
+        // An address can also be a host name, which is skipped without a diagnostic.
         let assigned = status.list_of("addresses", diagnostics, |item, _| {
             item.element().text_at(["value"])?.parse().ok()
         });

@@ -77,6 +77,7 @@ impl RouteObject {
             // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would
             // then close too little.
             let is_guarded = has_guard || rules.iter().any(|rule| rule.filters.guard.is_some());
+            // `spec` itself is never null here, because a route without one was rejected above.
             if spec.is_null() || is_guarded && (parents.is_empty() || rules.is_empty()) {
                 diagnostics.error(&spec, Reason::UnsupportedValue, problems);
                 return None;

@@ -96,7 +96,7 @@ impl Ingress {
     /// name.
     ///
     /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean
-    /// those of all rules.
+    /// those of all rules. Only hosts that are not strings are lost.
     pub fn read(document: &Element<'_>) -> Option<Self> {
         let metadata = Metadata::read(Kind::Ingress, document)?;
         let root = Field::root(document);
@@ -107,6 +107,7 @@ impl Ingress {
             &mut Diagnostics::new(),
         );
 
+        // `decode_spec` has dropped the invalid hosts, so they are read again as written.
         for (entry, written) in ingress
             .tls
             .iter_mut()
@@ -193,7 +194,8 @@ impl Decode for Ingress {
         };
 
         let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
-        // An Ingress without rules would match all hosts.
+        // An Ingress without rules would match all hosts. This covers only a list: `rules` of
+        // another type is reported, and counts as missing.
         if let Some(list) = spec.get("rules")
             && ingress.rules.is_empty()
             && list.items(diagnostics).next().is_some()
@@ -324,6 +326,7 @@ impl IngressPath {
         item.only(&["path", "pathType", "backend"], diagnostics);
 
         let declared = PathType::decode(item, diagnostics);
+        // An invalid type is replaced, because the path must still claim its requests.
         let kind = declared.unwrap_or(PathType::ImplementationSpecific);
         let mut is_valid = declared.is_some();
         let path = match item.get("path") {

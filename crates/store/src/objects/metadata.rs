@@ -103,6 +103,8 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
             let Some(serial) = field.text(diagnostics) else {
                 continue;
             };
+
+            // An invalid serial number is kept, but accepts nothing: the gate parses it again.
             if Serial::parse(serial).is_none() {
                 let message = format!("expected {}", Serial::EXPECTED);
                 diagnostics.warning(&field, Reason::InvalidValue, message);
@@ -215,6 +217,8 @@ fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
         key.split_once('/')
             .is_some_and(|(_, name)| guard_annotations::named(name).is_some())
     };
+
+    // `parent` is either the whole object or its `metadata`.
     let is_top = parent.get("metadata").is_some();
     let mut entries = parent.entries(&mut Diagnostics::new());
     let stray = entries.find(|(key, field)| match field.element() {

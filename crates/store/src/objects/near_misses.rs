@@ -105,6 +105,8 @@ fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
             "name port targetPort protocol appProtocol nodePort".split(' '),
             found,
         );
+
+        // An SCTP port is not served either, but is valid in Kubernetes and so no mistake.
         if let Some(protocol) = port.element().get_str("protocol")
             && !["TCP", "UDP", "SCTP"].contains(&protocol)
         {

@@ -29,7 +29,8 @@ pub enum MtlsMode {
 }
 
 impl Decode for PeerAuthentication {
-    /// `None` if the selector is invalid.
+    /// `None` if the selector is invalid: its workloads are then unknown, and STRICT for the whole
+    /// namespace would be too much.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,

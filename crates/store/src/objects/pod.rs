@@ -83,6 +83,7 @@ impl Pod {
                         super::quoted(entry)
                     );
                     faults.push(self.policy_list_error(Reason::InvalidPolicyKey, message));
+                    // No policy has an empty namespace, so this one is always missing.
                     ObjectName::new("", Short(entry).to_string())
                 }
             };
@@ -132,6 +133,7 @@ impl Decode for Pod {
             failed: text(["status", "phase"]) == "Failed",
             host_network,
             hbone,
+            // Only the folder source fills this in, with `read_listed`.
             listed: Vec::new(),
         })
     }

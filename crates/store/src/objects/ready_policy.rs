@@ -51,6 +51,7 @@ impl ReadyPolicy {
         let metadata = Metadata::named(name.clone());
         let error = match policy_document::decode(element) {
             Ok(policy) => {
+                // Unlike the decoded name, this one has the default namespace.
                 let policy = Arc::new(Authorization { name, ..policy });
                 return Some(Object::ReadyPolicy(Self {
                     metadata,
@@ -84,6 +85,8 @@ impl ReadyPolicy {
                 })
             }
             None => {
+                // Its workloads are unknown. The store keeps the last good version, if there is
+                // one.
                 let message = "the scope is invalid, so the policy is ignored".to_owned();
                 found.push(report("scope".into(), Reason::LeftOut, message));
                 Object::UnreadablePolicy(Kind::Authorization, metadata)

@@ -150,6 +150,7 @@ impl Decode for ReferenceGrant {
 
         let mut from = spec.list_of("from", diagnostics, |item, diagnostics| {
             understood(item, check(item, &GRANT_FROM), diagnostics)?;
+            // The empty group is the core API group, not a wildcard.
             let group = item.text_of("group", diagnostics).unwrap_or_default();
             Some(Referrer {
                 group: group.into(),

@@ -42,7 +42,7 @@ const RULE_FIELDS: [&str; 13] = [
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestAuthentication {
     pub metadata: Metadata,
-    /// Empty if the object is for sidecars, which a waypoint ignores.
+    /// Empty if the object is for sidecars, which a waypoint ignores, or if no target is readable.
     pub targets: Vec<Referent>,
     pub rules: Vec<(StatedProvider, TokenUsage)>,
     /// The object is invalid. It has no rules and closes its targets.

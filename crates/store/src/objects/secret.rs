@@ -80,7 +80,7 @@ pub struct UserLists {
     pub oidc_client: Option<Result<Arc<Credentials>, CredentialsError>>,
     /// `auth-file`: lines in the key `auth`.
     pub file: Option<Arc<Users>>,
-    /// `auth-map`: each key is a user name. `None` if the Secret has a certificate.
+    /// `auth-map`: each key is a user name. The decoder always sets it.
     pub map: Option<Arc<Users>>,
     pub api_keys: Arc<ApiKeys>,
     /// The keys of an issuer of tokens (`jwt-jwks-secret`).
@@ -287,6 +287,8 @@ impl Decode for Secret {
 
         let ticket_keys =
             (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
+        // Any value can count as an API key, so Secrets with private keys or ticket keys have no
+        // users.
         let users = if pair.is_none() && ticket_keys.is_none() {
             Some(Arc::new(decode_users(object, diagnostics)))
         } else {

@@ -28,6 +28,7 @@ pub(super) fn decode(
         }
     }
 
+    // This relies on strict mode, and on the selector being the first field that is decoded in it.
     if !is_readable || diagnostics.is_refused() {
         let message = "the selector is invalid, so the policy is ignored";
         diagnostics.error(&spec.member("selector"), Reason::LeftOut, message);

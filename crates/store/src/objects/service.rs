@@ -51,6 +51,7 @@ impl Decode for Service {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
+        // A Service without `spec` is still returned, so it replaces the last version.
         let Some(spec) = object.get("spec") else {
             let message = "the Service has no spec and therefore no ports";
             diagnostics.warning(object, Reason::MissingField, message);
@@ -137,7 +138,7 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
     }
 
     match canonical_host(name) {
-        // `canonical_host` would silently drop a port.
+        // `canonical_host` would silently drop a port. One after an IPv6 literal is not caught.
         Ok(host) if !name.contains(':') || name.starts_with('[') => Some(host.into_owned()),
         // An IPv6 address without brackets.
         _ if name.parse::<IpAddr>().is_ok() => Some(name.to_owned()),

@@ -396,6 +396,7 @@ impl RouteDefaults {
             version: settings.proxy_http_version,
             snippet: settings.location_snippet.snippet(),
             deferring_variables: settings.deferring_variables(),
+            // `compile` fills these in, because they come from ConfigMaps.
             headers: HeaderRules::default(),
         }
     }

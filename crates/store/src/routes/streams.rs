@@ -169,6 +169,7 @@ impl StreamService {
         let (namespace, name) = name
             .and_then(|name| name.split_once('/'))
             .ok_or(LineError::Service)?;
+        // A port number passes this check too, like the name of a port.
         let target_port = target_port
             .filter(|target_port| is_subdomain(target_port))
             .ok_or(LineError::Service)?;

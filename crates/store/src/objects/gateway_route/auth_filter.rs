@@ -66,6 +66,7 @@ pub(super) fn add(
         .into());
     }
 
+    // With 0, the Service gets no body. `check_size` warns about a size above the limit.
     let max_body: u64 = number(&auth.member("forwardBody").member("maxSize"))?.unwrap_or(0);
     let filter = AuthFilter {
         protocol,

@@ -154,6 +154,7 @@ fn conditions(kind: Kind, item: &Element<'_>, patterns: &PatternText) -> (Condit
     let query = distinct_by_name(meant(item, "queryParams"), str::to_owned);
     let written = Specificity::new(method.is_some(), headers.len(), query.len());
 
+    // A condition that cannot be read is dropped or matches any value, so the match only widens.
     let method = method.and_then(|method| method.text_at([]));
     let headers = headers.into_iter().filter_map(|entry| {
         let name = header_name(name_of(entry)?).ok()?;

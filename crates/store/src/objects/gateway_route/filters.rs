@@ -47,6 +47,9 @@ pub(super) fn decode_backend(
     diagnostics: &mut Diagnostics,
 ) -> Option<BackendRef> {
     let to = decode_referent(item, "Service", context.namespace, diagnostics)?;
+
+    // A weight out of range counts as 0, which gets no new requests. One of another type closes the
+    // rule in `decode_rule`.
     let weight = match item.get("weight").map(|weight| weight.element()) {
         Some(Element::Integer(weight)) => u32::try_from(*weight).unwrap_or(0),
         _ => 1,
@@ -84,6 +87,7 @@ pub(super) fn decode_filters(
     let Some(listed) = item.get("filters") else {
         return Ok(());
     };
+    // The budget charges the copies of the filters by this size.
     filters.size = listed.element().size();
 
     let mut headers = HeaderRules::default();
@@ -212,6 +216,7 @@ pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
             };
 
             for filter in filters.iter().filter(|filter| !is_harmless(filter)) {
+                // A filter without a readable Service counts too, with an empty name.
                 let service = filter.text_at(["externalAuth", "backendRef", "name"]);
                 services.push(service.unwrap_or_default());
             }
@@ -293,9 +298,12 @@ fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
     };
 
     let mut methods = joined("allowMethods")?;
+    // Browsers allow these methods in any case: they are the CORS-safelisted ones.
     if methods.is_empty() {
         methods = HeaderValue::from_static("GET, HEAD, POST");
     }
+
+    // A value of another type closes the rule in `decode_rule`.
     let max_age = match cors.get("maxAge").map(|age| age.element()) {
         Some(Element::Integer(seconds)) => u64::try_from(*seconds).unwrap_or(0),
         _ => DEFAULT_MAX_AGE,
@@ -332,6 +340,7 @@ fn decode_redirect(
     redirect: &Field<'_>,
     context: FilterContext<'_>,
 ) -> Result<RedirectFilter, Unsupported> {
+    // A status of another type is never served as 302: it closes the rule in `decode_rule`.
     let status = match redirect.get("statusCode").map(|status| status.element()) {
         Some(Element::Integer(status)) => u16::try_from(*status).ok(),
         _ => Some(302),
@@ -375,6 +384,8 @@ fn decode_path(
     let path = field.member("path");
     let checked = |value: Option<&str>| -> Result<Box<str>, Unsupported> {
         match value.unwrap_or_default() {
+            // An empty or missing value is valid: it removes the prefix, or makes the full path
+            // `/`.
             "" => Ok("".into()),
             value => Ok(configured_path(value)
                 .map_err(|error| format!("the path is invalid: {error}"))?

@@ -70,6 +70,7 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
     let mut seen = HashSet::new();
     for filter in list(&filters) {
         let kind = text(&filter, "type").unwrap_or_default();
+        // Filters of these two types add up, so repeating them overrides nothing.
         if !matches!(kind, "ExternalAuth" | "RequestMirror") && !seen.insert(kind) {
             let message =
                 format!("the filter {kind} is repeated, and can override the first: merge them");
@@ -110,6 +111,7 @@ fn check_headers(modifier: &Field<'_>, direction: Direction, diagnostics: &mut D
     for action in ["set", "add", "remove"] {
         let entries = modifier.member(action);
         for entry in list(&entries) {
+            // The entries of `remove` are plain names.
             let written = match entry.element() {
                 Element::String(name) => &**name,
                 _ => text(&entry, "name").unwrap_or_default(),

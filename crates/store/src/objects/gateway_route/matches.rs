@@ -73,9 +73,12 @@ pub(super) fn decode(
         Ok(matched) => matched,
         Err(message) => {
             *unsupported = Some(message);
+            // A gRPC match has no `path`, so it is widened to `/`.
             wider_path(text(&path, "type"), value)
         }
     };
+
+    // If one condition is invalid, all are dropped, which widens the match too.
     match decode_conditions(item, patterns) {
         Ok(conditions) => matched.conditions = conditions,
         Err(message) => *unsupported = Some(message),

@@ -43,6 +43,8 @@ fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported>
     let seconds = |time: std::time::Duration| {
         u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
     };
+
+    // As with other timeouts of the Gateway API, zero means no limit.
     let lifetime = duration(field, "absoluteTimeout")?
         .map(seconds)
         .filter(|seconds| *seconds > 0);
@@ -93,6 +95,7 @@ fn cookie(
     HeaderName::try_from(name).map_err(|_| "the name of the cookie is invalid")?;
 
     let path = text(options, "path").unwrap_or("/");
+    // A semicolon would start another attribute of `Set-Cookie`.
     if !path.starts_with('/')
         || path
             .bytes()

@@ -159,6 +159,7 @@ fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
         .text("address", diagnostics)
         .replace('-', "+")
         .replace('_', "/");
+    // Invalid base64 gives no bytes, and so the error below.
     let bytes = BASE64.decode(text).unwrap_or_default();
     let address = match (<[u8; 4]>::try_from(&*bytes), <[u8; 16]>::try_from(&*bytes)) {
         (Ok(v4), _) => IpAddr::from(v4),
@@ -174,6 +175,7 @@ fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
         }
     };
 
+    // Protobuf omits a length of 0, which covers all addresses of the family.
     let length = message
         .take("length")
         .map_or(0, |length| number(&length, diagnostics));
