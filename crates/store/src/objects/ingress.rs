@@ -194,11 +194,11 @@ impl Decode for Ingress {
         };
 
         let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
-        // An Ingress without rules would match all hosts. This covers only a list: `rules` of
-        // another type is reported, and counts as missing.
+        // An Ingress without rules would match all hosts. Only an empty list asks for that; a
+        // mapping is more likely a rule without its dash.
         if let Some(list) = spec.get("rules")
             && ingress.rules.is_empty()
-            && list.items(diagnostics).next().is_some()
+            && !matches!(list.element(), super::Element::List(items) if items.is_empty())
         {
             diagnostics.error(&list, Reason::NoUsableRule, "the Ingress has no valid rule");
             return None;

@@ -341,6 +341,11 @@ fn an_ingress_without_valid_rules_does_not_match_all_hosts() {
         diagnostics,
         ["InvalidHost spec.rules[0].host", "NoUsableRule spec.rules"]
     );
+    let (without_dash, _) = decode_ingress(json!({
+        "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
+        "rules": {"host": "a.example"},
+    }));
+    assert!(without_dash.is_none());
     for spec in [
         json!({}),
         json!({"rules": []}),
