@@ -230,7 +230,12 @@ fn a_hold_that_ended_while_no_replica_ran_is_removed() {
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_secret_that_was_deleted_while_no_replica_ran_stays_withdrawn() {
     let site = Site::new("hold-withdrawn");
-    site.holding().crash();
+    let folder = tempfile::tempdir().unwrap();
+    let state_dir = format!("--state-dir={}", folder.path().display());
+    let mut first = site.replica(&[&state_dir]);
+    site.renew(&site.bad);
+    until_fallbacks(&first, 1, true);
+    first.crash();
     let created = site.plane.fields(
         site.namespace,
         "secret",
@@ -249,6 +254,10 @@ fn a_secret_that_was_deleted_while_no_replica_ran_stays_withdrawn() {
     replica.crash();
     site.renew(&site.bad);
     assert!(serves(&site.replica(&[]), HOST, &site.bad));
+    assert!(
+        serves(&site.replica(&[&state_dir]), HOST, &site.bad),
+        "a restarted container"
+    );
 }
 
 #[test]

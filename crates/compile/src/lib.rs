@@ -192,6 +192,21 @@ impl Compiled {
         self.routing.gateways.last_good_certificates()
     }
 
+    /// The certificates that no object provides: those of all hosts and listeners, and those that
+    /// another process has passed on.
+    fn all_last_good_certificates(&self) -> impl Iterator<Item = &Binding> {
+        let map = &self.snapshot.certificates;
+        let hosts = self.certificates.hosts_with_last_good.iter();
+        let of_hosts = hosts
+            .filter_map(|host| map.get(host))
+            .chain([&map.default])
+            .chain(self.certificates.inherited.all());
+        let of_listeners = self
+            .last_good_listener_certificates()
+            .map(|(_, binding)| binding);
+        of_hosts.flat_map(|all| all.iter()).chain(of_listeners)
+    }
+
     /// Makes certificates of another process the host's previous ones in the next compile.
     pub fn inherit_certificates(&mut self, host: HostPattern, bindings: Vec<Binding>) {
         self.certificates.inherited.insert(host, bindings);
@@ -238,8 +253,8 @@ pub fn compile(
 ) -> Compiled {
     let scope = &Scope::new(store, changes, settings, previous, now);
     let classes = &Classes::new(store, settings);
-    let gate = &RenewalGate::new(store, settings, previous.renewal_warnings.clone(), now)
-        .after(&previous.snapshot);
+    let gate =
+        &RenewalGate::new(store, settings, previous.renewal_warnings.clone(), now).after(previous);
     let input = Input {
         store,
         changes,

@@ -8,6 +8,9 @@ use super::sites::{Pki, SOURCES, edge, ingress, listener, setup};
 use super::{DAY, messages, renewed, until_held};
 use crate::manifests::secret;
 
+/// Makes the next certificate of a host.
+type Renewal<'a> = &'a dyn Fn(&str) -> PemPair;
+
 #[test]
 fn acceptance_is_only_offered_for_what_clients_can_work_with() {
     let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
@@ -17,7 +20,7 @@ fn acceptance_is_only_offered_for_what_clients_can_work_with() {
             .valid(now() - 9 * DAY, now() - DAY)
             .issue()
     };
-    let cases: [(&str, &dyn Fn(&str) -> PemPair, usize); 4] = [
+    let cases: [(&str, Renewal<'_>, usize); 4] = [
         (
             "StagingCertificate",
             &|host| staging.leaf(&[host]).issue(),

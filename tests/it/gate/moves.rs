@@ -309,3 +309,28 @@ fn of_several_files_for_a_name_the_newest_usable_one_is_served() {
         }
     });
 }
+
+#[test]
+fn a_host_that_is_added_during_a_hold_gets_the_held_certificate() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let names = ["*.shop.example"];
+    let old = pki.first.leaf(&names).issue();
+    let gateway = setup("")
+        .named("tls.yaml", &secret("tls", &old))
+        .manifest(ingress("a.shop.example", Some("tls")))
+        .start();
+    gateway
+        .until_applied(|| gateway.write("tls.yaml", &secret("tls", &staging.leaf(&names).issue())));
+
+    let added =
+        ingress("b.shop.example", Some("tls")) + &edge(&[listener("c.shop.example", Some("tls"))]);
+    gateway.until_applied(|| gateway.write("added.yaml", &added));
+    through_interruptions(gateway, |gateway, when| {
+        for host in ["a.shop.example", "b.shop.example", "c.shop.example"] {
+            assert!(
+                verified(gateway, &pki.root.pem(), host) == Ok(leaf_of(&old)),
+                "{host} {when}"
+            );
+        }
+    });
+}

@@ -4,11 +4,16 @@
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_certs::keys::Algorithm;
 
-use super::sites::{self, Pki, SOURCES};
+use super::sites::{self, Pki, SOURCES, edge, listener, setup, verified};
 use super::{DAY, REJECTED, messages, renewed, until_held, until_series};
 use crate::gateway::Gateway;
 use crate::launcher::portcullis;
+use crate::manifests::{Ingress, secret};
+
+/// Makes a certificate for some hosts.
+type Renewal<'a> = &'a dyn Fn(&[&str]) -> PemPair;
 
 fn start(pair: impl Fn(&[&str]) -> PemPair) -> Gateway {
     sites::start(&SOURCES.map(|source| pair(&[&source.host()])), "")
@@ -32,7 +37,7 @@ fn a_certificate_that_all_clients_reject_is_an_error_with_a_metric() {
     let pki = Pki::new();
     let staging = Authority::new("(STAGING) root");
     let temporary = Authority::new("cert-manager.local");
-    let cases: [(&str, &dyn Fn(&[&str]) -> PemPair); 6] = [
+    let cases: [(&str, Renewal<'_>); 6] = [
         ("StagingCertificate", &|host| staging.leaf(host).issue()),
         ("TemporaryCertificate", &|host| temporary.leaf(host).issue()),
         ("Precertificate", &|host| {
@@ -128,4 +133,69 @@ fn strict_problems_fails_for_a_degraded_host() {
         command(&gateway, &["problems", "--strict"]).0 == Some(1)
     });
     assert_eq!(command(&gateway, &["problems"]).0, Some(0));
+}
+
+#[test]
+fn a_rejected_certificate_gives_way_to_any_other_that_covers_the_name() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let host = "a.shop.example";
+    let bad = secret("bad", &staging.leaf(&[host]).serial(0x1f).issue());
+    let good = secret(
+        "good",
+        &pki.first
+            .leaf(&[host, "*.shop.example"])
+            .algorithm(Algorithm::Rsa)
+            .issue(),
+    );
+    let site = |name| Ingress::new(name, host).path("Prefix", "/", "web");
+    let with_bad = site("own").tls("bad").yaml();
+    let both_keys = with_bad.replace(
+        "tls: [",
+        &format!("tls: [{{hosts: [{host}], secretName: good}}, "),
+    );
+    assert_ne!(both_keys, with_bad);
+
+    for (case, settings, routes) in [
+        ("another key type", "", both_keys),
+        (
+            "a younger Ingress",
+            "",
+            with_bad.clone() + &site("younger").tls("good").yaml(),
+        ),
+        (
+            "a wildcard",
+            "",
+            with_bad.clone()
+                + &Ingress::new("wild", "*.shop.example")
+                    .path("Prefix", "/", "web")
+                    .tls("good")
+                    .yaml(),
+        ),
+        (
+            "the default",
+            "default-ssl-certificate: default/good",
+            with_bad.clone(),
+        ),
+        (
+            "a listener",
+            "",
+            edge(&[listener(host, Some("bad}, {name: good"))]),
+        ),
+    ] {
+        let gateway = setup(settings)
+            .manifest(bad.clone() + &good + &routes)
+            .start();
+        assert_eq!(
+            verified(&gateway, &pki.root.pem(), host).map(drop),
+            Ok(()),
+            "{case}"
+        );
+        assert!(
+            gateway.reasons().contains(&"StagingCertificate".into()),
+            "{case}"
+        );
+
+        gateway.apply("accept-certificates: [1f]");
+        eventually(case, || verified(&gateway, &staging.pem(), host));
+    }
 }

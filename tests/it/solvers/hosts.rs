@@ -242,5 +242,11 @@ fn a_solver_of_another_class_is_reported_for_a_served_host() {
         "a.example ChallengeBlocked",
         "set ingressClassName",
     );
+    let explained = gateway.api(&format!("explain?url=http://{HOST}{PATH}"));
+    assert_eq!(explained["state"], "fails");
+    assert!(
+        explained.to_string().contains("set ingressClassName"),
+        "{explained}"
+    );
     assert_eq!(problems(&gateway).len(), 1);
 }

@@ -13,6 +13,7 @@ pub mod gate;
 pub(crate) mod leftovers;
 mod predecessors;
 mod preview;
+mod rejected;
 pub mod renewal_warnings;
 mod served;
 #[cfg(test)]
@@ -77,8 +78,20 @@ pub fn compile_host_certificates(
         return Outcome::default();
     }
 
-    let resolver = ClaimResolver::new(gate, Some(host), previous).among(sets);
-    let outcome = select(host, sets, entries, served, resolver);
+    let mut select_after = |previous: Option<&Arc<HostCertificates>>| {
+        let resolver = ClaimResolver::new(gate, Some(host), previous).among(sets);
+        select(host, sets, entries, served, resolver)
+    };
+    let (mut outcome, alternatives) = select_after(previous);
+
+    // A new replica gets all claims at once. It decides as if the working ones had come first.
+    if let Some(alternatives) = alternatives {
+        let (second, still_rejected) = select_after(Some(&alternatives));
+        if still_rejected.is_none() {
+            outcome = second;
+        }
+    }
+
     let has_lost_secret = previous
         .is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
     if !has_lost_secret {
@@ -87,8 +100,7 @@ pub fn compile_host_certificates(
 
     // Select again without the certificate that was replaced, so that diagnostics do not depend
     // on it.
-    let resolver = ClaimResolver::new(gate, Some(host), outcome.certificates.as_ref()).among(sets);
-    select(host, sets, entries, served, resolver)
+    select_after(outcome.certificates.as_ref()).0
 }
 
 fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
@@ -100,13 +112,15 @@ fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
 }
 
 /// Tries the sources of certificates in their order: Ingresses, PEM files, then leftovers.
+///
+/// If clients reject one of the result, it also returns the working certificates of all claims.
 fn select(
     host: &HostPattern,
     sets: &[&Arc<RouteSet>],
     entries: &mut TlsEntries,
     served: &CertificateMap,
     mut resolver: ClaimResolver<'_>,
-) -> Outcome {
+) -> (Outcome, Option<Arc<HostCertificates>>) {
     let now = resolver.gate.now;
     let offers: Vec<_> = sets
         .iter()
@@ -138,15 +152,38 @@ fn select(
         report_unmatched(&offers, host, &mut resolver.diagnostics);
     }
 
+    let alternatives = alternatives(resolver.gate, &bindings, &offers);
     let mut bindings = bindings.into_iter();
     let certificates = bindings
         .next()
         .map(|first| resolver.combine(first, bindings));
-    Outcome {
+    let outcome = Outcome {
         certificates,
         diagnostics: resolver.diagnostics,
         recheck_at: resolver.recheck_at,
+    };
+    (outcome, alternatives)
+}
+
+fn alternatives(
+    gate: &RenewalGate<'_>,
+    selected: &[Binding],
+    offers: &[Offer<'_>],
+) -> Option<Arc<HostCertificates>> {
+    if selected
+        .iter()
+        .all(|binding| gate.rejection(binding).is_none())
+    {
+        return None;
     }
+
+    let offered = offers.iter().flat_map(|offer| &offer.bindings);
+    let mut working = selected
+        .iter()
+        .chain(offered)
+        .filter(|binding| gate.works(binding))
+        .cloned();
+    Some(HostCertificates::new(working.next()?, working).into())
 }
 
 /// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from

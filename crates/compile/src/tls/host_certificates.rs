@@ -174,8 +174,8 @@ impl<'a> CertificateCompiler<'a> {
         };
         let mut outcome = select_among(&providers.own);
 
-        // The fallback decides whether a guest's certificate or a leftover is needed, and whether
-        // the host's own cipher suites fit. Such a host must follow the changes of its fallback.
+        // The fallback decides whether a guest's certificate, a leftover or a rejected one is
+        // needed, and whether the host's own cipher suites fit. Such a host must follow the changes of its fallback.
         let own = outcome.certificates.as_deref();
         let own_policy = snapshot
             .hosts
@@ -185,10 +185,19 @@ impl<'a> CertificateCompiler<'a> {
             && !providers.guests.is_empty();
         let has_leftover = own.is_some_and(|own| own.iter().any(Binding::is_leftover));
         let needs_fallback_key = own.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
-        if may_need_guest || has_leftover || needs_fallback_key {
+        let rejected = own.filter(|own| gate.rejects_all(own));
+        if may_need_guest || has_leftover || needs_fallback_key || rejected.is_some() {
             self.state.hosts_using_fallback.insert(host.clone());
         } else if self.state.hosts_using_fallback.contains(host) {
             self.state.hosts_using_fallback.remove(host);
+        }
+
+        if let Some(rejected) = rejected
+            && let Some(found) = gate.give_way(host, rejected, fallback_of(served, host))
+        {
+            outcome.diagnostics.extend(found);
+            outcome.certificates = None;
+            return outcome;
         }
 
         if may_need_guest && !covers(fallback_of(served, host), host) {

@@ -20,6 +20,10 @@ impl InheritedCertificates {
         self.0.get(host)
     }
 
+    pub fn all(&self) -> impl Iterator<Item = &Arc<HostCertificates>> {
+        self.0.values()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -12,6 +12,7 @@ use portcullis_store::{Changes, Event};
 use tokio::time::Instant;
 
 use super::certificates::replaced::NewCertificates;
+use super::config::Config;
 use super::inputs::api_addresses;
 use super::reporting::lost_guards;
 use super::startup::Tasks;
@@ -146,7 +147,15 @@ impl Control {
         // The first snapshot replaces that of another generation, so it must be complete.
         let is_first = !self.handover.ready_sent;
 
-        let state = &self.handover.successor_state;
+        let state = &mut self.handover.successor_state;
+        let Config {
+            store, compiled, ..
+        } = &mut self.config;
+        if compiled.snapshot.revision == 0 {
+            state
+                .gate_mut()
+                .pass_on_certificates(compiled, store, &self.settings);
+        }
         self.certificates
             .fallbacks
             .adopt(state, &mut self.config, &self.settings);

@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::ServedCertificate;
+use portcullis_compile::report::Subject;
 use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::access::auth_filter::AuthService;
 use portcullis_snapshot::access::authentication::AuthRule;
@@ -16,6 +17,7 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::routing::solvers::Token;
 use portcullis_snippets::access_rules::Satisfy;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::HandshakeError;
@@ -28,7 +30,7 @@ use crate::api::routes::condition_names;
 use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
-use crate::monitor::problem::{Problem, Repair, State, date, plural};
+use crate::monitor::problem::{Problem, Repair, State, date, plural, sentence};
 use crate::monitor::relays::Transport;
 use crate::monitor::survey::{HostVerdict, Survey};
 
@@ -208,9 +210,28 @@ impl<'a> Steps<'a> {
             return self.explain_solver(route, forwarding);
         }
 
+        self.explain_blocked_challenge();
         self.is_relayed = routing.is_relayed;
         let status = self.explain_stages(routing);
         if routing.is_relayed { None } else { status }
+    }
+
+    /// Says why a challenge is routed like any other request, although the host has a solver.
+    fn explain_blocked_challenge(&mut self) {
+        if Token::of_path(self.question.request.uri().path()).is_none() {
+            return;
+        }
+
+        let subject = Subject::Solvers(HostPattern::Exact(self.question.host.clone()));
+        for diagnostic in self.survey.configuration.report.about(&subject) {
+            self.list.push(Step {
+                stage: Stage::Route,
+                state: State::Fails,
+                text: sentence(&diagnostic.message),
+                object: diagnostic.object.as_ref().map(ToString::to_string),
+                repair: None,
+            });
+        }
     }
 
     /// Describes a challenge for a solver of cert-manager, which is no route of a host.

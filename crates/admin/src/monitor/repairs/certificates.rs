@@ -91,6 +91,15 @@ impl Repairs<'_> {
             }
             Some(_) => text,
         };
+        if !self.is_cluster() {
+            return Repair { text, code };
+        }
+
+        // Only the Secret would show whether cert-manager owns it.
+        let namespace = quote(&secret.namespace);
+        let code = format!(
+            "{code}\n# If cert-manager writes it, check its Certificate instead:\n# kubectl -n {namespace} describe certificates"
+        );
         Repair { text, code }
     }
 

@@ -105,12 +105,13 @@ impl<'a> ListenerCertificates<'a> {
         result.diagnostics.extend(other_name);
         result.diagnostics.extend(no_suite);
 
-        // Valid certificates come first. If there is only one, and no other waits to replace it,
+        // Certificates that clients accept come first. If there is only one, and no other waits to replace it,
         // time cannot change the selection.
         let now = self.gate.now;
-        result
-            .served
-            .sort_by_key(|served| !served.first().certificate.pair.is_accepted_at(now));
+        result.served.sort_by_key(|served| {
+            let is_valid = served.first().certificate.pair.is_accepted_at(now);
+            (!is_valid, self.gate.rejection(served.first()).is_some())
+        });
         if let [only] = &*result.served
             && only.first().hold.is_none()
             && only.first().missing_since.is_none()

@@ -17,7 +17,7 @@ impl RenewalGate<'_> {
             return "correct the settings of its issuer, and run portcullis certs renew".into();
         }
         let Some(secret) = self.store.secret(name) else {
-            return "create the Secret".into();
+            return "create the Secret, or if cert-manager writes it, check its Certificate".into();
         };
 
         // cert-manager would overwrite a certificate that is put into the Secret by hand.

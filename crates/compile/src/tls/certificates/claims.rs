@@ -264,8 +264,7 @@ impl<'a> ClaimResolver<'a> {
         // and keys, and a valid certificate wins over an expired one anyway.
         match self.gate.choose(&others, secret, pair) {
             hold @ Choice::Hold { flaw, .. }
-                if flaw == Flaw::Revoked
-                    || Flaw::inherent(pair).or(Flaw::suspected(pair)) == Some(flaw) =>
+                if flaw == Flaw::Revoked || Flaw::inherent(pair) == Some(flaw) =>
             {
                 hold
             }
@@ -473,7 +472,8 @@ impl<'a> ClaimResolver<'a> {
     }
 
     /// Fallback certificates: the previous one of the same Secret, otherwise those that the
-    /// claimant, or an Ingress of its namespace that has left the host, referred to before.
+    /// claimant, or an Ingress of its namespace that has left the host, referred to before. Last,
+    /// the one that is held for the same Secret elsewhere.
     fn last_good_certificates(&self, claim: &Claim<'_>) -> Vec<Binding> {
         let mut good: Vec<_> = claim
             .secret
@@ -485,6 +485,17 @@ impl<'a> ClaimResolver<'a> {
                 self.bindings()
                     .filter(|binding| self.is_replaced_by(binding, claim)),
             );
+        }
+
+        // A host that is new to a Secret gets the certificate that its other hosts keep.
+        if good.is_empty()
+            && let Some(secret) = &claim.secret
+        {
+            let covers_host = |held: &&Binding| {
+                self.host
+                    .is_none_or(|host| covers(claim, &held.certificate.pair, host))
+            };
+            good.extend(self.gate.held_for(secret).iter().find(covers_host));
         }
 
         // A leftover that a claim takes over is no leftover any more.

@@ -2,7 +2,7 @@
 //! operator accepts.
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
@@ -10,14 +10,14 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{self, Candidate, Choice, Flaw, Strictness};
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
+use portcullis_certs::map::{Binding, CertificateMap, Hold, HostCertificates};
 use portcullis_settings::Settings;
 use portcullis_settings::serial::Serial;
-use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
+use crate::Compiled;
 
 /// Seconds between two checks of a hold whose end causes no event, as when it depends on routes.
 pub(crate) const RECHECK: i64 = 60;
@@ -29,13 +29,15 @@ pub struct RenewalGate<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
     pub now: Timestamp,
-    pub(super) previous: Option<&'a Snapshot>,
+    pub(super) previous: Option<&'a Compiled>,
     /// The warnings of earlier compiles.
     renewal_warnings: RenewalWarnings,
     /// The warnings of this compile.
     new_warnings: RefCell<Vec<RenewalWarning>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
+    /// The certificates that hold back a replacement, by their Secret. Also listed on demand.
+    held: OnceCell<BTreeMap<ObjectName, Vec<Binding>>>,
 }
 
 impl<'a> RenewalGate<'a> {
@@ -54,11 +56,12 @@ impl<'a> RenewalGate<'a> {
             renewal_warnings,
             new_warnings: RefCell::default(),
             routed: OnceCell::new(),
+            held: OnceCell::new(),
         }
     }
 
-    /// Adds the previous snapshot, whose certificates follow their hosts to new objects.
-    pub(crate) fn after(self, previous: &'a Snapshot) -> Self {
+    /// Adds the previous result, whose certificates follow their hosts to new objects.
+    pub(crate) fn after(self, previous: &'a Compiled) -> Self {
         Self {
             previous: Some(previous),
             ..self
@@ -143,6 +146,45 @@ impl<'a> RenewalGate<'a> {
             .secret(secret)
             .and_then(|secret| secret.key_pair())
             .is_some_and(|pair| self.accepts(secret, pair))
+    }
+
+    /// The previous certificates of `secret` that hosts or listeners serve in place of its current
+    /// one, the best first.
+    pub(super) fn held_for(&self, secret: &ObjectName) -> &[Binding] {
+        let held = self.held.get_or_init(|| {
+            let mut held = BTreeMap::<_, Vec<_>>::new();
+            for binding in self
+                .previous
+                .into_iter()
+                .flat_map(Compiled::all_last_good_certificates)
+            {
+                if let (Some(Hold::Replacement(_)), Some(secret)) =
+                    (binding.hold, &binding.certificate.secret)
+                    && self.is_good(binding)
+                    && self.is_replaced(secret, binding)
+                {
+                    held.entry(secret.clone())
+                        .or_default()
+                        .push(binding.clone());
+                }
+            }
+
+            for bindings in held.values_mut() {
+                bindings.sort_by_key(|binding| super::rank(binding, self.now));
+                bindings.dedup_by_key(|binding| binding.certificate.pair.digest);
+            }
+            held
+        });
+        held.get(secret).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether `secret` still exists, with another certificate than `binding` or with none.
+    fn is_replaced(&self, secret: &ObjectName, binding: &Binding) -> bool {
+        self.store.secret(secret).is_some_and(|secret| {
+            secret
+                .key_pair()
+                .is_none_or(|pair| pair.digest != binding.certificate.pair.digest)
+        })
     }
 
     /// Whether a host with routes would get the certificate for the name `pattern`.

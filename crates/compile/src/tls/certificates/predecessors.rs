@@ -57,7 +57,7 @@ impl<'a> RenewalGate<'a> {
     /// those of a deleted Ingress in the namespace of their Secret, so only that namespace can
     /// take them over.
     pub(crate) fn predecessors_of_host(&self, host: &HostPattern) -> Option<Arc<HostCertificates>> {
-        let previous = self.previous?;
+        let previous = &self.previous?.snapshot;
         if previous.gateways.0.is_empty() || previous.hosts.get(host).is_some() {
             return None;
         }
@@ -79,7 +79,7 @@ impl<'a> RenewalGate<'a> {
 
     /// The good certificates that a handshake for `host` got on `site`.
     fn predecessors(&self, site: SiteKey, host: &HostPattern) -> Vec<Predecessor<'a>> {
-        let Some(previous) = self.previous else {
+        let Some(previous) = self.previous.map(|previous| &previous.snapshot) else {
             return Vec::new();
         };
 

@@ -20,6 +20,7 @@ use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,8 @@ pub(crate) struct GateState {
     of_gateways: Vec<(String, Binding)>,
     renewal_warnings: RenewalWarnings,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
+    /// It was read from the file, and not passed on by a running generation.
+    is_from_file: bool,
     /// The file has the current state.
     is_stored: bool,
     /// Why the file could not be written.
@@ -123,11 +126,31 @@ pub(crate) struct Restored {
 }
 
 impl GateState {
-    /// Makes it available to the first compile.
-    pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
+    /// Makes the certificates available to the first compile. `store` must have all objects.
+    pub fn pass_on_certificates(
+        &mut self,
+        compiled: &mut Compiled,
+        store: &Store,
+        settings: &Settings,
+    ) {
+        // While no process watched the cluster, a Secret may have been withdrawn, or replaced by
+        // that of another owner. In a folder, creation times say nothing about that.
+        if self.is_from_file && settings.source == Source::Kubernetes {
+            self.of_gateways
+                .retain(|(_, binding)| has_same_secret(store, binding));
+            self.by_host.retain(|_, bindings| {
+                bindings.retain(|binding| has_same_secret(store, binding));
+                !bindings.is_empty()
+            });
+        }
+
         for (place, bindings) in self.by_place() {
             place.inherit(compiled, bindings);
         }
+    }
+
+    /// Makes the warnings and intermediates available, before any object arrives.
+    pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
         compiled.renewal_warnings = self.renewal_warnings.clone();
 
         for (namespace, certificate) in &self.intermediates {
@@ -344,6 +367,7 @@ impl GateState {
                     state.restore(saved, &mut restored);
                 }
                 state.restore_memory(memory);
+                state.is_from_file = true;
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
@@ -404,6 +428,18 @@ impl GateState {
             memory: self.memory(),
         }
     }
+}
+
+/// Whether the Secret of `binding` is still the object that had its certificate. Issued certificates
+/// and those of earlier releases have no creation time.
+fn has_same_secret(store: &Store, binding: &Binding) -> bool {
+    let certificate = &binding.certificate;
+    let (Some(name), Some(created)) = (&certificate.secret, certificate.secret_created) else {
+        return true;
+    };
+    store
+        .secret(name)
+        .is_some_and(|secret| secret.metadata.created == Some(created))
 }
 
 /// Where a certificate is served.

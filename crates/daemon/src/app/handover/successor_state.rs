@@ -145,7 +145,7 @@ impl SuccessorState {
         }
     }
 
-    /// Makes the inherited certificates and revocation lists available to the first compile.
+    /// Makes the gate's memory and the revocation lists available to the first compile.
     pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
         self.gate.apply_to(compiled, store);
         self.lists.apply_to(store);
@@ -234,6 +234,10 @@ impl SuccessorState {
             self.is_sent = false;
         }
         self.manifests = manifests;
+    }
+
+    pub fn gate_mut(&mut self) -> &mut GateState {
+        &mut self.gate
     }
 
     pub fn gate(&self) -> &GateState {
