@@ -327,9 +327,18 @@ impl Authority {
     pub fn can_issue(&self, now: OffsetDateTime) -> Result<(), IssueError> {
         match &self.revoked {
             Some(refusal) => Err(IssueError::Rejected(refusal.clone())),
-            None if self.expires_at <= now => Err(IssueError::SignerExpired(self.expires_at)),
-            None => Ok(()),
+            None => self.check_validity(now),
         }
+    }
+
+    fn check_validity(&self, now: OffsetDateTime) -> Result<(), IssueError> {
+        if self.expires_at <= now {
+            return Err(IssueError::SignerExpired(self.expires_at));
+        }
+        if now < self.signer.not_before {
+            return Err(IssueError::SignerNotYetValid(self.signer.not_before));
+        }
+        Ok(())
     }
 
     /// Whether peers with the roots and lists of this authority accept a stored chain, leaf first.
@@ -351,11 +360,9 @@ impl Authority {
         // Certificates have whole seconds; otherwise the lifetime would be up to one second
         // shorter.
         let now = now.replace_nanosecond(0).unwrap_or(now);
-        let end = self.expires_at();
-        if end <= now {
-            return Err(IssueError::SignerExpired(end));
-        }
+        self.check_validity(now)?;
 
+        let end = self.expires_at();
         let ttl = time::Duration::try_from(ttl).unwrap_or(time::Duration::MAX);
         let not_after = now.checked_add(ttl).map_or(end, |wanted| wanted.min(end));
         let not_before = now - BACKDATE;

@@ -101,11 +101,8 @@ impl RootBundle {
     }
 
     fn has_renewal_of(&self, old: &ParsedCertificate) -> bool {
-        self.iter().any(|new| {
-            new.subject == old.subject
-                && new.public_key_info == old.public_key_info
-                && new.not_after >= old.not_after
-        })
+        self.iter()
+            .any(|new| new.is_version_of(old) && new.not_after >= old.not_after)
     }
 
     /// These roots, followed by the additional ones in `other`.

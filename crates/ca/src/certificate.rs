@@ -131,6 +131,11 @@ impl ParsedCertificate {
         self.issuer == issuer.subject && key_ids_match
     }
 
+    /// Whether both have the same subject and key, so that they verify the same certificates.
+    pub fn is_version_of(&self, other: &Self) -> bool {
+        self.subject == other.subject && self.public_key_info == other.public_key_info
+    }
+
     pub fn fingerprint(&self) -> RootFingerprint {
         RootFingerprint(HEXLOWER.encode(digest(&SHA256, &self.der).as_ref()))
     }

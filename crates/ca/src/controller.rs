@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
 use super::authority::{Authority, TrustWarning};
+use super::clock::{ClockProblem, GuardedClock, Reading};
 use super::distribution::{self, DistributionSummary, Role, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
@@ -41,6 +42,9 @@ pub struct Controller<S> {
     store: S,
     options: ControllerOptions,
     signing_ca: SigningCa,
+    clock: GuardedClock,
+    /// Set while the signing certificate is not valid yet.
+    is_clock_behind: bool,
     history: History,
     authority: Arc<ArcSwap<Authority>>,
     metrics: Metrics,
@@ -62,6 +66,8 @@ struct SteadyState {
     token: ChangeToken,
     authority: Arc<Authority>,
     is_leader: bool,
+    /// A clock that goes back before this finds certificates that are not valid yet.
+    since: OffsetDateTime,
     /// The next renewal.
     until: Option<OffsetDateTime>,
 }
@@ -82,6 +88,8 @@ impl<S: CaStore> Controller<S> {
             store,
             options,
             signing_ca,
+            clock: GuardedClock::default(),
+            is_clock_behind: false,
             history: History::default(),
             authority: Arc::new(ArcSwap::new(authority)),
             metrics,
@@ -112,6 +120,19 @@ impl<S: CaStore> Controller<S> {
         self.root_error.as_deref()
     }
 
+    pub fn clock_problem(&self) -> Option<ClockProblem> {
+        if self.is_clock_behind {
+            let start = self.authority.load().signer().not_before;
+            return Some(ClockProblem::Behind(start));
+        }
+        self.clock.problem()
+    }
+
+    /// The time for the next reconciliation, which does not follow each jump of the wall clock.
+    pub(crate) fn time(&mut self, reading: Reading) -> OffsetDateTime {
+        self.clock.read(reading, self.signing_ca.due_at())
+    }
+
     /// Reads the change token first, so that changes during a reconciliation cause another one.
     /// Without changes and due renewals, no object is read.
     pub async fn reconcile(&mut self, now: OffsetDateTime) {
@@ -127,6 +148,14 @@ impl<S: CaStore> Controller<S> {
         self.metrics.set_expiry(&authority, now);
         self.metrics.is_leader.set(self.is_leader().into());
         self.warn_before_expiry(&authority, now);
+
+        // At such a time, no certificate verifies and no revocation list has started.
+        self.is_clock_behind = now < authority.signer().not_before;
+        if self.is_clock_behind {
+            self.steady_state = None;
+            self.last_token = token.ok();
+            return;
+        }
 
         match token {
             // This is checked again, because the authority may have just been replaced.
@@ -186,6 +215,7 @@ impl<S: CaStore> Controller<S> {
             steady.token == *token
                 && Arc::ptr_eq(&steady.authority, authority)
                 && steady.is_leader == self.is_leader()
+                && steady.since <= now
                 && steady.until.is_none_or(|until| now < until)
         })
     }
@@ -202,6 +232,7 @@ impl<S: CaStore> Controller<S> {
         self.last_token = Some(token.clone());
 
         let is_leader = self.is_leader();
+        let next_change = self.signing_ca.next_change(now);
         if !is_leader {
             // The leader changes the Secrets meanwhile, which would make this record stale.
             self.history = History::default();
@@ -210,7 +241,8 @@ impl<S: CaStore> Controller<S> {
                     token,
                     authority,
                     is_leader,
-                    until: None,
+                    since: now,
+                    until: next_change,
                 });
             }
             return;
@@ -238,11 +270,12 @@ impl<S: CaStore> Controller<S> {
         };
         let is_unchanged = maps_are_current && accounts.is_unchanged() && hosts.is_unchanged();
         if is_unchanged && self.root_error.is_none() {
-            let renewals = [self.signing_ca.next_change(), accounts.next, hosts.next];
+            let renewals = [next_change, accounts.next, hosts.next];
             self.steady_state = Some(SteadyState {
                 token,
                 authority,
                 is_leader,
+                since: now,
                 until: renewals.into_iter().flatten().min(),
             });
         }

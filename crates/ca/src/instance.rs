@@ -29,6 +29,7 @@ use super::authn::token_review::TokenReviewer;
 use super::authority::{Authority, TrustWarning, TtlPolicy};
 use super::bundle::RootBundle;
 use super::bundle_endpoint::BundleEndpoint;
+use super::clock::{ClockProblem, Reading};
 use super::controller::{Controller, ControllerOptions};
 use super::leadership::Leadership;
 use super::listener;
@@ -137,11 +138,13 @@ pub enum CaProblem {
     PodCertificates(String),
     #[error(transparent)]
     Trust(TrustWarning),
+    #[error(transparent)]
+    Clock(ClockProblem),
 }
 
 impl CaProblem {
     fn is_about_trust(&self) -> bool {
-        matches!(self, Self::Root(_) | Self::Trust(_))
+        matches!(self, Self::Root(_) | Self::Trust(_) | Self::Clock(_))
     }
 }
 
@@ -273,8 +276,9 @@ impl Instance {
             }
 
             // Cancelling is safe: each object is written atomically.
+            let time = controller.time(Reading::now());
             tokio::select! {
-                () = controller.reconcile(now()) => {}
+                () = controller.reconcile(time) => {}
                 () = leadership.lost() => {}
                 _ = stop.wait_for(|stop| *stop) => break,
             }
@@ -492,8 +496,9 @@ pub fn lower_thread_priority() {
     }
 }
 
-/// Starts the controller, and waits while there is no signer for the published roots. Exiting
-/// instead would hide the metric `portcullis_ca_waiting`, and stop a gateway in the same process.
+/// Starts the controller, and waits while there is no valid signer for the published roots.
+/// Exiting instead would hide the metric `portcullis_ca_waiting`, and stop a gateway in the same
+/// process.
 async fn wait_for_signer(
     store: &AnyStore,
     options: &InstanceOptions,
@@ -512,8 +517,9 @@ async fn wait_for_signer(
         )
         .await;
         let error = match started {
+            Err(error) if error.is_about_time() => format!("{error}; check the clock"),
             // Once the CA waits, no error ends that: a restore can bring the files back one by one.
-            Err(error) if error.lacks_signer() || reported.is_some() => error,
+            Err(error) if error.lacks_signer() || reported.is_some() => error.to_string(),
             result => {
                 metrics.is_waiting.set(0);
                 return result;
@@ -534,7 +540,7 @@ async fn wait_for_signer(
         }
 
         metrics.is_waiting.set(1);
-        let problem = CaProblem::Waiting(error.to_string());
+        let problem = CaProblem::Waiting(error);
         if reported.as_ref() != Some(&problem) {
             reported = Some(problem.clone());
             report(&[problem]);
@@ -549,7 +555,10 @@ fn current_problems(
     signer_problem: &watch::Receiver<Option<String>>,
 ) -> Vec<CaProblem> {
     let mut problems = Vec::new();
-    if let Some(error) = controller.root_error() {
+    // A wrong clock is the cause of any error about the root.
+    if let Some(problem) = controller.clock_problem() {
+        problems.push(CaProblem::Clock(problem));
+    } else if let Some(error) = controller.root_error() {
         problems.push(CaProblem::Root(error.to_owned()));
     }
     if let Some(error) = leadership.error.borrow().clone() {

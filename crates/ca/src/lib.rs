@@ -21,6 +21,7 @@ pub mod bundle;
 mod bundle_endpoint;
 pub mod certificate;
 pub mod client;
+pub mod clock;
 pub mod controller;
 pub mod csr;
 pub mod discontinuity;

@@ -14,7 +14,7 @@ use portcullis_tls::spiffe::SpiffeId;
 use time::OffsetDateTime;
 
 use super::accounts;
-use super::authority::{Authority, IssueError};
+use super::authority::{Authority, BACKDATE, IssueError};
 use super::certificate::ParsedCertificate;
 use super::csr::PublicKey;
 use super::key::{KeyError, PrivateKey};
@@ -46,12 +46,14 @@ pub struct OwnCertificate {
 /// The authority of a certificate that this process presents, and the time of its renewal.
 pub(crate) struct Issuance {
     authority: Arc<Authority>,
+    /// A clock that was ahead leaves a certificate that is not valid yet.
+    not_before: OffsetDateTime,
     pub renew_at: OffsetDateTime,
 }
 
 impl Issuance {
     pub fn is_current(&self, authority: &Arc<Authority>, now: OffsetDateTime) -> bool {
-        Arc::ptr_eq(&self.authority, authority) && now < self.renew_at
+        Arc::ptr_eq(&self.authority, authority) && (self.not_before..self.renew_at).contains(&now)
     }
 }
 
@@ -68,6 +70,7 @@ pub(crate) fn generate(
         authority.issue_own(&PublicKey::from_own_key(&key), names, usage, lifetime, now)?;
     let issuance = Issuance {
         authority: Arc::clone(authority),
+        not_before: now - BACKDATE,
         renew_at: now + (issued.not_after - now) / 2,
     };
 

@@ -100,15 +100,14 @@ impl Published {
         }
     }
 
-    /// Fails if a new root would take the place of roots that are in use.
-    pub fn admit_new_root(
-        &self,
-        options: &RootOptions,
-        now: OffsetDateTime,
-    ) -> Result<(), Discontinuity> {
-        match self.roots_in_use(options, now).iter().next() {
-            Some(root) => Err(Discontinuity::NoSigner { root: root.into() }),
-            None => Ok(()),
+    /// Fails if a new root would take the place of published ones. Expired roots count, because the
+    /// clock may be wrong.
+    pub fn admit_new_root(&self, options: &RootOptions) -> Result<(), Discontinuity> {
+        match self.roots.iter().next() {
+            Some(root) if !self.is_replaced(options) => {
+                Err(Discontinuity::NoSigner { root: root.into() })
+            }
+            _ => Ok(()),
         }
     }
 
@@ -148,7 +147,11 @@ impl Published {
         let Some(first_root) = roots_in_use.iter().next() else {
             return Ok(());
         };
-        if verify_as_workload(next, &roots_in_use, &[], trust_domain, now).is_err() {
+        // A version of the signer continues the trust even if a wrong clock dated it in the future.
+        let is_renewal = roots_in_use
+            .iter()
+            .any(|root| root.not_before > now && root.is_version_of(next.signer()));
+        if !is_renewal && verify_as_workload(next, &roots_in_use, &[], trust_domain, now).is_err() {
             return Err(Discontinuity::Unrelated {
                 signer: signer.clone(),
                 root: first_root.into(),

@@ -178,7 +178,9 @@ impl StoredChain {
         now: OffsetDateTime,
     ) -> RenewalAction {
         let due = due_at(&self.leaf, name, grace);
-        if now < due && authority.accepts(&self.chain, now) {
+        // A clock that is behind must not delete a key that cannot be replaced.
+        let started = now.max(self.leaf.not_before.saturating_add(BACKDATE));
+        if now < due && authority.accepts(&self.chain, started) {
             self.keep(authority, Some(due))
         } else {
             RenewalAction::Delete

@@ -3,6 +3,9 @@
 //! The state is one Secret, `istio-ca-secret`. Every change is a single write against the version
 //! that was read, so concurrent replicas cannot overwrite each other. An invalid Secret is reported
 //! and never overwritten.
+//!
+//! A renewal only adds a root, and the current time selects the one that signs. What a wrong clock
+//! has caused therefore ends with its correction.
 
 mod material;
 pub mod rollover;
@@ -17,6 +20,7 @@ pub use self::material::{RolloverState, RootMaterial};
 use super::authority::{Authority, BACKDATE, CaMaterialError};
 use super::bundle::RootBundle;
 use super::certificate::{ParsedCertificate, RootFingerprint};
+use super::clock;
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
 use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
@@ -24,6 +28,10 @@ use super::store::{CaStore, RawSecret, StoreError};
 
 pub const SECRET_NAME: &str = "istio-ca-secret";
 pub const SECRET_TYPE: &str = "istio.io/ca-root";
+
+/// A root that starts later than this was probably signed by a wrong clock. For less, the CA
+/// suspects the current time, and waits.
+const MAX_WAIT_FOR_ROOT: time::Duration = time::Duration::days(365);
 
 /// Where the self-signed root is stored, and how it is created and renewed.
 #[derive(Clone, Debug)]
@@ -114,11 +122,19 @@ pub struct SelfSignedRoot {
 }
 
 impl SelfSignedRoot {
-    /// When the next root other than the signing one expires and leaves the bundle.
-    pub fn next_bundle_expiry(&self) -> Option<OffsetDateTime> {
-        let signer = self.authority.signer();
-        let ends = self.authority.roots().iter().map(|root| root.not_after);
-        ends.filter(|end| *end < signer.not_after).min()
+    /// When the root is due for renewal, or the next root enters or leaves the bundle.
+    pub fn next_change(&self, options: &RootOptions, now: OffsetDateTime) -> OffsetDateTime {
+        let mut next = due_at(self.authority.signer(), options.grace_percent);
+        for root in self.material.roots.iter().chain(options.extra_roots.iter()) {
+            // A certificate is still valid at its `notAfter`.
+            let expired = root.not_after.saturating_add(time::Duration::SECOND);
+            for change in [root.not_before, expired] {
+                if change > now {
+                    next = next.min(change);
+                }
+            }
+        }
+        next
     }
 }
 
@@ -127,7 +143,7 @@ impl SelfSignedRoot {
 pub enum RootCheck {
     /// The root in memory is current and renewal is not due.
     Unchanged,
-    /// The Secret was changed by another writer, or a superseded root expired.
+    /// The Secret was changed by another writer, or the time selects other roots.
     Reloaded(Box<SelfSignedRoot>),
     Renewed(Box<SelfSignedRoot>),
 }
@@ -186,14 +202,14 @@ pub async fn load_or_create<S: CaStore>(
     }
 }
 
-/// Renews an expired root first, because it cannot sign.
+/// Renews a root first that cannot sign now.
 pub async fn load<S: CaStore>(
     store: &S,
     options: &RootOptions,
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let material = read(store, options).await?;
-    if material.certificate.not_after < now {
+    if is_out_of_date(material.signer_at(now), now) {
         renew(store, options, material, now).await
     } else {
         material.into_self_signed(options, now)
@@ -215,15 +231,19 @@ pub async fn check<S: CaStore>(
         material = read(store, options).await?;
     }
 
-    if may_renew && is_due(&material.certificate, options.grace_percent, now) {
+    let signer = material.signer_at(now);
+    if may_renew && (is_due(signer, options.grace_percent, now) || is_out_of_date(signer, now)) {
         let renewed = renew(store, options, material, now).await?;
         return Ok(RootCheck::Renewed(Box::new(renewed)));
     }
 
-    // An expired root leaves the bundle even if the Secret has not changed.
+    // The time can select other roots even if the Secret has not changed.
     let is_same_version = material.secret.version == current.material.secret.version;
-    let has_expired_root = current.next_bundle_expiry().is_some_and(|end| end < now);
-    if is_same_version && !has_expired_root {
+    let has_same_roots = signer == current.authority.signer()
+        && material
+            .trusted_at(options, now)
+            .same_as(current.authority.roots());
+    if is_same_version && has_same_roots {
         return Ok(RootCheck::Unchanged);
     }
 
@@ -255,6 +275,11 @@ pub async fn change_trusted<S: CaStore>(
 
 pub fn is_due(root: &ParsedCertificate, grace_percent: u32, now: OffsetDateTime) -> bool {
     now >= due_at(root, grace_percent)
+}
+
+/// Whether `root` has expired, or starts so late that waiting for it is pointless.
+fn is_out_of_date(root: &ParsedCertificate, now: OffsetDateTime) -> bool {
+    root.not_after < now || (clock::is_plausible(now) && root.not_before - now > MAX_WAIT_FOR_ROOT)
 }
 
 /// Start of the last `grace_percent` of the lifetime.
@@ -302,7 +327,13 @@ async fn renew<S: CaStore>(
         options,
         now,
     )?;
-    material.set_signer(root, None, now);
+
+    // A running CA renews its root long before the end, so an expired one suggests a wrong clock.
+    if material.signer_at(now).not_after < now {
+        material.add_stand_in(root, now);
+    } else {
+        material.set_signer(root, None, now);
+    }
     write_and_reload(store, options, &material, now).await
 }
 

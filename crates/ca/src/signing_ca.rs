@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use time::OffsetDateTime;
 
-use super::authority::{Authority, TtlPolicy};
+use super::authority::{Authority, CaMaterialError, TtlPolicy};
 use super::bundle::RootBundle;
 use super::discontinuity::Discontinuity;
 use super::plugged_in::{CaPaths, PluggedInCa, PluggedInCaError};
@@ -40,6 +40,21 @@ impl SigningCaError {
             }
             _ => false,
         }
+    }
+
+    /// Whether the signer is not valid at the current time, which may be the fault of the clock.
+    pub fn is_about_time(&self) -> bool {
+        let (Self::Root(RootError::Refused { reason, .. })
+        | Self::Plugged(PluggedInCaError::Material { reason, .. })) = self
+        else {
+            return false;
+        };
+        matches!(
+            reason,
+            CaMaterialError::Expired(_)
+                | CaMaterialError::NotYetValid(_)
+                | CaMaterialError::ChainExpired { .. }
+        )
     }
 
     /// Whether the store is unavailable, or another process has yet to create the root.
@@ -125,7 +140,7 @@ impl SigningCa {
         let published = Published::read(store, &options.storage_namespace).await?;
         let plugged = select_plugged(store, source, options, &published, now)
             .await
-            .map_err(|error| explain_missing_files(error, &published, options, now))?;
+            .map_err(|error| explain_missing_files(error, &published, options))?;
 
         let (origin, stored) = match plugged {
             Some((plugged, authority)) => {
@@ -183,16 +198,21 @@ impl SigningCa {
         matches!(&self.origin, Origin::Plugged(plugged) if plugged.is_in_files())
     }
 
-    /// When the root is due for renewal, or an old one leaves the bundle.
-    pub fn next_change(&self) -> Option<OffsetDateTime> {
-        let Origin::SelfSigned(root, options) = &self.origin else {
-            return None;
-        };
-        let due = roots::due_at(root.authority.signer(), options.grace_percent);
-        match root.next_bundle_expiry() {
-            // A certificate is still valid at its `notAfter`.
-            Some(expiry) => Some(due.min(expiry + time::Duration::SECOND)),
-            None => Some(due),
+    /// When the time alone changes a self-signed root or its bundle.
+    pub fn next_change(&self, now: OffsetDateTime) -> Option<OffsetDateTime> {
+        match &self.origin {
+            Origin::SelfSigned(root, options) => Some(root.next_change(options, now)),
+            Origin::Plugged(_) => None,
+        }
+    }
+
+    /// When a self-signed root is due for renewal, or a plugged-in CA expires.
+    pub fn due_at(&self) -> OffsetDateTime {
+        match &self.origin {
+            Origin::SelfSigned(root, options) => {
+                roots::due_at(root.authority.signer(), options.grace_percent)
+            }
+            Origin::Plugged(_) => self.authority.expires_at(),
         }
     }
 
@@ -338,10 +358,9 @@ fn explain_missing_files(
     error: PluggedInCaError,
     published: &Published,
     options: &RootOptions,
-    now: OffsetDateTime,
 ) -> PluggedInCaError {
     if let PluggedInCaError::NotFound(_) | PluggedInCaError::Incomplete { .. } = error
-        && let Err(reason) = published.admit_new_root(options, now)
+        && let Err(reason) = published.admit_new_root(options)
     {
         return PluggedInCaError::Refused {
             location: error.to_string(),
@@ -370,7 +389,7 @@ pub async fn load_self_signed<S: CaStore>(
 
     let root = match roots::load(store, options, now).await {
         Err(error @ RootError::Missing(_)) => {
-            published.admit_new_root(options, now)?;
+            published.admit_new_root(options)?;
             if is_read_only {
                 return Err(error.into());
             }

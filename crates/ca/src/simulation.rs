@@ -2,8 +2,11 @@
 //! accidents, and [`workloads`] that read their files late. Any two workloads must verify each
 //! other at every moment, unless one is revoked.
 //!
+//! In [`clock_jumps`], the clock of the CA is wrong for a while.
+//!
 //! `CA_SEEDS=100` runs more years.
 
+mod clock_jumps;
 mod operator;
 mod workloads;
 

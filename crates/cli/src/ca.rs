@@ -261,8 +261,14 @@ impl Context {
         })
     }
 
-    /// Returns an error for a plugged-in CA, which these commands must not change.
+    /// Loads the self-signed root for a command that changes it.
     async fn self_signed(&self) -> anyhow::Result<SelfSignedRoot> {
+        self.prepare_change().await?;
+        Ok(roots::load(&self.store, &self.root, now()).await?)
+    }
+
+    /// Returns an error for a plugged-in CA, which these commands must not change.
+    async fn prepare_change(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.plugged().await?.is_none(),
             "the CA is plugged in: change its files or its Secret instead"
@@ -271,7 +277,7 @@ impl Context {
             .await?
             .complete_backup(&self.store, &self.root, None, now())
             .await?;
-        Ok(roots::load(&self.store, &self.root, now()).await?)
+        Ok(())
     }
 
     async fn published(&self) -> anyhow::Result<Published> {

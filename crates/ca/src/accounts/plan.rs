@@ -6,7 +6,7 @@ use portcullis_tls::spiffe::SpiffeId;
 use time::OffsetDateTime;
 
 use super::{ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE};
-use crate::authority::Authority;
+use crate::authority::{Authority, BACKDATE};
 use crate::bundle::RootBundle;
 use crate::certificate::ParsedCertificate;
 use crate::ownership::ENVIRONMENT_LABEL;
@@ -126,7 +126,12 @@ pub(super) fn inherited_names(
 ) -> Vec<String> {
     let chain = pem::certificates(secret.bytes(CERT_CHAIN)).unwrap_or_default();
     let path = format!("/ns/{}/sa/{}", name.namespace, name.name);
-    match authority.verify_client(&chain, now) {
+
+    // A certificate that a wrong clock dated in the future keeps its names.
+    let started = ParsedCertificate::first_from_pem(secret.bytes(CERT_CHAIN)).map_or(now, |leaf| {
+        now.max(leaf.not_before.saturating_add(BACKDATE))
+    });
+    match authority.verify_client(&chain, started) {
         Ok(leaf) if matches!(leaf.uris.as_slice(), [uri] if uri.ends_with(&path)) => leaf.dns_names,
         _ => Vec::new(),
     }

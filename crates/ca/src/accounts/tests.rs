@@ -540,3 +540,12 @@ async fn a_namespace_with_many_accounts_does_not_delay_another() {
     );
     assert_eq!(first.created + fixture.pass(NOW).await.created, 251);
 }
+
+#[tokio::test]
+async fn a_clock_that_is_behind_deletes_no_secret_of_a_namespace_that_opted_out() {
+    let fixture = Fixture::new().await;
+    fixture.pass(NOW + hours(7 * 24)).await;
+    fixture.store.contents().namespaces =
+        vec![namespace("shop", &[("ca.istio.io/override", "false")])];
+    assert!(fixture.pass(NOW).await.is_unchanged());
+}

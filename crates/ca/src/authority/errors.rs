@@ -63,6 +63,8 @@ pub enum IssueError {
     Ttl { requested: Duration, max: Duration },
     #[error("signing certificate expired at {0}")]
     SignerExpired(OffsetDateTime),
+    #[error("signing certificate is not valid before {0}: check the clock")]
+    SignerNotYetValid(OffsetDateTime),
     #[error("peers would reject the certificate: {0}")]
     Rejected(ChainRefusal),
     #[error("the name constraints of the CA do not permit all of these names: {0}")]
@@ -77,6 +79,7 @@ impl IssueError {
             Self::Csr(_) => "CSR_ERROR",
             Self::Ttl { .. } => "TTL_ERROR",
             Self::SignerExpired(_)
+            | Self::SignerNotYetValid(_)
             | Self::Rejected(_)
             | Self::Forbidden(_)
             | Self::Generation(_) => "CERT_GEN_ERROR",

@@ -297,6 +297,10 @@ async fn nothing_is_read_until_a_change_or_a_renewal() {
         !steady(&controller, NOW + time::Duration::days(46)).await,
         "a Secret is due"
     );
+    assert!(
+        !steady(&controller, NOW - hours(5)).await,
+        "a Secret is dated in the future"
+    );
     write("db");
     assert!(!steady(&controller, NOW).await);
     controller.reconcile(NOW).await;

@@ -217,3 +217,16 @@ async fn without_a_signer_the_secret_of_the_account_stands_in() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_certificate_from_the_future_is_issued_again() {
+    let authority = self_signed(&MemoryStore::default()).await.authority;
+    let identity = OwnIdentity::default();
+    let mut own = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
+    own.refresh(&authority, NOW + hours(5)).unwrap();
+    assert!(own.refresh(&authority, NOW).unwrap());
+
+    let before = identity.certificate();
+    assert!(own.refresh(&authority, NOW - hours(7 * 24)).is_err());
+    assert_eq!(identity.certificate(), before, "the root is not valid yet");
+}

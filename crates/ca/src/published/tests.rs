@@ -160,7 +160,7 @@ async fn a_start_without_the_signer_waits_until_the_root_is_given_up_by_its_fing
 }
 
 #[tokio::test]
-async fn only_valid_roots_of_its_own_storage_namespace_make_the_ca_wait() {
+async fn only_roots_of_its_own_storage_namespace_make_the_ca_wait() {
     let published = async |change: fn(&ObjectName, &mut RawConfigMap) -> bool| {
         let (mesh, (root, signer)) = (Mesh::new(), company());
         mesh.plug(&signer, &[&root], "");
@@ -168,34 +168,24 @@ async fn only_valid_roots_of_its_own_storage_namespace_make_the_ca_wait() {
         mesh.store.contents().config_maps.retain(change);
         Published::read(&mesh.store, STORAGE).await.unwrap()
     };
-    let admits = |published: Published, now| {
-        published
-            .admit_new_root(&RootOptions::default(), now)
-            .is_ok()
-    };
+    let admits = |published: Published| published.admit_new_root(&RootOptions::default()).is_ok();
     assert!(!admits(
-        published(|name, _| *name.name == *LEGACY_MAP).await,
-        NOW
+        published(|name, _| *name.name == *LEGACY_MAP).await
     ));
-    assert!(
-        admits(published(|_, _| true).await, NOW + hours(1001)),
-        "expired"
-    );
     assert!(admits(
-        published(|name, _| &*name.namespace == "shop").await,
-        NOW
+        published(|name, _| &*name.namespace == "shop").await
     ));
     let of_istiod = published(|name, map| {
         map.labels.clear();
         *name.name == *ROOT_MAP
     });
-    assert!(!admits(of_istiod.await, NOW));
+    assert!(!admits(of_istiod.await));
     let of_another = published(|_, map| {
         map.labels
             .insert("portcullis.dev/ca-namespace".into(), "other".into())
             .is_some()
     });
-    assert!(admits(of_another.await, NOW));
+    assert!(admits(of_another.await));
 }
 
 #[tokio::test]

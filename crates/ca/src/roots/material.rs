@@ -76,7 +76,35 @@ impl RootMaterial {
         })
     }
 
-    /// Builds the authority, which trusts the stored and the configured roots until they expire.
+    /// The root that signs at `now`: `ca-cert.pem`, or another version of it while that is not
+    /// valid.
+    pub(super) fn signer_at(&self, now: OffsetDateTime) -> &ParsedCertificate {
+        if self.certificate.is_valid_at(now) {
+            return &self.certificate;
+        }
+
+        self.roots
+            .iter()
+            .filter(|root| root.is_version_of(&self.certificate) && root.is_valid_at(now))
+            .max_by_key(|root| root.not_after)
+            .unwrap_or(&self.certificate)
+    }
+
+    /// The stored and configured roots that workloads get at `now`, the signing one first.
+    pub(super) fn trusted_at(&self, options: &RootOptions, now: OffsetDateTime) -> RootBundle {
+        let mut trusted = RootBundle::new([self.signer_at(now).clone()]);
+        for root in self.roots.iter().chain(options.extra_roots.iter()) {
+            // While a stand-in signs, workloads with the right time still need `ca-cert.pem`.
+            let has_ended = root.not_after < now && *root != self.certificate;
+            let is_from_future = root.not_before > now && root.is_version_of(&self.certificate);
+            if !has_ended && !is_from_future {
+                trusted.insert(root.clone());
+            }
+        }
+        trusted
+    }
+
+    /// Builds the authority for the time `now`.
     pub fn into_self_signed(
         self,
         options: &RootOptions,
@@ -89,12 +117,11 @@ impl RootMaterial {
         let key = PrivateKey::from_pem(self.secret.bytes(CA_KEY))
             .map_err(|error| refused(CaMaterialError::Key(CA_KEY, error)))?;
 
-        let roots = self.roots.union(&options.extra_roots).without_expired(now);
         let authority = Authority::new(
-            self.certificate.clone(),
+            self.signer_at(now).clone(),
             key,
             Vec::new(),
-            roots,
+            self.trusted_at(options, now),
             Vec::new(),
             now,
         )
@@ -132,14 +159,29 @@ impl RootMaterial {
             .collect()
     }
 
-    /// `key` is `None` if the key stays the same. Expired roots leave the bundle.
+    /// Adds a root that signs in place of the expired `ca-cert.pem`, which stays for the case that
+    /// the clock is wrong. Earlier stand-ins are removed once they have expired.
+    pub(super) fn add_stand_in(&mut self, root: ParsedCertificate, now: OffsetDateTime) {
+        let is_former_stand_in = |other: &ParsedCertificate| {
+            other.is_version_of(&self.certificate)
+                && other.not_after > self.certificate.not_after
+                && other.not_after < now
+        };
+        let kept = self.roots.iter().filter(|other| !is_former_stand_in(other));
+        self.set_roots(RootBundle::new(kept.cloned().chain([root])));
+    }
+
+    /// `key` is `None` if the key stays the same.
     pub(super) fn set_signer(
         &mut self,
         root: ParsedCertificate,
         key: Option<&PrivateKey>,
         now: OffsetDateTime,
     ) {
-        let previous = self.roots.clone().without_expired(now);
+        // A root is deleted one renewal after its expiry, which a single jump cannot reach.
+        let last_renewal = self.certificate.not_before.min(now);
+        let previous = self.roots.clone().without_expired(last_renewal);
+
         self.certificate = root.clone();
         self.set(CA_CERT, root.to_pem());
         if let Some(key) = key {

@@ -389,16 +389,35 @@ async fn an_old_root_leaves_the_bundle_when_it_expires() {
     load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let root = rotate(&store, &options(), NOW).await.unwrap();
     assert_eq!(
-        (root.authority.roots().len(), root.next_bundle_expiry()),
-        (2, Some(NOW + HOUR))
+        (
+            root.authority.roots().len(),
+            root.next_change(&options(), NOW)
+        ),
+        (2, NOW + HOUR + Duration::from_secs(1))
     );
     let at = async |now| check(&store, &options(), &root, false, now).await.unwrap();
     assert!(matches!(at(NOW + HOUR).await, RootCheck::Unchanged));
     let RootCheck::Reloaded(pruned) = at(NOW + HOUR + Duration::from_secs(1)).await else {
         panic!("the bundle changes");
     };
+    assert_eq!(pruned.authority.roots().len(), 1);
     assert_eq!(
-        (pruned.authority.roots().len(), pruned.next_bundle_expiry()),
-        (1, None)
+        pruned.next_change(&options(), NOW + 2 * HOUR),
+        due_at(pruned.authority.signer(), 20)
     );
+}
+
+#[tokio::test]
+async fn the_secret_does_not_grow_with_renewals() {
+    // In time, and after the root has expired.
+    for interval in [HOUR * 5 / 6, HOUR * 5] {
+        let store = MemoryStore::default();
+        load_or_create(&store, &short_lived(), NOW).await.unwrap();
+        for turn in 1..10 {
+            let now = NOW + interval * turn;
+            let root = rotate(&store, &short_lived(), now).await.unwrap();
+            assert!(root.authority.signer().is_valid_at(now + HOUR));
+            assert!(root.material.roots.len() <= 4);
+        }
+    }
 }

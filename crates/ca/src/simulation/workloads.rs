@@ -89,6 +89,16 @@ impl Workloads {
         revoked: &BTreeMap<String, OffsetDateTime>,
         now: OffsetDateTime,
     ) -> Result<(), String> {
+        self.check_peers(self, revoked, now)
+    }
+
+    /// Whether each of these workloads accepts the other ones in `peers`.
+    pub fn check_peers(
+        &self,
+        peers: &Self,
+        revoked: &BTreeMap<String, OffsetDateTime>,
+        now: OffsetDateTime,
+    ) -> Result<(), String> {
         let is_excused = |peer: &Workload| {
             peer.chain
                 .iter()
@@ -114,7 +124,7 @@ impl Workloads {
             .allow_unknown_revocation_status()
             .build()
             .map_err(|error| format!("{name} has no valid root: {error}"))?;
-            for (other, peer) in self
+            for (other, peer) in peers
                 .0
                 .iter()
                 .filter(|(other, peer)| *other != name && !is_excused(peer))

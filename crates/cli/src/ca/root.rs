@@ -151,7 +151,7 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
     let root = match roots::load(&context.store, &context.root, now()).await {
         Err(error @ RootError::Missing(_)) => {
             // If a root is already published, that error says more than "missing".
-            published.admit_new_root(&context.root, now())?;
+            published.admit_new_root(&context.root)?;
             return Err(error.into());
         }
         other => other?,
@@ -173,10 +173,17 @@ pub async fn rotate(
     args: RotateArgs,
     output: Printer,
 ) -> anyhow::Result<ExitCode> {
-    let mut root = context.self_signed().await?;
-    if !args.if_due || roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
-        root = roots::rotate(&context.store, &context.root, now()).await?;
+    if args.if_due {
+        let root = context.self_signed().await?;
+        if !roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
+            distribute(context, &root.authority, &root.material.roots).await?;
+            return print_root(context, output, &root);
+        }
     }
+
+    // The root is not loaded first, so that one that is not valid yet can be renewed too.
+    context.prepare_change().await?;
+    let root = roots::rotate(&context.store, &context.root, now()).await?;
     distribute(context, &root.authority, &root.material.roots).await?;
     print_root(context, output, &root)
 }

@@ -228,7 +228,7 @@ fn describe(problem: &CaProblem) -> Diagnostic {
     let (severity, reason) = match problem {
         CaProblem::Waiting(_) => (Severity::Error, Reason::WorkloadCaWaiting),
         CaProblem::Election { .. } => (Severity::Error, Reason::WorkloadCaLeaseUnavailable),
-        CaProblem::Root(_) | CaProblem::Trust(TrustWarning::Revoked(_)) => {
+        CaProblem::Root(_) | CaProblem::Clock(_) | CaProblem::Trust(TrustWarning::Revoked(_)) => {
             (Severity::Error, Reason::WorkloadCaRootUnavailable)
         }
         CaProblem::PodCertificates(_) => (Severity::Error, Reason::PodCertificatesUnavailable),

@@ -1,0 +1,95 @@
+//! The time by which a running CA changes what it stores
+//! (`docs/adr/0082-the-ca-distrusts-the-clock.md`).
+
+use std::time::{Duration, Instant};
+
+use time::OffsetDateTime;
+
+/// How long a jump must last before the CA follows it, on the monotonic clock.
+pub const JUMP_GRACE: Duration = Duration::from_secs(15 * 60);
+/// Smaller steps are ordinary corrections.
+const MIN_JUMP: time::Duration = time::Duration::minutes(5);
+/// 2026-01-01, before this code was written.
+const EARLIEST_UNIX_TIME: i64 = 1_767_225_600;
+
+/// Whether the clock can be right. A machine that has lost its time starts in the past.
+pub(crate) fn is_plausible(time: OffsetDateTime) -> bool {
+    time.unix_timestamp() >= EARLIEST_UNIX_TIME
+}
+
+/// Evidence that the wall clock is wrong.
+///
+/// Completes a sentence whose subject is the CA.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClockProblem {
+    #[error(
+        "writes nothing, because the clock is behind: its signing certificate is not valid before \
+         {0}; correct the clock"
+    )]
+    Behind(OffsetDateTime),
+    #[error(
+        "does not renew its root yet, because the clock jumped ahead to {0}: correct the clock, or \
+         the CA follows it after 15 minutes"
+    )]
+    Ahead(OffsetDateTime),
+}
+
+/// Follows the wall clock, except through a jump that would end the life of the root.
+///
+/// Other jumps are followed at once. They may be the correction, and cost only leaves.
+#[derive(Default)]
+pub(crate) struct GuardedClock {
+    /// The last reading that was followed.
+    followed: Option<Reading>,
+    /// The first reading of a jump that is not followed yet.
+    jump: Option<Reading>,
+}
+
+/// Both clocks at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Reading {
+    pub wall: OffsetDateTime,
+    pub monotonic: Instant,
+}
+
+impl Reading {
+    pub fn now() -> Self {
+        Self {
+            wall: OffsetDateTime::now_utc(),
+            monotonic: Instant::now(),
+        }
+    }
+
+    /// What the wall clock shows at `later` if it does not jump.
+    fn continued_to(self, later: Instant) -> OffsetDateTime {
+        let elapsed = later.duration_since(self.monotonic);
+        let elapsed = time::Duration::try_from(elapsed).unwrap_or(time::Duration::MAX);
+        self.wall.saturating_add(elapsed)
+    }
+}
+
+impl GuardedClock {
+    /// The time for a reconciliation. `root_due` is when the root needs renewal.
+    pub fn read(&mut self, reading: Reading, root_due: OffsetDateTime) -> OffsetDateTime {
+        if let Some(followed) = self.followed {
+            let expected = followed.continued_to(reading.monotonic);
+            // From an impossible time, a jump ahead is the correction.
+            let is_jump = is_plausible(expected) && reading.wall - expected > MIN_JUMP;
+
+            if is_jump && reading.wall >= root_due {
+                let jump = self.jump.get_or_insert(reading);
+                if reading.monotonic.duration_since(jump.monotonic) < JUMP_GRACE {
+                    return expected;
+                }
+            }
+        }
+
+        self.followed = Some(reading);
+        self.jump = None;
+        reading.wall
+    }
+
+    pub fn problem(&self) -> Option<ClockProblem> {
+        self.jump.map(|jump| ClockProblem::Ahead(jump.wall))
+    }
+}
