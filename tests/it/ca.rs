@@ -312,6 +312,36 @@ fn an_invalid_file_does_not_affect_others() {
 }
 
 #[test]
+fn the_certificate_of_a_deleted_account_stops_renewing_itself() {
+    let state = State::new();
+    let manifest = state.path("manifests/web.yaml");
+    std::fs::create_dir_all(state.path("manifests")).unwrap();
+    let account = "kind: ServiceAccount\nmetadata: {name: web, namespace: shop}\n";
+    std::fs::write(&manifest, account).unwrap();
+    let service = Service::start(&state, &["--manifests", "manifests"]);
+    let id = "spiffe://cluster.local/ns/shop/sa/web";
+    assert_eq!(state.code(&["issue", "--spiffe", id, "--out", "copy"]), 0);
+
+    let renew = [
+        "csr",
+        "--address",
+        &service.address,
+        "--client-cert",
+        "copy/cert-chain.pem",
+        "--client-key",
+        "copy/key.pem",
+        "--out",
+        "next",
+    ];
+    assert_eq!(state.code(&renew), 0);
+
+    std::fs::remove_file(manifest).unwrap();
+    eventually("the refusal", || {
+        String::from_utf8_lossy(&state.run(&renew).stderr).contains("request authenticate failure")
+    });
+}
+
+#[test]
 fn a_missing_plugged_in_ca_is_not_replaced_by_a_self_signed_root() {
     let state = State::new();
     std::fs::create_dir(state.path("empty")).unwrap();

@@ -4,6 +4,7 @@
 //! the client certificate, JWTs verified with issuer keys, TokenReview. [`AuthnError`] is for the
 //! log only; clients get one generic message. It contains no part of a token.
 
+pub mod accounts;
 pub mod api_server;
 mod https;
 pub mod impersonation;
@@ -110,10 +111,11 @@ impl AuthnError {
         }
     }
 
-    /// Whether the API server could not review the token, which may be valid.
+    /// Whether the credential may be valid, but the token or the account could not be checked.
     pub fn is_unavailable(&self) -> bool {
         match self {
-            Self::Review(ReviewError::Unavailable(_)) => true,
+            Self::Review(ReviewError::Unavailable(_))
+            | Self::Certificate(ClientCertificateError::AccountsUnavailable(_)) => true,
             Self::Multiple(errors) => errors.iter().any(Self::is_unavailable),
             _ => false,
         }

@@ -93,6 +93,8 @@ pub struct Authority {
     expires_at: OffsetDateTime,
     edition: Edition,
     inherited: Inherited,
+    /// The roots that a replacement of the key drops in its last phase.
+    retiring: RootBundle,
     accepted: AcceptedChains,
     /// Problems in the CA's files, which [`Self::warnings`] reports as warnings.
     file_warnings: Vec<TrustWarning>,
@@ -141,6 +143,7 @@ impl Authority {
             key: Arc::new(key),
             revoked: None,
             inherited: Inherited::default(),
+            retiring: RootBundle::default(),
             file_warnings: Vec::new(),
             accepted: AcceptedChains::default(),
             signer,
@@ -154,6 +157,10 @@ impl Authority {
     /// Keeps the edition of the stored roots, although some have expired or options add others.
     pub(crate) fn with_edition(self, edition: Edition) -> Self {
         Self { edition, ..self }
+    }
+
+    pub(crate) fn with_retiring(self, retiring: RootBundle) -> Self {
+        Self { retiring, ..self }
     }
 
     pub(crate) fn with_file_warnings(self, file_warnings: Vec<TrustWarning>) -> Self {
@@ -201,6 +208,7 @@ impl Authority {
             key: Arc::clone(&self.key),
             revoked: None,
             inherited,
+            retiring: self.retiring.clone(),
             file_warnings: self.file_warnings.clone(),
             accepted: AcceptedChains::default(),
             signer: self.signer.clone(),
@@ -441,6 +449,7 @@ impl Authority {
             && self.published_edition() == other.published_edition()
             && self.inherited.lists == other.inherited.lists
             && self.roots.same_as(&other.roots)
+            && self.retiring.same_as(&other.retiring)
             && self.file_warnings == other.file_warnings
     }
 
@@ -460,6 +469,31 @@ impl Authority {
         self.trust
             .validate(leaf, above, Purpose::Client, now.into())?;
         Ok(ParsedCertificate::from_der(leaf.clone())?)
+    }
+
+    /// Like [`Self::verify_client`], for a certificate that is to get a successor. One under a
+    /// replaced key gets none, or a stolen copy would outlive the replacement.
+    pub(crate) fn verify_renewable(
+        &self,
+        chain: &[CertificateDer<'static>],
+        now: OffsetDateTime,
+    ) -> Result<ParsedCertificate, ClientCertificateError> {
+        let leaf = self.verify_client(chain, now)?;
+        if self.retiring.is_empty() {
+            return Ok(leaf);
+        }
+
+        let above = chain.get(1..).unwrap_or_default();
+        let staying = self.roots.without(&self.retiring);
+        let outlives_replacement = trust_in(staying.iter(), &[]).is_ok_and(|trust| {
+            trust
+                .validate(leaf.der(), above, Purpose::Client, now.into())
+                .is_ok()
+        });
+        if !outlives_replacement {
+            return Err(ClientCertificateError::ReplacedKey);
+        }
+        Ok(leaf)
     }
 
     /// The `cert_chain` of a CSR response: the leaf, each intermediate, and the bundle of all roots

@@ -19,9 +19,10 @@ use time::OffsetDateTime;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::authn::Authenticators;
+use super::authn::accounts::KnownAccounts;
 use super::authn::api_server::ApiServer;
 use super::authn::impersonation::{Impersonation, Pods};
 use super::authn::issuers::{FetchedKeys, IssuerOptions, Issuers, KeysError};
@@ -204,6 +205,12 @@ impl Instance {
             trusted: options.trusted.clone(),
             clusters: BTreeMap::new(),
         });
+        if checks_accounts(&store, &options) {
+            service.set_accounts(match store.accounts().await {
+                Ok(accounts) => KnownAccounts::new(&options.namespaces, accounts),
+                Err(_) => KnownAccounts::unread(&options.namespaces),
+            });
+        }
 
         Ok(Self {
             store,
@@ -345,7 +352,8 @@ fn gateway_certificate(options: &InstanceOptions) -> Result<Option<OwnCertificat
     )))
 }
 
-/// Starts the tasks that supply the CSR service with the current pods and keys of token issuers.
+/// Starts the tasks that supply the CSR service with the current accounts, pods and keys of token
+/// issuers.
 fn spawn_authn_updates(
     tasks: &mut JoinSet<()>,
     store: &AnyStore,
@@ -353,6 +361,14 @@ fn spawn_authn_updates(
     issuers: Issuers,
     service: &Arc<CertificateService>,
 ) {
+    if checks_accounts(store, options) {
+        tasks.spawn(follow_accounts(
+            store.clone(),
+            options.clone(),
+            Arc::clone(service),
+        ));
+    }
+
     if let AnyStore::Kubernetes(store) = store
         && !options.trusted.is_empty()
     {
@@ -570,6 +586,37 @@ fn current_problems(
         problems.push(CaProblem::PodCertificates(problem));
     }
     problems
+}
+
+/// A CA that writes no Secrets for accounts may lack the permission to read them.
+fn checks_accounts(store: &AnyStore, options: &InstanceOptions) -> bool {
+    options.controller.accounts.is_some() && store.has_accounts()
+}
+
+/// Keeps the accounts up to date whose certificates can renew themselves.
+async fn follow_accounts(
+    store: AnyStore,
+    options: InstanceOptions,
+    service: Arc<CertificateService>,
+) {
+    let resync = options.resync.max(MIN_RESYNC_INTERVAL);
+    let mut seen: Option<ChangeToken> = None;
+    loop {
+        let token = store.change_token().await.ok();
+        if (token.is_none() || token != seen)
+            && let Ok(accounts) = store.accounts().await
+        {
+            service.set_accounts(KnownAccounts::new(&options.namespaces, accounts));
+            seen.clone_from(&token);
+        }
+
+        // Not every directory has change notifications.
+        match &token {
+            Some(token) => _ = timeout(resync, store.changed(token)).await,
+            None => sleep(resync).await,
+        }
+        sleep(DEBOUNCE).await;
+    }
 }
 
 /// Keeps the pods up to date by which the service authorizes node agents.

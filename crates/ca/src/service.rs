@@ -9,7 +9,7 @@ mod limits;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use portcullis_tls::spiffe::SpiffeId;
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
@@ -17,9 +17,11 @@ use tonic::{Code, Request, Response, Status};
 
 pub use self::limits::SigningLimits;
 use self::limits::{CallLimiter, RateExceeded};
+use super::authn::accounts::KnownAccounts;
 use super::authn::impersonation::{self, Impersonation};
 use super::authn::{Authenticators, AuthnError, Caller, Credentials};
-use super::authority::{Authority, IssueError, TtlPolicy};
+use super::authority::{Authority, ClientCertificateError, IssueError, TtlPolicy};
+use super::certificate::ParsedCertificate;
 use super::csr::{MAX_CSR_BYTES, PublicKey};
 use super::identity::WorkloadNames;
 use super::metrics::Metrics;
@@ -45,6 +47,8 @@ pub struct CertificateService {
     authority: Arc<ArcSwap<Authority>>,
     authenticators: ArcSwap<Authenticators>,
     impersonation: ArcSwap<Impersonation>,
+    /// `None` if the CA reads no ServiceAccounts.
+    accounts: ArcSwapOption<KnownAccounts>,
     ttl: TtlPolicy,
     limiter: CallLimiter,
     metrics: Metrics,
@@ -65,6 +69,7 @@ impl CertificateService {
             authority,
             authenticators: ArcSwap::from_pointee(authenticators),
             impersonation: ArcSwap::default(),
+            accounts: ArcSwapOption::empty(),
             ttl,
             limiter: CallLimiter::new(limits),
             metrics,
@@ -79,6 +84,10 @@ impl CertificateService {
 
     pub fn set_impersonation(&self, impersonation: Impersonation) {
         self.impersonation.store(Arc::new(impersonation));
+    }
+
+    pub fn set_accounts(&self, accounts: KnownAccounts) {
+        self.accounts.store(Some(Arc::new(accounts)));
     }
 
     pub fn into_server(self: Arc<Self>) -> IstioCertificateServiceServer<Self> {
@@ -145,11 +154,8 @@ impl CertificateService {
         request: &Request<IstioCertificateRequest>,
         now: OffsetDateTime,
     ) -> Result<Caller, CallError> {
-        // The handshake may be long ago: since then, roots, CRLs or the validity of the certificate
-        // may have changed.
-        let authority = self.authority.load_full();
         let peer = request.extensions().get::<PeerChain>();
-        let certificate = peer.map(|peer| authority.verify_client(&peer.0, now));
+        let certificate = peer.map(|peer| self.verify_peer(peer, now));
 
         let credentials = Credentials {
             certificate: certificate.as_ref().map(Result::as_ref),
@@ -164,7 +170,7 @@ impl CertificateService {
             Err(error) => error,
         };
 
-        // A token that could not be reviewed may be valid, so it does not count as a failure.
+        // A credential that could not be checked may be valid, so it does not count as a failure.
         if error.is_unavailable() {
             return Err(CallError::Unavailable(error.to_string()));
         }
@@ -175,6 +181,20 @@ impl CertificateService {
         } else {
             Err(CallError::Unauthenticated(error.to_string()))
         }
+    }
+
+    /// The handshake may be long ago: since then, roots, CRLs, the validity of the certificate or
+    /// its account may have changed.
+    fn verify_peer(
+        &self,
+        peer: &PeerChain,
+        now: OffsetDateTime,
+    ) -> Result<ParsedCertificate, ClientCertificateError> {
+        let leaf = self.authority.load().verify_renewable(&peer.0, now)?;
+        if let Some(accounts) = self.accounts.load_full() {
+            accounts.check(&leaf)?;
+        }
+        Ok(leaf)
     }
 
     fn count_authn_failure(&self, error: &AuthnError) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use portcullis_base::names::object::ObjectName;
 use portcullis_tls::path::{ChainError, ChainRefusal};
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
@@ -103,6 +104,15 @@ pub enum ClientCertificateError {
     Certificate(#[from] CertificateError),
     #[error(transparent)]
     Chain(#[from] ChainRefusal),
+    #[error(
+        "it was issued before the key of the CA was replaced, so it cannot renew itself: use a \
+         token, or a certificate of the new key"
+    )]
+    ReplacedKey,
+    #[error("the ServiceAccount {0} does not exist, so its certificate cannot renew itself")]
+    NoAccount(ObjectName),
+    #[error("the ServiceAccount {0} is not known, and not all accounts could be read")]
+    AccountsUnavailable(ObjectName),
 }
 
 /// A new leaf has no subject and another serial number each time, so its names describe it.

@@ -126,7 +126,8 @@ impl RootMaterial {
             now,
         )
         .map_err(refused)?
-        .with_edition(self.edition());
+        .with_edition(self.edition())
+        .with_retiring(self.retiring_roots().without(&options.extra_roots));
 
         Ok(SelfSignedRoot {
             authority: Arc::new(authority),
@@ -253,14 +254,23 @@ impl RootMaterial {
         Ok(())
     }
 
-    /// Completes the replacement: only the roots of the signing key stay trusted.
-    pub(super) fn drop_old_roots(&mut self) {
+    /// The roots of other keys, once the new key signs.
+    fn retiring_roots(&self) -> RootBundle {
+        let RolloverState::Sign { .. } = self.rollover else {
+            return RootBundle::default();
+        };
+
         let signing_key = &self.certificate.public_key_info;
-        let kept = self
+        let others = self
             .roots
             .iter()
-            .filter(|root| root.public_key_info == *signing_key);
-        self.set_roots(RootBundle::new(kept.cloned()));
+            .filter(|root| root.public_key_info != *signing_key);
+        RootBundle::new(others.cloned())
+    }
+
+    /// Completes the replacement: only the roots of the signing key stay trusted.
+    pub(super) fn drop_old_roots(&mut self) {
+        self.set_roots(self.roots.without(&self.retiring_roots()));
 
         self.secret.annotations.remove(PHASE);
         self.secret.annotations.remove(SINCE);

@@ -2,11 +2,14 @@ use tonic::Code;
 
 use super::*;
 use crate::authn::AuthnMethod;
-use crate::certificate::ParsedCertificate;
 use crate::csr;
+use crate::distribution::RootConfigMaps;
 use crate::fixtures;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, malicious_request, web};
 use crate::key::{KeyAlgorithm, PrivateKey};
+use crate::roots::{RootOptions, rollover};
+use crate::store::Accounts;
+use crate::store::memory::MemoryStore;
 
 fn service(authority: Arc<Authority>, limits: SigningLimits) -> CertificateService {
     let authenticators = Authenticators {
@@ -386,4 +389,62 @@ async fn a_namespace_with_many_calls_does_not_delay_another() {
     while order.recv_many(&mut calls, 1000).await > 0 {}
     assert!(calls.iter().all(|(_, is_signed)| *is_signed));
     assert!(calls[..100].contains(&("few", true)));
+}
+
+#[tokio::test]
+async fn a_certificate_renews_itself_only_while_its_account_exists() {
+    let authority = fixtures::authority().await;
+    let service = service(Arc::clone(&authority), SigningLimits::default());
+    let listed = |name, complete| Accounts {
+        list: vec![fixtures::account("shop", name)],
+        complete,
+    };
+    let elsewhere = ["bank".to_owned()];
+
+    for (accounts, expected) in [
+        (KnownAccounts::new(&[], listed("web", true)), Code::Ok),
+        (KnownAccounts::new(&[], listed("web", false)), Code::Ok),
+        (
+            KnownAccounts::new(&[], listed("db", true)),
+            Code::Unauthenticated,
+        ),
+        (
+            KnownAccounts::new(&[], listed("db", false)),
+            Code::Unavailable,
+        ),
+        (KnownAccounts::unread(&[]), Code::Unavailable),
+        (KnownAccounts::unread(&elsewhere), Code::Ok),
+    ] {
+        service.set_accounts(accounts.clone());
+        let answer = service
+            .create_certificate(request(&authority, message(&good_csr(), 0)))
+            .await;
+        let code = answer.map_or_else(|status| status.code(), |_| Code::Ok);
+        assert_eq!(code, expected, "{accounts:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_of_a_replaced_key_does_not_renew_itself() {
+    let store = MemoryStore::default();
+    let old = fixtures::self_signed(&store).await.authority;
+    let configured = fixtures::authority().await;
+    let options = RootOptions {
+        extra_roots: configured.roots().clone(),
+        ..RootOptions::default()
+    };
+    let maps = RootConfigMaps::default();
+
+    for (phase, renews) in [("trust", true), ("sign", false), ("drop", false)] {
+        let advanced = rollover::advance(&store, &options, &maps, HOUR, true, NOW).await;
+        let current = advanced.unwrap().authority;
+        let service = service(Arc::clone(&current), SigningLimits::default());
+
+        for (issuer, expected) in [(&old, renews), (&current, true), (&configured, true)] {
+            let answer = service
+                .create_certificate(request(issuer, message(&good_csr(), 0)))
+                .await;
+            assert_eq!(answer.is_ok(), expected, "{phase}");
+        }
+    }
 }

@@ -17,6 +17,14 @@ pub enum AnyStore {
 }
 
 impl AnyStore {
+    /// Whether it has a source of ServiceAccounts.
+    pub fn has_accounts(&self) -> bool {
+        match self {
+            Self::Directory(store) => store.has_manifests(),
+            Self::Kubernetes(_) => true,
+        }
+    }
+
     /// Enables change notifications. Must be called within a Tokio runtime.
     pub fn follow(self, needs: &WatchOptions) -> Self {
         match self {

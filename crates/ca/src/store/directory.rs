@@ -68,6 +68,10 @@ impl DirectoryStore {
         }
     }
 
+    pub fn has_manifests(&self) -> bool {
+        !self.manifests.folders().is_empty()
+    }
+
     /// Watches the directories for changes. If that fails, every call of `change_token` checks all
     /// files.
     pub fn follow(mut self, storage_namespace: &str) -> Self {
