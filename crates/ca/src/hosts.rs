@@ -14,12 +14,11 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 
-use super::accounts::{ReconcileSummary, SecretError, SecretWriter};
+use super::accounts::{Progress, ReconcileSummary, SecretError, SecretWriter};
 use super::authority::Authority;
 use super::csr::PublicKey;
 use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
-use super::ownership::Writer;
 use super::profile::SubjectName;
 use super::renewal::{GracePeriod, IssueReason, RenewalAction, StoredChain};
 use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
@@ -258,7 +257,9 @@ pub async fn reconcile<S: CaStore>(
 
     let writer = SecretWriter::new(
         store,
-        Writer::new(&options.storage_namespace, authority),
+        &options.storage_namespace,
+        authority,
+        options.key,
         ROOTS,
         is_managed,
     );
@@ -268,9 +269,10 @@ pub async fn reconcile<S: CaStore>(
         let existing = ours.get(&name);
         let ownership = || writer.ownership(existing, namespaces.get(&*name.namespace).copied());
         let action = plan(&name, hosts, existing, authority, options, now).restricted(ownership);
-        let issue = || {
+        let issue = |key| {
             issue(
                 &name,
+                key,
                 hosts.into_iter().flatten(),
                 existing,
                 authority,
@@ -278,12 +280,13 @@ pub async fn reconcile<S: CaStore>(
                 now,
             )
         };
-        let outcome = writer.apply(&name, existing, &action, issue).await;
+        let outcome = writer.apply(&name, existing, &action, issue, now).await;
         (name, action, outcome)
     };
 
     // Namespaces take turns, so that a large one does not delay the others.
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
+    let mut progress = Progress::new("hosts", names.len());
     let mut outcomes = stream::iter(names)
         .map(reconcile_secret)
         .buffer_unordered(MAX_CONCURRENT_WRITES);
@@ -291,6 +294,7 @@ pub async fn reconcile<S: CaStore>(
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
         done.add(name, action, outcome);
+        progress.advance().await;
     }
     Ok((done, refused))
 }
@@ -302,9 +306,10 @@ pub fn is_managed(secret: &RawSecret) -> bool {
         .is_some_and(|value| value == LABEL.1)
 }
 
-/// Generates a key and a server certificate for `hosts`, and returns the Secret with them.
+/// Issues a server certificate for `key` and `hosts`, and returns the Secret with both.
 fn issue<'a>(
     name: &ObjectName,
+    key: PrivateKey,
     hosts: impl Iterator<Item = &'a String>,
     existing: Option<&RawSecret>,
     authority: &Authority,
@@ -312,9 +317,6 @@ fn issue<'a>(
     now: OffsetDateTime,
 ) -> Result<RawSecret, SecretError> {
     let names: Vec<_> = hosts.cloned().map(SubjectName::Dns).collect();
-    // No key is generated for a signer that cannot certify it.
-    authority.can_issue(now)?;
-    let key = PrivateKey::generate(options.key)?;
     let issued = authority.issue_server(
         &PublicKey::from_own_key(&key),
         &names,

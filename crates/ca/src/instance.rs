@@ -298,7 +298,13 @@ impl Instance {
                 reported = problems;
             }
 
-            renew_own_certificates(&mut server_certificate, own.as_mut(), &authority);
+            // With an RSA signer, the own certificates get RSA keys, which are slow to generate.
+            let authority = Arc::clone(&authority);
+            let renewal = tokio::task::spawn_blocking(move || {
+                renew_own_certificates(&mut server_certificate, own.as_mut(), &authority);
+                (server_certificate, own)
+            });
+            (server_certificate, own) = renewal.await.map_err(std::io::Error::other)?;
         }
 
         // The election releases its Lease as it ends, so that the next leader need not wait.

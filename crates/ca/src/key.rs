@@ -8,10 +8,14 @@ use portcullis_base::pem::{self, PemError};
 use portcullis_certs::keys::pem_label;
 use rcgen::{PublicKeyData, SigningKey};
 use rustls_pki_types::PrivateKeyDer;
+use tokio::sync::Semaphore;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use zeroize::Zeroizing;
 
 use super::oid;
+
+/// RSA keys that are generated at the same time. More would take the processors from the gateway.
+const MAX_CONCURRENT_KEYS: usize = 2;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum KeyAlgorithm {
@@ -154,5 +158,33 @@ impl PrivateKey {
 impl fmt::Debug for PrivateKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PrivateKey(..)")
+    }
+}
+
+/// Generates keys without blocking the runtime, which also renews the Lease and answers probes.
+pub(crate) struct KeyGenerator {
+    algorithm: KeyAlgorithm,
+    slots: Semaphore,
+}
+
+impl KeyGenerator {
+    pub fn new(algorithm: KeyAlgorithm) -> Self {
+        Self {
+            algorithm,
+            slots: Semaphore::new(MAX_CONCURRENT_KEYS),
+        }
+    }
+
+    pub async fn generate(&self) -> Result<PrivateKey, KeyError> {
+        // This takes microseconds, less than handing it to another thread.
+        let algorithm = self.algorithm;
+        if algorithm == KeyAlgorithm::EcdsaP256 {
+            return PrivateKey::generate(algorithm);
+        }
+
+        let _slot = self.slots.acquire().await;
+        tokio::task::spawn_blocking(move || PrivateKey::generate(algorithm))
+            .await
+            .unwrap_or(Err(KeyError::Generation))
     }
 }

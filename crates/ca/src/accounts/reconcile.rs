@@ -1,5 +1,6 @@
 //! Reconciliation of ServiceAccount Secrets with a store.
 
+mod progress;
 mod secret_writer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +21,10 @@ use crate::authority::{Authority, IssueError};
 use crate::csr::PublicKey;
 use crate::identity::{NameError, WorkloadNames};
 use crate::key::{KeyError, PrivateKey};
-use crate::ownership::{Claim, Claims, OtherWriter, Ownership, Writer};
+use crate::ownership::{Claim, Claims, OtherWriter, Ownership};
 use crate::renewal::{IssueReason, RenewalAction};
 use crate::store::{Account, Accounts, CaStore, RawSecret, StoreError};
+pub(crate) use progress::Progress;
 pub(crate) use secret_writer::SecretWriter;
 
 const MAX_CONCURRENT_WRITES: usize = 64;
@@ -90,10 +92,14 @@ pub async fn reconcile_all<S: CaStore>(
         .chain(secrets.keys().filter_map(account_name))
         .collect();
 
-    let writer = Writer::new(&options.storage_namespace, authority);
-    let writer = SecretWriter::new(store, writer, ROOT_CERT, |secret| {
-        secret.kind == SECRET_TYPE
-    });
+    let writer = SecretWriter::new(
+        store,
+        &options.storage_namespace,
+        authority,
+        options.key,
+        ROOT_CERT,
+        |secret| secret.kind == SECRET_TYPE,
+    );
 
     let reconcile_account = async |name: ObjectName| {
         let namespace = namespaces.get(&*name.namespace);
@@ -118,15 +124,16 @@ pub async fn reconcile_all<S: CaStore>(
             return (name, action, Ok(ReconcileOutcome::Deferred));
         }
 
-        let issue = || issue(&name, account, existing, authority, options, now);
+        let issue = |key| issue(&name, key, account, existing, authority, options, now);
         let outcome = writer
-            .apply(&secret_name(&name), existing, &action, issue)
+            .apply(&secret_name(&name), existing, &action, issue, now)
             .await;
         (name, action, outcome)
     };
 
     // Namespaces take turns, so that a large one does not delay the others.
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
+    let mut progress = Progress::new("ServiceAccounts", names.len());
     let mut outcomes = stream::iter(names)
         .map(reconcile_account)
         .buffer_unordered(MAX_CONCURRENT_WRITES);
@@ -145,6 +152,7 @@ pub async fn reconcile_all<S: CaStore>(
             done.accounts.insert(account.clone(), state);
         }
         done.add(name, action, outcome);
+        progress.advance().await;
     }
     Ok(done)
 }
@@ -167,9 +175,10 @@ fn is_created(action: &RenewalAction, outcome: &Result<ReconcileOutcome, SecretE
     was_missing && matches!(outcome, Ok(ReconcileOutcome::Done))
 }
 
-/// Generates a key and a certificate, and returns the account's Secret with them.
+/// Issues a certificate for `key`, and returns the account's Secret with both.
 fn issue(
     name: &ObjectName,
+    key: PrivateKey,
     account: Option<&Account>,
     existing: Option<&RawSecret>,
     authority: &Authority,
@@ -186,9 +195,6 @@ fn issue(
         _ => Vec::new(),
     };
 
-    // No key is generated for a signer that cannot certify it.
-    authority.can_issue(now)?;
-    let key = PrivateKey::generate(options.key)?;
     let sign = |names: WorkloadNames| {
         authority.issue(
             &PublicKey::from_own_key(&key),

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 
@@ -548,4 +549,35 @@ async fn a_clock_that_is_behind_deletes_no_secret_of_a_namespace_that_opted_out(
     fixture.store.contents().namespaces =
         vec![namespace("shop", &[("ca.istio.io/override", "false")])];
     assert!(fixture.pass(NOW).await.is_unchanged());
+}
+
+#[test]
+fn rsa_keys_are_generated_on_another_thread() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let mut fixture = Fixture::new().await;
+        fixture.options.key = KeyAlgorithm::Rsa2048;
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+
+        // While the only other thread is busy, the reconciliation can only wait.
+        let mut pass = std::pin::pin!(fixture.pass(NOW));
+        for _ in 0..10 {
+            assert!(pass.as_mut().now_or_never().is_none());
+        }
+        assert!(fixture.secret().is_none());
+
+        drop(release);
+        assert_eq!(pass.await.created, 1);
+    });
+}
+
+#[tokio::test]
+async fn checking_secrets_lets_other_tasks_run() {
+    let fixture = Fixture::new().await;
+    fixture.pass(NOW).await;
+    assert!(fixture.pass(NOW).now_or_never().is_none());
 }

@@ -33,6 +33,7 @@ use zeroize::Zeroizing;
 
 use self::manifests::Manifests;
 use self::watches::Watches;
+use super::documents::Documents;
 use super::{
     Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError, documents,
@@ -156,6 +157,23 @@ impl DirectoryStore {
         Ok(all)
     }
 
+    /// Runs `work` on a blocking thread, because the runtime also answers probes.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let this = self.clone();
+        let panicked = |_| Err(StoreError::Unavailable("the access was aborted".to_owned()));
+        tokio::task::spawn_blocking(move || work(&this))
+            .await
+            .unwrap_or_else(panicked)
+    }
+
+    /// The objects of all manifests, with an error if they may be incomplete.
+    async fn read_manifests(&self) -> Result<(Documents, Option<StoreError>), StoreError> {
+        self.blocking(|store| Ok(store.manifests.read())).await
+    }
+
     /// Writes on a blocking thread: `fsync` is slow, but several can run at the same time.
     async fn write_blocking(
         &self,
@@ -164,14 +182,10 @@ impl DirectoryStore {
         version: Option<&ResourceVersion>,
         content: Zeroizing<String>,
     ) -> Result<(), StoreError> {
-        let this = self.clone();
         let name = name.clone();
         let version = version.cloned();
-        let write = move || this.write(kind, &name, version.as_ref(), content.as_bytes());
-        let panicked = |_| Err(StoreError::Unavailable("the write was aborted".to_owned()));
-        tokio::task::spawn_blocking(write)
+        self.blocking(move |store| store.write(kind, &name, version.as_ref(), content.as_bytes()))
             .await
-            .unwrap_or_else(panicked)
     }
 
     /// Creates the file (`version` is `None`) or replaces exactly that version, by renaming a
@@ -286,15 +300,17 @@ impl CaStore for DirectoryStore {
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
-        let of_account = |name: &ObjectName| accounts::account_name(name).is_some();
-        let unreadable = |name, version| {
-            let ours = kind == accounts::SECRET_TYPE && of_account(&name);
+        let is_of_accounts = kind == accounts::SECRET_TYPE;
+        let unreadable = move |name: ObjectName, version| {
+            let ours = is_of_accounts && accounts::account_name(&name).is_some();
             ours.then(|| RawSecret {
                 version: Some(version),
-                ..RawSecret::new(name, kind)
+                ..RawSecret::new(name, accounts::SECRET_TYPE)
             })
         };
-        let mut all = self.read_all(Kind::Secret, parse_secret, unreadable)?;
+        let mut all = self
+            .blocking(move |store| store.read_all(Kind::Secret, parse_secret, unreadable))
+            .await?;
         all.retain(|secret| secret.kind == kind);
         Ok(all)
     }
@@ -318,17 +334,20 @@ impl CaStore for DirectoryStore {
     }
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
-        let unreadable = |found: ObjectName, version| {
+        let wanted = name.to_owned();
+        let unreadable = move |found: ObjectName, version| {
             let labels = BTreeMap::new();
             let data = BTreeMap::new();
-            (*found.name == *name).then_some(RawConfigMap {
+            (*found.name == *wanted).then_some(RawConfigMap {
                 name: found,
                 labels,
                 data,
                 version: Some(version),
             })
         };
-        let mut all = self.read_all(Kind::ConfigMap, parse_config_map, unreadable)?;
+        let mut all = self
+            .blocking(move |store| store.read_all(Kind::ConfigMap, parse_config_map, unreadable))
+            .await?;
         all.retain(|map| &*map.name.name == name);
         Ok(all)
     }
@@ -345,7 +364,7 @@ impl CaStore for DirectoryStore {
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
-        let (documents, unread) = self.manifests.read();
+        let (documents, unread) = self.read_manifests().await?;
         let complete = unread.is_none();
         Ok(Accounts {
             list: documents.accounts.into_iter().collect(),
@@ -355,7 +374,7 @@ impl CaStore for DirectoryStore {
 
     /// An error if any manifest is invalid, because its Ingress may have claimed a host first.
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
-        let (mut documents, unread) = self.manifests.read();
+        let (mut documents, unread) = self.read_manifests().await?;
         if let Some(error) = unread {
             return Err(error);
         }
@@ -368,13 +387,15 @@ impl CaStore for DirectoryStore {
     }
 
     async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
-        let mut all = self.read_all(Kind::Secret, parse_secret, |_, _| None)?;
+        let mut all = self
+            .blocking(|store| store.read_all(Kind::Secret, parse_secret, |_, _| None))
+            .await?;
         all.retain(hosts::is_managed);
         Ok(all)
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
-        let (documents, _) = self.manifests.read();
+        let (documents, _) = self.read_manifests().await?;
         let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
 
         // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the

@@ -7,9 +7,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
 
 use super::{ReconcileOutcome, SecretError};
+use crate::authority::Authority;
 use crate::bundle::RootBundle;
+use crate::key::{KeyAlgorithm, KeyGenerator, PrivateKey};
 use crate::ownership::{Ownership, Writer};
 use crate::renewal::RenewalAction;
 use crate::store::{CaStore, Namespace, RawSecret, StoreError};
@@ -21,7 +24,9 @@ const WRITES_PER_NAMESPACE: usize = 128;
 /// Writes the Secrets of one reconciliation, up to a share for each namespace.
 pub struct SecretWriter<'a, S> {
     store: &'a S,
+    authority: &'a Authority,
     writer: Writer<'a>,
+    keys: KeyGenerator,
     /// The key of the roots in the Secrets.
     roots: &'static str,
     /// Whether a Secret that already exists is managed by the CA.
@@ -33,13 +38,17 @@ pub struct SecretWriter<'a, S> {
 impl<'a, S: CaStore> SecretWriter<'a, S> {
     pub fn new(
         store: &'a S,
-        writer: Writer<'a>,
+        storage_namespace: &'a str,
+        authority: &'a Authority,
+        algorithm: KeyAlgorithm,
         roots: &'static str,
         is_managed: fn(&RawSecret) -> bool,
     ) -> Self {
         Self {
             store,
-            writer,
+            authority,
+            writer: Writer::new(storage_namespace, authority),
+            keys: KeyGenerator::new(algorithm),
             roots,
             is_managed,
             counts: Mutex::default(),
@@ -61,15 +70,16 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         )
     }
 
-    /// Carries out `action` on the Secret `name`, and calls `issue` if that needs a new
-    /// certificate. The write is deferred if the namespace has used its share, or another writer
-    /// was faster.
+    /// Carries out `action` on the Secret `name`, and calls `issue` with a new key if that needs a
+    /// new certificate. The write is deferred if the namespace has used its share, or another
+    /// writer was faster.
     pub async fn apply(
         &self,
         name: &ObjectName,
         existing: Option<&RawSecret>,
         action: &RenewalAction,
-        issue: impl FnOnce() -> Result<RawSecret, SecretError>,
+        issue: impl FnOnce(PrivateKey) -> Result<RawSecret, SecretError>,
+        now: OffsetDateTime,
     ) -> Result<ReconcileOutcome, SecretError> {
         let written = match (action, existing) {
             (RenewalAction::Keep { .. }, _) | (RenewalAction::Delete, None) => {
@@ -82,7 +92,12 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
             _ if self.has_used_share(&name.namespace) => return Ok(ReconcileOutcome::Deferred),
             (RenewalAction::Delete, Some(existing)) => self.store.delete_secret(existing).await,
             (RenewalAction::UpdateRoots, Some(existing)) => self.write(existing.clone()).await,
-            (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => self.write(issue()?).await,
+            (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => {
+                // No key is generated for a signer that cannot certify it.
+                self.authority.can_issue(now)?;
+                let key = self.keys.generate().await?;
+                self.write(issue(key)?).await
+            }
         };
 
         match written {
@@ -109,6 +124,7 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
             .get(namespace)
             .is_some_and(|count| *count >= WRITES_PER_NAMESPACE)
     }
+
     async fn write(&self, secret: RawSecret) -> Result<(), StoreError> {
         self.store
             .write_secret(&self.writer.with_roots(secret, self.roots))
