@@ -13,7 +13,7 @@ use portcullis_base::names::object::ObjectName;
 
 pub use self::history::{Causes, History};
 pub use self::plan::{managed, plan};
-pub(super) use self::reconcile::{Progress, SecretWriter};
+pub(super) use self::reconcile::{CheckedAccounts, Progress, SecretWriter, reconcile_changed};
 pub use self::reconcile::{ReconcileSummary, SecretError, reconcile_all};
 use super::identity::CustomDnsNames;
 use super::key::KeyAlgorithm;

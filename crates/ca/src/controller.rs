@@ -12,11 +12,11 @@ use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 
-use super::accounts::{self, AccountOptions, History, ReconcileSummary};
+use super::accounts::{self, AccountOptions, CheckedAccounts, History, ReconcileSummary};
 use super::authority::{Authority, TrustWarning};
 use super::clock::{ClockProblem, GuardedClock, Reading};
 use super::distribution::{self, DistributionSummary, Role, RootConfigMaps};
-use super::hosts::{self, HostOptions};
+use super::hosts::{self, CheckedHosts, HostOptions};
 use super::metrics::Metrics;
 use super::ownership::Claims;
 use super::roots::RootOptions;
@@ -46,6 +46,7 @@ pub struct Controller<S> {
     /// Set while the signing certificate is not valid yet.
     is_clock_behind: bool,
     history: History,
+    checked: Checked,
     authority: Arc<ArcSwap<Authority>>,
     metrics: Metrics,
     /// Whether this replica is the leader; `None` without leader election.
@@ -59,6 +60,13 @@ pub struct Controller<S> {
     root_error: Option<String>,
     /// Errors of the last reconciliation, to log each one once.
     reported_errors: BTreeSet<String>,
+}
+
+/// The Secrets that are in order under the current authority.
+#[derive(Default)]
+struct Checked {
+    accounts: CheckedAccounts,
+    hosts: CheckedHosts,
 }
 
 /// The state in which a reconciliation found nothing to do.
@@ -91,6 +99,7 @@ impl<S: CaStore> Controller<S> {
             clock: GuardedClock::default(),
             is_clock_behind: false,
             history: History::default(),
+            checked: Checked::default(),
             authority: Arc::new(ArcSwap::new(authority)),
             metrics,
             is_leader: None,
@@ -322,7 +331,7 @@ impl<S: CaStore> Controller<S> {
     }
 
     /// Hands a changed authority to the parts that issue certificates.
-    fn swap_authority(&self, now: OffsetDateTime) {
+    fn swap_authority(&mut self, now: OffsetDateTime) {
         let next = self.signing_ca.authority();
         let previous = self.authority.load_full();
         if Arc::ptr_eq(next, &previous) {
@@ -346,6 +355,7 @@ impl<S: CaStore> Controller<S> {
             "the CA certificate, its roots or its lists were replaced"
         );
         self.authority.store(Arc::clone(next));
+        self.checked = Checked::default();
     }
 
     /// Writes roots and CRLs to the ConfigMaps, and adds each failed one to `errors`.
@@ -388,7 +398,10 @@ impl<S: CaStore> Controller<S> {
         let Some(options) = &self.options.accounts else {
             return Ok(ReconcileSummary::default());
         };
-        let done = accounts::reconcile_all(&self.store, authority, options, claims, now).await?;
+        let checked = &self.checked.accounts;
+        let done =
+            accounts::reconcile_changed(&self.store, authority, options, claims, checked, now)
+                .await?;
         let causes = self.history.record(&done.accounts);
         self.metrics.count_accounts(&done, causes);
         log_summary("ServiceAccounts", &done, errors);
@@ -404,7 +417,9 @@ impl<S: CaStore> Controller<S> {
         let Some(options) = &self.options.hosts else {
             return Ok(ReconcileSummary::default());
         };
-        let (done, refused) = hosts::reconcile(&self.store, authority, options, now).await?;
+        let checked = &self.checked.hosts;
+        let (done, refused) =
+            hosts::reconcile_changed(&self.store, authority, options, checked, now).await?;
         self.metrics.count_hosts(&done);
         log_summary("hosts", &done, errors);
         for (ingress, error) in refused {

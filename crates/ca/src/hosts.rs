@@ -16,6 +16,7 @@ use time::OffsetDateTime;
 
 use super::accounts::{Progress, ReconcileSummary, SecretError, SecretWriter};
 use super::authority::Authority;
+use super::checked::CheckedSecrets;
 use super::csr::PublicKey;
 use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
@@ -228,12 +229,26 @@ pub fn plan(
     stored.plan(name, authority, &options.grace, now)
 }
 
+/// The plan for a Secret also depends on the requested hosts.
+pub(crate) type CheckedHosts = CheckedSecrets<Option<BTreeSet<String>>>;
+
 /// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by
 /// Ingress.
 pub async fn reconcile<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &HostOptions,
+    now: OffsetDateTime,
+) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
+    reconcile_changed(store, authority, options, &CheckedHosts::default(), now).await
+}
+
+/// Like [`reconcile`], without verifying the Secrets again that are `checked`.
+pub(crate) async fn reconcile_changed<S: CaStore>(
+    store: &S,
+    authority: &Authority,
+    options: &HostOptions,
+    checked: &CheckedHosts,
     now: OffsetDateTime,
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let ingresses = store.ingresses().await?;
@@ -254,6 +269,7 @@ pub async fn reconcile<S: CaStore>(
         .map(|secret| (secret.name.clone(), secret))
         .collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
+    checked.retain(|name| ours.contains_key(name));
 
     let writer = SecretWriter::new(
         store,
@@ -268,7 +284,10 @@ pub async fn reconcile<S: CaStore>(
         let hosts = hosts.get(&name);
         let existing = ours.get(&name);
         let ownership = || writer.ownership(existing, namespaces.get(&*name.namespace).copied());
-        let action = plan(&name, hosts, existing, authority, options, now).restricted(ownership);
+        let planned = checked.plan(existing, hosts.cloned(), now, || {
+            plan(&name, hosts, existing, authority, options, now)
+        });
+        let action = planned.restricted(ownership);
         let issue = |key| {
             issue(
                 &name,

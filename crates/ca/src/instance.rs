@@ -631,14 +631,11 @@ async fn follow_pods(
     options: InstanceOptions,
     service: Arc<CertificateService>,
 ) {
-    let mut seen: Option<ChangeToken> = None;
+    let Some(mut changes) = store.pod_changes() else {
+        return;
+    };
     loop {
-        if let Some(seen) = &seen {
-            store.changed(seen).await;
-            sleep(DEBOUNCE).await;
-        }
-        seen = store.change_token().await.ok();
-
+        changes.mark_unchanged();
         if let Some(pods) = store.pods() {
             let pods = Arc::new(Pods::new(pods));
             // Callers name the CA's own cluster by its ID or by an empty one.
@@ -650,6 +647,11 @@ async fn follow_pods(
                 clusters: clusters.into(),
             });
         }
+
+        if changes.changed().await.is_err() {
+            return;
+        }
+        sleep(DEBOUNCE).await;
     }
 }
 

@@ -20,6 +20,7 @@ pub mod authority;
 pub mod bundle;
 mod bundle_endpoint;
 pub mod certificate;
+mod checked;
 pub mod client;
 pub mod clock;
 pub mod controller;

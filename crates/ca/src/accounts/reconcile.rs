@@ -4,6 +4,7 @@ mod progress;
 mod secret_writer;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
 use portcullis_base::fair_queue::in_turns;
@@ -18,12 +19,13 @@ use super::{
     plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
+use crate::checked::CheckedSecrets;
 use crate::csr::PublicKey;
 use crate::identity::{NameError, WorkloadNames};
 use crate::key::{KeyError, PrivateKey};
 use crate::ownership::{Claim, Claims, OtherWriter, Ownership};
 use crate::renewal::{IssueReason, RenewalAction};
-use crate::store::{Account, Accounts, CaStore, RawSecret, StoreError};
+use crate::store::{Account, Accounts, CaStore, Namespace, RawSecret, StoreError};
 pub(crate) use progress::Progress;
 pub(crate) use secret_writer::SecretWriter;
 
@@ -68,6 +70,9 @@ pub struct ReconcileSummary {
     pub accounts: BTreeMap<Account, SecretState>,
 }
 
+/// The plan for a Secret also depends on its account and its namespace.
+pub(crate) type CheckedAccounts = CheckedSecrets<(Option<Account>, Option<Arc<Namespace>>)>;
+
 /// Creates, renews and deletes the Secrets of all accounts.
 pub async fn reconcile_all<S: CaStore>(
     store: &S,
@@ -76,14 +81,29 @@ pub async fn reconcile_all<S: CaStore>(
     claims: &Claims,
     now: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
+    let checked = CheckedAccounts::default();
+    reconcile_changed(store, authority, options, claims, &checked, now).await
+}
+
+/// Like [`reconcile_all`], without verifying the Secrets again that are `checked`.
+pub(crate) async fn reconcile_changed<S: CaStore>(
+    store: &S,
+    authority: &Authority,
+    options: &AccountOptions,
+    claims: &Claims,
+    checked: &CheckedAccounts,
+    now: OffsetDateTime,
+) -> Result<ReconcileSummary, StoreError> {
     let Accounts { list, complete } = store.accounts().await?;
     let accounts = by_name(list, |account| account.name.clone());
-    let namespaces = by_name(store.namespaces().await?, |namespace| {
-        namespace.name().to_owned()
-    });
+    let mut namespaces = BTreeMap::new();
+    for namespace in store.namespaces().await? {
+        namespaces.insert(namespace.name().to_owned(), Arc::new(namespace));
+    }
     let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| {
         secret.name.clone()
     });
+    checked.retain(|name| secrets.contains_key(name));
 
     // Accounts are also found by their Secrets, which outlive a deleted account.
     let names: BTreeSet<ObjectName> = accounts
@@ -102,7 +122,8 @@ pub async fn reconcile_all<S: CaStore>(
     );
 
     let reconcile_account = async |name: ObjectName| {
-        let namespace = namespaces.get(&*name.namespace);
+        let shared_namespace = namespaces.get(&*name.namespace);
+        let namespace = shared_namespace.map(Arc::as_ref);
         let existing = secrets.get(&secret_name(&name));
         let account = accounts.get(&name);
         let claim = claims.on(existing, namespace);
@@ -111,7 +132,11 @@ pub async fn reconcile_all<S: CaStore>(
             Claim::Open | Claim::Pending => writer.ownership(existing, namespace),
         };
 
-        let action = match plan(&name, account, namespace, existing, authority, options, now) {
+        let inputs = (account.cloned(), shared_namespace.cloned());
+        let planned = checked.plan(existing, inputs, now, || {
+            plan(&name, account, namespace, existing, authority, options, now)
+        });
+        let action = match planned {
             // An account that an incomplete list lacks may still exist.
             RenewalAction::Delete if account.is_none() && !complete => {
                 RenewalAction::Keep { until: None }

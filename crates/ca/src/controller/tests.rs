@@ -371,3 +371,39 @@ async fn an_immutable_config_map_is_reported_with_the_remedy() {
             .contains("delete the ConfigMap")
     );
 }
+
+#[tokio::test]
+async fn a_change_verifies_only_the_secrets_that_it_concerns() {
+    let store = Shared::default();
+    store.0.contents().accounts = vec![account("shop", "web")];
+    let options = ControllerOptions {
+        root: RootOptions::default(),
+        ..options()
+    };
+    let metrics = Metrics::default();
+    let started = Controller::start(store.clone(), options, &CaSource::Store, metrics, || NOW);
+    let mut controller = started.await.unwrap();
+    controller.reconcile(NOW).await;
+    controller.reconcile(NOW).await;
+
+    // No store changes a Secret without its version, so only parsing it again would show this.
+    let name = ObjectName::new("shop", "istio.web");
+    let mut damaged = store.0.contents().secrets[&name].clone();
+    damaged.data.remove("key.pem");
+    store
+        .0
+        .contents()
+        .secrets
+        .insert(name.clone(), damaged.clone());
+    store.0.contents().accounts.push(account("shop", "db"));
+    controller.reconcile(NOW).await;
+    assert_eq!(store.0.contents().secrets[&name], damaged);
+
+    store.write_secret(&damaged).await.unwrap();
+    controller.reconcile(NOW).await;
+    assert!(
+        store.0.contents().secrets[&name]
+            .data
+            .contains_key("key.pem")
+    );
+}

@@ -75,7 +75,9 @@ struct Mirrors {
     config_maps: [(&'static str, Scoped<RawConfigMap>); 3],
     ingresses: Option<Scoped<IngressHosts>>,
     issued: Option<Scoped<RawSecret>>,
-    pods: Option<Scoped<Pod>>,
+    /// Pods change all the time and concern no Secret, so they have their own count of changes.
+    pods: Option<Arc<Mirror<Pod>>>,
+    pod_changes: watch::Sender<u64>,
 }
 
 impl KubernetesStore {
@@ -111,6 +113,7 @@ impl KubernetesStore {
             (distribution::LEGACY_MAP, storage),
             (distribution::CRL_MAP, scope),
         ];
+        let pod_changes = watch::Sender::new(0);
         let mirrors = Mirrors {
             accounts: needs
                 .accounts
@@ -133,7 +136,8 @@ impl KubernetesStore {
                 .then(|| watches.within(whole_cluster, kinds::issued_secrets())),
             pods: needs
                 .pods
-                .then(|| watches.within(whole_cluster, kinds::pods())),
+                .then(|| watches.start_counting(kinds::pods(), pod_changes.clone())),
+            pod_changes,
             changes,
         };
 
@@ -153,6 +157,11 @@ impl KubernetesStore {
     /// `None` if pods are not watched or not listed yet.
     pub fn pods(&self) -> Option<Vec<Pod>> {
         self.mirrors()?.pods.as_ref()?.all()
+    }
+
+    /// Changes with [`Self::pods`], which the change token does not.
+    pub fn pod_changes(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.mirrors()?.pod_changes.subscribe())
     }
 
     fn mirrors(&self) -> Option<&Mirrors> {
@@ -444,7 +453,15 @@ impl Watches {
         &mut self,
         kind: WatchedKind<T>,
     ) -> Arc<Mirror<T>> {
-        let mirror = Arc::new(Mirror::new(self.changes.clone()));
+        self.start_counting(kind, self.changes.clone())
+    }
+
+    fn start_counting<T: Clone + PartialEq + Send + 'static>(
+        &mut self,
+        kind: WatchedKind<T>,
+        changes: watch::Sender<u64>,
+    ) -> Arc<Mirror<T>> {
+        let mirror = Arc::new(Mirror::new(changes));
         let api = self.api.clone();
         let kept = Arc::clone(&mirror);
         self.tasks

@@ -24,7 +24,7 @@ pub struct Mirror<T> {
 }
 
 impl<T: Clone + PartialEq> Mirror<T> {
-    /// `changes` is incremented with every change and shared by all mirrors of a store.
+    /// `changes` is incremented with every change. Several mirrors can share it.
     pub fn new(changes: watch::Sender<u64>) -> Self {
         Self {
             items: Mutex::default(),
