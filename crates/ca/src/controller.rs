@@ -271,6 +271,16 @@ impl<S: CaStore> Controller<S> {
         let accounts = log_store_error("accounts", accounts);
         let hosts = self.reconcile_hosts(&authority, now, &mut errors).await;
         let hosts = log_store_error("hosts", hosts);
+
+        // A namespace in a directory ends with its last Secret, so this comes last.
+        let storage_namespace = &self.options.root.storage_namespace;
+        if let Err(error) = self
+            .store
+            .forget_deleted_namespaces(storage_namespace)
+            .await
+        {
+            errors.insert(format!("cannot remove a deleted namespace: {error}"));
+        }
         self.log_new_errors(errors);
 
         // Only a run without writes and errors lets later runs skip reading the objects.

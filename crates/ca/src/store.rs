@@ -142,6 +142,15 @@ pub trait CaStore: Send + Sync {
 
     fn namespaces(&self) -> impl Future<Output = Result<Vec<Namespace>, StoreError>> + Send;
 
+    /// Removes what the CA with this storage namespace has left in deleted namespaces. In a
+    /// cluster, the API server does that.
+    fn forget_deleted_namespaces(
+        &self,
+        _storage_namespace: &str,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send {
+        async { Ok(()) }
+    }
+
     /// `None` if it does not exist, as in every store outside a cluster.
     fn cluster_trust_bundle(
         &self,

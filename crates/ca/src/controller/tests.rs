@@ -407,3 +407,40 @@ async fn a_change_verifies_only_the_secrets_that_it_concerns() {
             .contains_key("key.pem")
     );
 }
+
+#[tokio::test]
+async fn a_directory_forgets_deleted_namespaces() {
+    let folder = tempfile::tempdir().unwrap();
+    let manifests = folder.path().join("manifests");
+    let state = folder.path().join("state");
+    std::fs::create_dir(&manifests).unwrap();
+    for name in ["shop", "bank", "blog"] {
+        let text = format!("kind: ServiceAccount\nmetadata: {{name: web, namespace: {name}}}\n");
+        std::fs::write(manifests.join(format!("{name}.yaml")), text).unwrap();
+    }
+    let store = DirectoryStore::new(&state, vec![manifests.clone()]);
+    let metrics = Metrics::default();
+    let started = Controller::start(store, options(), &CaSource::Store, metrics, || NOW);
+    let mut controller = started.await.unwrap();
+    controller.reconcile(NOW).await;
+    let exists = |path: &str| state.join(path).exists();
+    std::fs::write(state.join("configmaps/blog/other.json"), "{}").unwrap();
+
+    // A manifest that was never valid may declare the namespaces.
+    std::fs::write(manifests.join("new.yaml"), "kind: [\n").unwrap();
+    for name in ["shop", "blog"] {
+        std::fs::remove_file(manifests.join(format!("{name}.yaml"))).unwrap();
+        std::fs::remove_file(state.join(format!("secrets/{name}/istio.web.json"))).unwrap();
+    }
+    controller.reconcile(NOW).await;
+    assert!(exists("configmaps/shop/istio-ca-root-cert.json"));
+
+    std::fs::remove_file(manifests.join("new.yaml")).unwrap();
+    controller.reconcile(NOW).await;
+    controller.reconcile(NOW).await;
+    assert!(!exists("secrets/shop") && !exists("configmaps/shop"));
+    assert!(!exists("configmaps/blog/istio-ca-root-cert.json"));
+    assert!(exists("configmaps/blog/other.json"));
+    assert!(exists("configmaps/bank/istio-ca-root-cert.json"));
+    assert!(exists("configmaps/istio-system/istio-security.json"));
+}

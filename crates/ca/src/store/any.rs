@@ -98,6 +98,10 @@ impl CaStore for AnyStore {
         delegate!(self, namespaces())
     }
 
+    async fn forget_deleted_namespaces(&self, storage_namespace: &str) -> Result<(), StoreError> {
+        delegate!(self, forget_deleted_namespaces(storage_namespace))
+    }
+
     async fn cluster_trust_bundle(
         &self,
         name: &str,

@@ -13,6 +13,7 @@
 //! empty object.
 
 mod manifests;
+mod namespaces;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -395,34 +396,18 @@ impl CaStore for DirectoryStore {
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
-        let (documents, _) = self.read_manifests().await?;
-        let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
+        self.blocking(|store| {
+            let (documents, _) = store.manifests.read();
+            let all = namespaces::existing(store, documents)?;
+            Ok(all.into_values().collect())
+        })
+        .await
+    }
 
-        // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the
-        // CA.
-        let folders = list(&self.state.join(Kind::Secret.folder()))?;
-        let of_secrets = folders
-            .iter()
-            .filter_map(|folder| Some(folder.file_name()?.to_str()?.to_owned()));
-        let of_accounts = documents
-            .accounts
-            .iter()
-            .map(|account| account.name.namespace.to_string());
-        for name in of_secrets
-            .chain(of_accounts)
-            .chain(self.storage_namespace.clone())
-        {
-            all.insert(name.clone(), Namespace::named(&name));
-        }
-
-        // A manifest replaces the implied namespace, which has no labels.
-        all.extend(
-            documents
-                .namespaces
-                .into_iter()
-                .map(|namespace| (namespace.name().to_owned(), namespace)),
-        );
-        Ok(all.into_values().collect())
+    async fn forget_deleted_namespaces(&self, storage_namespace: &str) -> Result<(), StoreError> {
+        let storage_namespace = storage_namespace.to_owned();
+        self.blocking(move |store| namespaces::forget_deleted(store, &storage_namespace))
+            .await
     }
 }
 
