@@ -43,6 +43,8 @@ pub(crate) struct GuardedClock {
     followed: Option<Reading>,
     /// The first reading of a jump that is not followed yet.
     jump: Option<Reading>,
+    /// The start of the process or the last jump that was followed, for [`JUMP_GRACE`].
+    doubted_since: Option<Instant>,
 }
 
 /// Both clocks at one moment.
@@ -71,22 +73,42 @@ impl Reading {
 impl GuardedClock {
     /// The time for a reconciliation. `root_due` is when the root needs renewal.
     pub fn read(&mut self, reading: Reading, root_due: OffsetDateTime) -> OffsetDateTime {
-        if let Some(followed) = self.followed {
-            let expected = followed.continued_to(reading.monotonic);
-            // From an impossible time, a jump ahead is the correction.
-            let is_jump = is_plausible(expected) && reading.wall - expected > MIN_JUMP;
+        let Some(followed) = self.followed else {
+            self.doubted_since = Some(reading.monotonic);
+            return self.follow(reading);
+        };
 
-            if is_jump && reading.wall >= root_due {
-                let jump = self.jump.get_or_insert(reading);
-                if reading.monotonic.duration_since(jump.monotonic) < JUMP_GRACE {
-                    return expected;
-                }
+        let expected = followed.continued_to(reading.monotonic);
+        if reading.wall - expected <= MIN_JUMP {
+            return self.follow(reading);
+        }
+
+        // From an impossible time, a jump ahead is the correction.
+        if is_plausible(expected) && reading.wall >= root_due {
+            let jump = self.jump.get_or_insert(reading);
+            if reading.monotonic.duration_since(jump.monotonic) < JUMP_GRACE {
+                return expected;
             }
         }
 
+        self.doubted_since = Some(reading.monotonic);
+        self.follow(reading)
+    }
+
+    fn follow(&mut self, reading: Reading) -> OffsetDateTime {
+        self.doubted_since
+            .take_if(|since| reading.monotonic.duration_since(*since) >= JUMP_GRACE);
         self.followed = Some(reading);
         self.jump = None;
         reading.wall
+    }
+
+    /// A time that has surely come, for deletions: `now`, unless the clock may be ahead.
+    pub fn proven(&self, now: OffsetDateTime) -> OffsetDateTime {
+        match self.doubted_since {
+            Some(_) => OffsetDateTime::UNIX_EPOCH,
+            None => now,
+        }
     }
 
     pub fn problem(&self) -> Option<ClockProblem> {

@@ -409,9 +409,17 @@ impl<S: CaStore> Controller<S> {
             return Ok(ReconcileSummary::default());
         };
         let checked = &self.checked.accounts;
-        let done =
-            accounts::reconcile_changed(&self.store, authority, options, claims, checked, now)
-                .await?;
+        let proven = self.clock.proven(now);
+        let done = accounts::reconcile_changed(
+            &self.store,
+            authority,
+            options,
+            claims,
+            checked,
+            now,
+            proven,
+        )
+        .await?;
         let causes = self.history.record(&done.accounts);
         self.metrics.count_accounts(&done, causes);
         log_summary("ServiceAccounts", &done, errors);

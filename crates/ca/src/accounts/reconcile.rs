@@ -16,7 +16,7 @@ use super::history::SecretState;
 use super::plan::inherited_names;
 use super::{
     ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE, account_name,
-    plan, secret_name,
+    managed, plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
 use crate::checked::CheckedSecrets;
@@ -82,10 +82,11 @@ pub async fn reconcile_all<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
     let checked = CheckedAccounts::default();
-    reconcile_changed(store, authority, options, claims, &checked, now).await
+    reconcile_changed(store, authority, options, claims, &checked, now, now).await
 }
 
-/// Like [`reconcile_all`], without verifying the Secrets again that are `checked`.
+/// Like [`reconcile_all`], without verifying the Secrets again that are `checked`. `proven` is a
+/// time that has come even if the clock is ahead.
 pub(crate) async fn reconcile_changed<S: CaStore>(
     store: &S,
     authority: &Authority,
@@ -93,6 +94,7 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
     claims: &Claims,
     checked: &CheckedAccounts,
     now: OffsetDateTime,
+    proven: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
     let Accounts { list, complete } = store.accounts().await?;
     let accounts = by_name(list, |account| account.name.clone());
@@ -132,9 +134,17 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
             Claim::Open | Claim::Pending => writer.ownership(existing, namespace),
         };
 
+        // Without a successor, the end of a certificate deletes its key for good.
+        let time = if managed(namespace, options) {
+            now
+        } else {
+            proven
+        };
         let inputs = (account.cloned(), shared_namespace.cloned());
-        let planned = checked.plan(existing, inputs, now, || {
-            plan(&name, account, namespace, existing, authority, options, now)
+        let planned = checked.plan(existing, inputs, time, || {
+            plan(
+                &name, account, namespace, existing, authority, options, time,
+            )
         });
         let action = match planned {
             // An account that an incomplete list lacks may still exist.

@@ -257,3 +257,33 @@ async fn a_jump_does_not_end_the_wait_for_a_lost_key() {
     assert!(mesh.world.replicas[0].is_none());
     assert_eq!(mesh.published(), published);
 }
+
+#[tokio::test]
+async fn only_real_time_deletes_the_secrets_of_a_namespace_that_opted_out() {
+    let has_secret = |mesh: &Mesh| {
+        let name = ObjectName::new("shop", "istio.web");
+        mesh.world.store.contents().secrets.contains_key(&name)
+    };
+
+    for jump in jumps().into_iter().chain([time::Duration::days(60)]) {
+        for restarts in [false, true] {
+            let mut mesh = Mesh::new();
+            mesh.run(CORRECT).await;
+            let opted_out = namespace("shop", &[("ca.istio.io/override", "false")]);
+            mesh.world.store.contents().namespaces[1] = opted_out;
+            mesh.world.now += DAY;
+            mesh.run(CORRECT).await;
+
+            if restarts {
+                mesh.stop();
+            }
+            mesh.run(jump).await;
+            mesh.run(CORRECT).await;
+            assert!(has_secret(&mesh), "{jump}, restarts: {restarts}");
+
+            mesh.world.now += 50 * DAY;
+            mesh.run(CORRECT).await;
+            assert!(!has_secret(&mesh), "{jump}, restarts: {restarts}");
+        }
+    }
+}
