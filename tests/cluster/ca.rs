@@ -4,6 +4,7 @@
 //! an hour, so all changes in time come from watches.
 
 mod agents;
+mod changes;
 mod citadel_state;
 mod installing;
 mod pod_certificates;
