@@ -1,8 +1,15 @@
 //! Files that must survive a restart: their default folder, and atomic writes.
 //!
-//! A write has two steps, so that the caller can lock and compare in between. It stages the content
-//! in a temporary file, then renames that with `persist`, or with `persist_noclobber` to keep an
-//! existing file. A staged file that is dropped is deleted.
+//! The stores of the state directory use [`StateFile`].
+//!
+//! The `stage` functions are for other files. They write the content to a temporary file, which the
+//! caller renames with `persist`, or with `persist_noclobber` to keep an existing file. A staged
+//! file that is dropped is deleted.
+
+mod draft;
+mod failures;
+mod file;
+mod owner;
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,6 +17,10 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use tempfile::{NamedTempFile, TempPath};
+
+pub use self::draft::remove_abandoned_drafts;
+pub use self::failures::{FailedWrite, REPAIR_INTERVAL, failed_writes};
+pub use self::file::{Content, Damage, Loaded, StateFile};
 
 /// Neither the settings nor the environment name a folder for state.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +47,13 @@ pub fn create_folder(folder: &Path) -> io::Result<()> {
 /// Makes the renames in `folder` survive a power failure.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
+}
+
+fn folder_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        _ => Path::new("."),
+    }
 }
 
 /// Like [`stage_in`], with a hidden name. Creates `folder` if necessary.

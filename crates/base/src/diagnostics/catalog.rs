@@ -492,6 +492,8 @@ topics! {
         SettingsRejected: "New settings are rejected; the last good ones stay in use.", "Correct the named error.";
         SettingWithoutEffect: "A setting has no effect here.", "Remove it.";
         StaleObjects: "Objects come from the on-disk cache.", "Check the connection to the API server.";
+        StateNotStored: "A write to the state directory fails, and is repeated.",
+            "Free space, or correct the permissions; see [stored state](operations.md#stored-state).";
         StatusContested: "Another controller overwrites the status.", "Let only one controller serve the class.";
         StatusForbidden: "The status of objects cannot be written.", "Check the RBAC rules.";
         StatusRefused: "The API server rejects a status.", "Check that the CRDs are of a supported version.";

@@ -1,0 +1,183 @@
+//! The next content of a state file, until it gets the name of that file.
+//!
+//! A draft has no name while it is written and synced, so a kill leaves nothing behind. It needs a
+//! temporary one for the moment of the rename, and on file systems without `O_TMPFILE`. Its writer
+//! holds a lock on it, by which [`remove_abandoned_drafts`] tells it from the leftover of a kill.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use tempfile::{Builder, TempPath};
+
+use super::owner::Owner;
+use super::{folder_of, sync_folder};
+
+const PREFIX: &str = ".draft-";
+
+/// Whether a write must survive a power failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Durability {
+    Synced,
+    Unsynced,
+}
+
+/// A complete file with a temporary name. It is deleted when dropped.
+pub(super) struct Draft {
+    name: TempPath,
+    /// The lock ends when the file is closed.
+    _locked: File,
+    durability: Durability,
+}
+
+impl Draft {
+    pub fn write(
+        folder: &Path,
+        content: &[u8],
+        owner: Owner,
+        durability: Durability,
+    ) -> io::Result<Self> {
+        let fill = |mut file: &File| {
+            // Without locks on this file system, no other process removes the draft either.
+            let _ = file.try_lock();
+            owner.take_over(file)?;
+            file.write_all(content)?;
+            match durability {
+                Durability::Synced => file.sync_all(),
+                Durability::Unsynced => Ok(()),
+            }
+        };
+        let draft = |name, file| Self {
+            name,
+            _locked: file,
+            durability,
+        };
+
+        if let Ok(file) = unnamed::create(folder) {
+            fill(&file)?;
+            let linked = Builder::new()
+                .prefix(PREFIX)
+                .make_in(folder, |name| unnamed::link(&file, name));
+            if let Ok(linked) = linked {
+                return Ok(draft(linked.into_temp_path(), file));
+            }
+        }
+
+        // `tempfile_in` would add the random name to errors, so that no two would be equal.
+        let named = Builder::new().prefix(PREFIX).make_in(folder, |name| {
+            File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(name)
+        })?;
+        let (file, name) = named.into_parts();
+        fill(&file)?;
+        Ok(draft(name, file))
+    }
+
+    pub fn replace(self, path: &Path) -> io::Result<()> {
+        self.name.persist(path)?;
+        sync_name(path, self.durability)
+    }
+
+    /// Keeps a file that is already at `path`.
+    pub fn create(self, path: &Path) -> io::Result<()> {
+        match self.name.persist_noclobber(path) {
+            Ok(()) => sync_name(path, self.durability),
+            Err(failed) if failed.error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            Err(failed) => Err(failed.error),
+        }
+    }
+}
+
+fn sync_name(path: &Path, durability: Durability) -> io::Result<()> {
+    match durability {
+        Durability::Synced => sync_folder(folder_of(path)),
+        Durability::Unsynced => Ok(()),
+    }
+}
+
+/// Deletes the temporary files that killed processes have left directly in `folder`.
+///
+/// `is_of_earlier_release` recognizes the names that releases without drafts gave to them.
+pub fn remove_abandoned_drafts(folder: &Path, is_of_earlier_release: impl Fn(&str) -> bool) {
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        if !name.starts_with(PREFIX) && !is_of_earlier_release(&name) {
+            continue;
+        }
+        if !entry.file_type().is_ok_and(|kind| kind.is_file()) {
+            continue;
+        }
+
+        if let Ok(file) = File::open(entry.path())
+            && file.try_lock().is_ok()
+        {
+            // The next start tries again after an error.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod unnamed {
+    use std::fs::File;
+    use std::io;
+    use std::os::fd::AsRawFd;
+    use std::path::Path;
+
+    use rustix::fs::{AtFlags, CWD, Mode, OFlags};
+
+    pub(super) fn create(folder: &Path) -> io::Result<File> {
+        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        Ok(rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    /// Unlike `AT_EMPTY_PATH`, the way through `/proc` requires no capability. See open(2).
+    pub(super) fn link(file: &File, name: &Path) -> io::Result<()> {
+        let source = format!("/proc/self/fd/{}", file.as_raw_fd());
+        rustix::fs::linkat(CWD, source, CWD, name, AtFlags::SYMLINK_FOLLOW)?;
+        Ok(())
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+mod unnamed {
+    use std::fs::File;
+    use std::io;
+    use std::path::Path;
+
+    pub(super) fn create(_: &Path) -> io::Result<File> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub(super) fn link(_: &File, _: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_drafts_without_a_writer_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        for name in [".draft-killed", "old.new", "state"] {
+            fs::write(path(name), "key").unwrap();
+        }
+        let owner = Owner::of(folder.path()).unwrap();
+        let in_progress = Draft::write(folder.path(), b"new", owner, Durability::Synced).unwrap();
+
+        remove_abandoned_drafts(folder.path(), |name| name == "old.new");
+        assert_eq!(fs::read(path("state")).unwrap(), b"key");
+
+        in_progress.replace(&path("state")).unwrap();
+        assert_eq!(fs::read(path("state")).unwrap(), b"new");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+}

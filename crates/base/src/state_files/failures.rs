@@ -1,0 +1,67 @@
+//! The stores whose last write has failed.
+//!
+//! Stores write on several threads, and none may forget to report a failure. So the process has one
+//! list, which each write updates.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// How often a store repeats its failed writes, and writes back what has vanished.
+pub const REPAIR_INTERVAL: Duration = Duration::from_secs(10);
+/// A write that is not repeated within this time is no longer needed.
+const OBSOLETE_AFTER: Duration = Duration::from_secs(45);
+
+static BY_STORE: Mutex<BTreeMap<PathBuf, Failure>> = Mutex::new(BTreeMap::new());
+
+struct Failure {
+    file: PathBuf,
+    error: String,
+    at: Instant,
+}
+
+/// A store that lacks something on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailedWrite {
+    /// Its file or folder in the state directory.
+    pub store: PathBuf,
+    pub error: String,
+}
+
+/// The stores of this process that still have a write to repeat.
+pub fn failed_writes() -> Vec<FailedWrite> {
+    let mut by_store = lock();
+    by_store.retain(|_, failure| failure.at.elapsed() < OBSOLETE_AFTER);
+
+    by_store
+        .iter()
+        .map(|(store, failure)| FailedWrite {
+            store: store.clone(),
+            error: failure.error.clone(),
+        })
+        .collect()
+}
+
+pub(super) fn record(store: &Path, file: &Path, error: Option<&io::Error>) {
+    let mut by_store = lock();
+    if let Some(error) = error {
+        let failure = Failure {
+            file: file.to_owned(),
+            error: error.to_string(),
+            at: Instant::now(),
+        };
+        by_store.insert(store.to_owned(), failure);
+        return;
+    }
+
+    // A nearly full disk still takes small files, so the success of another file proves nothing.
+    if by_store.get(store).is_some_and(|last| last.file == file) {
+        by_store.remove(store);
+    }
+}
+
+fn lock() -> MutexGuard<'static, BTreeMap<PathBuf, Failure>> {
+    BY_STORE.lock().unwrap_or_else(PoisonError::into_inner)
+}

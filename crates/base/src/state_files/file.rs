@@ -1,0 +1,275 @@
+//! One file in the state directory (`docs/adr/0081-one-way-to-keep-state.md`).
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+use super::draft::{Draft, Durability};
+use super::owner::Owner;
+use super::{create_folder, failures, folder_of, sync_folder};
+
+/// The bytes of a file. They can include a private key, so they are wiped when dropped.
+pub type Content = Zeroizing<Vec<u8>>;
+
+/// What a start finds. Damaged is not absent: the caller decides what that closes.
+#[derive(Debug)]
+pub enum Loaded<T> {
+    Absent,
+    Whole(T),
+    Damaged(Damage),
+}
+
+/// Why a file that exists cannot be used. It never quotes the content.
+#[derive(Debug, thiserror::Error)]
+pub enum Damage {
+    /// The content may be intact, for example behind wrong permissions.
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error("its content is damaged")]
+    Invalid,
+}
+
+impl<T> Loaded<T> {
+    /// For callers to which a damaged file means the same as a missing one.
+    pub fn whole(self) -> Option<T> {
+        match self {
+            Self::Whole(value) => Some(value),
+            Self::Absent | Self::Damaged(_) => None,
+        }
+    }
+}
+
+/// A file that is replaced atomically, and that only the owner of the state directory can read.
+///
+/// All methods block on I/O. After a failed write, [`failed_writes`](super::failed_writes) reports
+/// the store, which must repeat the write every [`REPAIR_INTERVAL`](super::REPAIR_INTERVAL).
+#[derive(Clone, Debug)]
+pub struct StateFile {
+    /// The entry of the state directory that is this file, or contains it.
+    store: PathBuf,
+    path: PathBuf,
+    durability: Durability,
+    max_size: u64,
+}
+
+impl StateFile {
+    /// A file directly in the state directory.
+    pub fn new(path: PathBuf) -> Self {
+        Self {
+            store: path.clone(),
+            path,
+            durability: Durability::Synced,
+            max_size: u64::MAX,
+        }
+    }
+
+    /// The file `name` below `store`, which is a folder directly in the state directory.
+    pub fn in_store(store: &Path, name: impl AsRef<Path>) -> Self {
+        Self {
+            path: store.join(name),
+            ..Self::new(store.to_owned())
+        }
+    }
+
+    /// For a store of many files, which can recognize those that a power failure has damaged.
+    #[must_use]
+    pub fn unsynced(self) -> Self {
+        Self {
+            durability: Durability::Unsynced,
+            ..self
+        }
+    }
+
+    /// A file with more than `bytes` counts as damaged.
+    #[must_use]
+    pub fn at_most(self, bytes: u64) -> Self {
+        Self {
+            max_size: bytes,
+            ..self
+        }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub fn read(&self) -> Loaded<Content> {
+        self.load(Some)
+    }
+
+    /// Reads the file. It is damaged if `decode` returns `None`.
+    pub fn load<T>(&self, decode: impl FnOnce(Content) -> Option<T>) -> Loaded<T> {
+        match self.read_bounded() {
+            Ok(content) => match content.and_then(decode) {
+                Some(value) => Loaded::Whole(value),
+                None => Loaded::Damaged(Damage::Invalid),
+            },
+            Err(error) if is_absence(&error) => Loaded::Absent,
+            Err(error) => Loaded::Damaged(Damage::Unreadable(error)),
+        }
+    }
+
+    /// Returns `None` if the file is too large.
+    fn read_bounded(&self) -> io::Result<Option<Content>> {
+        let file = File::open(&self.path)?;
+        let size = file.metadata()?.len();
+        if size > self.max_size {
+            return Ok(None);
+        }
+
+        // This is the only allocation, because a reallocation would leave a copy in memory.
+        let mut content = Content::default();
+        content.try_reserve_exact(usize::try_from(size).unwrap_or(usize::MAX))?;
+        file.take(size).read_to_end(&mut content)?;
+        Ok(Some(content))
+    }
+
+    /// Replaces the file, and creates its folders if necessary.
+    pub fn write(&self, content: &[u8]) -> io::Result<()> {
+        let written = self
+            .draft(content)
+            .and_then(|draft| draft.replace(&self.path));
+        self.record(written)
+    }
+
+    /// Like [`Self::write`], unless the file already has this content.
+    pub fn ensure(&self, content: &[u8]) -> io::Result<()> {
+        match self.read() {
+            Loaded::Whole(current) if *current == content => self.record(Ok(())),
+            _ => self.write(content),
+        }
+    }
+
+    /// Like [`Self::write`], but keeps a file that exists, even if another process is just
+    /// creating it.
+    pub fn create(&self, content: &[u8]) -> io::Result<()> {
+        if self.path.exists() {
+            return self.record(Ok(()));
+        }
+
+        let created = self
+            .draft(content)
+            .and_then(|draft| draft.create(&self.path));
+        self.record(created)
+    }
+
+    /// Deletes the file if it exists.
+    pub fn remove(&self) -> io::Result<()> {
+        // On a read-only file system, even the removal of a missing file fails.
+        if fs::symlink_metadata(&self.path).is_err_and(|error| is_absence(&error)) {
+            return self.record(Ok(()));
+        }
+
+        let removed = match fs::remove_file(&self.path) {
+            Err(error) if !is_absence(&error) => Err(error),
+            _ if self.durability == Durability::Synced => sync_folder(folder_of(&self.path)),
+            _ => Ok(()),
+        };
+        self.record(removed)
+    }
+
+    fn draft(&self, content: &[u8]) -> io::Result<Draft> {
+        let state_dir = folder_of(&self.store);
+        if !state_dir.is_dir() {
+            create_folder(state_dir)?;
+        }
+
+        let owner = Owner::of(state_dir)?;
+        let folder = folder_of(&self.path);
+        self.create_folders(folder, owner)?;
+        Draft::write(folder, content, owner, self.durability)
+    }
+
+    /// Creates `folder`, and those between it and the state directory.
+    fn create_folders(&self, folder: &Path, owner: Owner) -> io::Result<()> {
+        if !folder.starts_with(&self.store) || folder.is_dir() {
+            return Ok(());
+        }
+        let parent = folder_of(folder);
+        self.create_folders(parent, owner)?;
+
+        match DirBuilder::new().mode(0o700).create(folder) {
+            Ok(()) => owner.take_over(&File::open(folder)?)?,
+            // Another process was faster.
+            Err(_) if folder.is_dir() => {}
+            Err(error) => return Err(error),
+        }
+        if self.durability == Durability::Synced {
+            sync_folder(parent)?;
+        }
+        Ok(())
+    }
+
+    fn record(&self, outcome: io::Result<()>) -> io::Result<()> {
+        failures::record(&self.store, &self.path, outcome.as_ref().err());
+        outcome
+    }
+}
+
+fn is_absence(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::super::failed_writes;
+    use super::*;
+
+    #[test]
+    fn damaged_is_not_absent() {
+        let state = tempfile::tempdir().unwrap();
+        let file = StateFile::new(state.path().join("file")).at_most(4);
+        assert!(matches!(file.read(), Loaded::Absent));
+
+        file.write(b"good").unwrap();
+        assert_eq!(*file.read().whole().unwrap(), b"good");
+        assert!(matches!(
+            file.load(|_| None::<()>),
+            Loaded::Damaged(Damage::Invalid)
+        ));
+
+        file.write(b"too large").unwrap();
+        assert!(matches!(file.read(), Loaded::Damaged(Damage::Invalid)));
+    }
+
+    #[test]
+    fn a_write_creates_private_folders_and_leaves_one_private_file() {
+        let state = tempfile::tempdir().unwrap();
+        let store = state.path().join("state/store");
+        let file = StateFile::in_store(&store, "inner/file");
+        file.create(b"first").unwrap();
+        file.create(b"second").unwrap();
+        assert_eq!(*file.read().whole().unwrap(), b"first");
+        file.write(b"third").unwrap();
+        assert_eq!(*file.read().whole().unwrap(), b"third");
+
+        let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!([mode(&store), mode(file.path())], [0o700, 0o600]);
+        assert_eq!(fs::read_dir(store.join("inner")).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_failed_write_is_reported_until_it_succeeds() {
+        let state = tempfile::tempdir().unwrap();
+        let store = state.path().join("store");
+        let is_reported = || failed_writes().iter().any(|failed| failed.store == store);
+        let file = StateFile::in_store(&store, "file");
+
+        fs::write(&store, "a file in place of the folder").unwrap();
+        assert!(file.write(b"content").is_err() && is_reported());
+
+        fs::remove_file(&store).unwrap();
+        StateFile::in_store(&store, "other").write(b"").unwrap();
+        assert!(is_reported());
+        file.write(b"content").unwrap();
+        assert!(!is_reported());
+    }
+}
