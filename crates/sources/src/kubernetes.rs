@@ -8,6 +8,7 @@
 mod aggregator;
 mod cache;
 mod cache_handle;
+mod cache_writer;
 mod cluster_issuer;
 mod config_map;
 mod decoder;

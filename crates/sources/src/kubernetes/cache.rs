@@ -4,19 +4,24 @@
 //! Files are replaced by rename, so a crash leaves none half-written. They include private keys:
 //! folders have mode 0700 and files 0600.
 //!
+//! Files are not synced, so a start must prove that it has all of them. A zeroed or cut file is no
+//! JSON object, and the [`Label`] of a partition reveals a deleted one. An empty file
+//! `objects/.filled/<partition>` reveals the loss of a label or of a whole partition.
+//!
 //! All functions block on I/O. Cached objects pass through the same decoders as responses of the
 //! API server.
 
-use std::collections::HashSet;
-use std::fs::{self, File, Permissions};
-use std::io::{self, Read};
+use std::collections::BTreeSet;
+use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, Damage, Loaded, StateFile};
 use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::objects::{Element, ObjectName};
+use serde::de::IgnoredAny;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde::{Deserialize, Serialize as SerializeDerive};
 use zeroize::Zeroizing;
@@ -28,6 +33,8 @@ pub(super) type ObjectJson = Zeroizing<Vec<u8>>;
 const MAX_FILE_SIZE: u64 = 4 << 20;
 /// File name of the [`Label`] in each partition.
 const LABEL: &str = ".label";
+/// The folder with an empty file for each partition that has had objects.
+const FILLED: &str = ".filled";
 /// The folder of cluster-scoped objects.
 const NO_NAMESPACE: &str = "_";
 
@@ -42,7 +49,8 @@ pub(super) struct ObjectCache {
 /// The folder of one target.
 #[derive(Debug)]
 pub(super) struct Partition {
-    path: PathBuf,
+    root: PathBuf,
+    name: PathBuf,
 }
 
 /// The API server of a partition, and the last time at which it was complete.
@@ -52,18 +60,24 @@ pub(super) struct Label {
     /// The resource version.
     pub version: String,
     pub confirmed: Timestamp,
+    /// The partition has at least this many files. Labels of earlier releases have no count.
+    #[serde(default)]
+    objects: usize,
 }
 
-pub(super) struct Loaded {
+/// The content of a partition.
+pub(super) struct CachedObjects {
     pub label: Label,
     pub objects: Vec<ObjectJson>,
-    /// Files that could not be read.
-    pub unreadable: usize,
+    /// The number of files that are missing or unreadable.
+    pub lost: usize,
 }
 
 /// Deletes the cache in `folder`, including its private keys.
 pub fn delete_cache(folder: &Path) {
-    if let Err(error) = ignore_absence(fs::remove_dir_all(folder)) {
+    if let Err(error) = fs::remove_dir_all(folder)
+        && error.kind() != io::ErrorKind::NotFound
+    {
         tracing::warn!(folder = %folder.display(), %error, "cannot delete the on-disk cache");
     }
 }
@@ -81,150 +95,205 @@ impl ObjectCache {
 
     pub fn partition(&self, name: &str) -> Partition {
         Partition {
-            path: self.root.join(name),
+            root: self.root.clone(),
+            name: name.into(),
         }
     }
 
-    /// `None` if the label is missing or belongs to another API server.
-    pub fn label(&self, partition: &Partition) -> Option<Label> {
-        let text = read(&partition.path.join(LABEL)).ok()?;
-        let label: Label = serde_json::from_slice(&text).ok()?;
-        (label.server == self.server).then_some(label)
-    }
-
-    /// Creates the folder, and deletes the objects of any other API server.
-    pub fn prepare(&self, partition: &Partition) -> io::Result<()> {
-        if self.label(partition).is_none() {
-            ignore_absence(fs::remove_dir_all(&partition.path))?;
+    /// The label is absent if the partition has never had objects, or those of another API server.
+    pub fn label(&self, partition: &Partition) -> Loaded<Label> {
+        match partition.label() {
+            Loaded::Whole(label) if label.server != self.server => Loaded::Absent,
+            Loaded::Absent if partition.was_filled() => Loaded::Damaged(Damage::Invalid),
+            label => label,
         }
-        state_files::create_folder(&partition.path)?;
-        // An existing folder may have other permissions.
-        fs::set_permissions(&self.root, Permissions::from_mode(0o700))
     }
 
-    /// Marks the partition as complete at `version`.
-    pub fn confirm(&self, partition: &Partition, version: &str, now: Timestamp) -> io::Result<()> {
+    pub fn is_of_another_server(&self, partition: &Partition) -> bool {
+        let label = partition.label().whole();
+        label.is_some_and(|label| label.server != self.server)
+    }
+
+    /// Deletes what a writer cannot continue from. Returns the label and the objects that are left.
+    pub fn prepare(&self, partition: &Partition) -> (Option<Label>, BTreeSet<ObjectName>) {
+        // An existing folder may have other permissions. A missing one is created with these.
+        let _ = fs::set_permissions(&self.root, Permissions::from_mode(0o700));
+
+        // Without a label, the objects can be those of another API server.
+        let Loaded::Whole(label) = self.label(partition) else {
+            delete_cache(&partition.path());
+            return (None, partition.names().collect());
+        };
+        partition.remove_abandoned_drafts();
+
+        // New files would make up the number, and so hide the loss.
+        let names: BTreeSet<_> = partition.names().collect();
+        if names.len() < label.objects {
+            partition.remove_label();
+            return (None, names);
+        }
+        (Some(label), names)
+    }
+
+    /// Marks the partition as complete at `version`, with this number of `objects`.
+    pub fn confirm(
+        &self,
+        partition: &Partition,
+        version: &str,
+        confirmed: Timestamp,
+        objects: usize,
+    ) -> io::Result<()> {
+        if objects > 0 {
+            partition.filled_mark().ensure(b"")?;
+        }
+
         let label = Label {
             server: self.server.clone(),
             version: version.to_owned(),
-            confirmed: now,
+            confirmed,
+            objects,
         };
-        partition.write_file(&partition.path.join(LABEL), &serde_json::to_vec(&label)?)
+        partition.file(LABEL).ensure(&serde_json::to_vec(&label)?)
     }
 
-    /// `None` if the partition was never complete or belongs to another API server.
-    pub fn load(&self, partition: &Partition) -> Option<Loaded> {
-        let mut loaded = Loaded {
-            label: self.label(partition)?,
-            objects: Vec::new(),
-            unreadable: 0,
-        };
-        for path in partition.files() {
-            match read(&path) {
-                Ok(text) => loaded.objects.push(text),
-                Err(_) => loaded.unreadable += 1,
+    /// Reads all objects. The partition is whole if its label is, even if objects are lost.
+    pub fn load(&self, partition: &Partition) -> Loaded<CachedObjects> {
+        self.load_with(partition, |cached| {
+            for name in partition.names() {
+                match partition.object(&name).read() {
+                    Loaded::Whole(text) => cached.objects.push(text),
+                    Loaded::Damaged(_) => cached.lost += 1,
+                    Loaded::Absent => {}
+                }
             }
-        }
-        Some(loaded)
+            let found = cached.objects.len() + cached.lost;
+            cached.lost += cached.label.objects.saturating_sub(found);
+        })
     }
 
     /// Like `load`, for one object. `objects` is empty if it is not cached.
-    pub fn load_one(&self, partition: &Partition, name: &ObjectName) -> Option<Loaded> {
-        let label = self.label(partition)?;
-        let (objects, unreadable) = match read(&partition.path_of(name)) {
-            Ok(text) => (vec![text], 0),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), 0),
-            Err(_) => (Vec::new(), 1),
-        };
-        Some(Loaded {
-            label,
-            objects,
-            unreadable,
+    pub fn load_one(&self, partition: &Partition, name: &ObjectName) -> Loaded<CachedObjects> {
+        self.load_with(partition, |cached| match partition.object(name).read() {
+            Loaded::Whole(text) => cached.objects.push(text),
+            Loaded::Damaged(_) => cached.lost = 1,
+            // The label does not say which file is missing, so it can be this one.
+            Loaded::Absent => {
+                let found = partition.names().count();
+                cached.lost = cached.label.objects.saturating_sub(found);
+            }
         })
+    }
+
+    fn load_with(
+        &self,
+        partition: &Partition,
+        read_objects: impl FnOnce(&mut CachedObjects),
+    ) -> Loaded<CachedObjects> {
+        let label = match self.label(partition) {
+            Loaded::Whole(label) => label,
+            Loaded::Absent => return Loaded::Absent,
+            Loaded::Damaged(damage) => return Loaded::Damaged(damage),
+        };
+
+        let mut cached = CachedObjects {
+            label,
+            objects: Vec::new(),
+            lost: 0,
+        };
+        read_objects(&mut cached);
+        Loaded::Whole(cached)
     }
 }
 
 impl Partition {
     /// Skips the write if the file is unchanged.
     pub fn put(&self, name: &ObjectName, text: &[u8]) -> io::Result<()> {
-        let path = self.path_of(name);
-        if read(&path).is_ok_and(|known| *known == text) {
-            return Ok(());
-        }
-        if let Some(folder) = path.parent() {
-            state_files::create_folder(folder)?;
-        }
-        self.write_file(&path, text)
+        self.object(name).ensure(text)
     }
 
     pub fn remove(&self, name: &ObjectName) -> io::Result<()> {
-        remove(&self.path_of(name))
+        self.object(name).remove()
     }
 
-    /// Deletes all objects except `names`.
-    pub fn retain(&self, names: &HashSet<ObjectName>) -> io::Result<()> {
-        let wanted: HashSet<_> = names.iter().map(|name| self.path_of(name)).collect();
-        for path in self.files().filter(|path| !wanted.contains(path)) {
-            remove(&path)?;
-        }
-        Ok(())
+    /// Keeps a start from using the partition. A failure is reported by the file.
+    pub fn remove_label(&self) {
+        // Without the mark, a partition without files would count as a kind that does not exist.
+        let _ = self.filled_mark().ensure(b"");
+        let _ = self.file(LABEL).remove();
+    }
+
+    /// Whether the file of an object exists, and is neither zeroed nor cut.
+    pub fn is_intact(&self, name: &ObjectName) -> bool {
+        let parse = |text: ObjectJson| serde_json::from_slice::<IgnoredAny>(&text).ok();
+        self.object(name).load(parse).whole().is_some()
+    }
+
+    fn label(&self) -> Loaded<Label> {
+        self.file(LABEL)
+            .load(|text| serde_json::from_slice(&text).ok())
+    }
+
+    /// Caches of earlier releases have no marks, so the files count too.
+    fn was_filled(&self) -> bool {
+        self.filled_mark().path().exists() || self.names().next().is_some()
+    }
+
+    fn filled_mark(&self) -> StateFile {
+        StateFile::in_store(&self.root, Path::new(FILLED).join(&self.name)).unsynced()
     }
 
     /// Names were checked when the object was decoded: none has a slash, a dot in front or more
     /// than 253 bytes.
-    fn path_of(&self, name: &ObjectName) -> PathBuf {
+    fn object(&self, name: &ObjectName) -> StateFile {
         let namespace = if name.namespace.is_empty() {
             NO_NAMESPACE
         } else {
             &name.namespace
         };
-        self.path.join(namespace).join(&*name.name)
+        self.file(Path::new(namespace).join(&*name.name))
     }
 
-    fn files(&self) -> impl Iterator<Item = PathBuf> + use<> {
-        let entries = |path: &Path| {
-            fs::read_dir(path)
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|entry| entry.path())
+    fn file(&self, name: impl AsRef<Path>) -> StateFile {
+        StateFile::in_store(&self.root, self.name.join(name))
+            .unsynced()
+            .at_most(MAX_FILE_SIZE)
+    }
+
+    fn path(&self) -> PathBuf {
+        self.root.join(&self.name)
+    }
+
+    /// The objects that have a file.
+    fn names(&self) -> impl Iterator<Item = ObjectName> + use<> {
+        let files = visible_entries(&self.path()).flat_map(|folder| visible_entries(&folder));
+        files.filter_map(|file| {
+            let namespace = match file.parent()?.file_name()?.to_str()? {
+                NO_NAMESPACE => "",
+                namespace => namespace,
+            };
+            Some(ObjectName::new(namespace, file.file_name()?.to_str()?))
+        })
+    }
+
+    fn remove_abandoned_drafts(&self) {
+        // Earlier releases named theirs after the process ID.
+        let is_process_id = |name: &str| {
+            name.strip_prefix('.')
+                .is_some_and(|id| id.parse::<u32>().is_ok())
         };
-        let folders = entries(&self.path).filter(|path| !is_hidden(path));
-        folders.flat_map(move |folder| entries(&folder).collect::<Vec<_>>())
-    }
+        state_files::remove_abandoned_drafts(&self.path(), is_process_id);
 
-    fn write_file(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        // The process ID is unique enough: each generation has one writer.
-        let staged = self.path.join(format!(".{}", std::process::id()));
-        remove(&staged)?;
-        state_files::stage_unsynced_at(&staged, 0o600, bytes)?.persist(path)?;
-        Ok(())
+        for folder in visible_entries(&self.path()) {
+            state_files::remove_abandoned_drafts(&folder, |_| false);
+        }
     }
 }
 
-fn remove(path: &Path) -> io::Result<()> {
-    ignore_absence(fs::remove_file(path))
-}
-
-fn ignore_absence(removal: io::Result<()>) -> io::Result<()> {
-    match removal {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
-}
-
-fn read(path: &Path) -> io::Result<ObjectJson> {
-    let file = File::open(path)?;
-    let size = file.metadata()?.len();
-    if size > MAX_FILE_SIZE {
-        return Err(io::ErrorKind::FileTooLarge.into());
-    }
-    // Allocated once, because a reallocation would leave a copy in memory.
-    let mut text = Zeroizing::new(Vec::with_capacity(
-        usize::try_from(size).unwrap_or_default() + 1,
-    ));
-    file.take(MAX_FILE_SIZE).read_to_end(&mut text)?;
-    Ok(text)
+fn visible_entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries
+        .map(|entry| entry.path())
+        .filter(|path| !is_hidden(path))
 }
 
 /// An object without unused metadata.

@@ -2,19 +2,22 @@
 //!
 //! Updates within one second are written together, and only the last one for each object. A full or
 //! slow disk affects only the next start: watches do not wait for it unless megabytes are queued.
+//! Between updates, the task repeats failed writes and asks the watches for objects whose files are
+//! lost.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::clock::now;
+use portcullis_base::state_files::{Damage, Loaded, REPAIR_INTERVAL};
 use portcullis_store::objects::ObjectName;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::{Instant, timeout_at};
 
-use super::cache::{Loaded, ObjectCache, ObjectJson};
+use super::cache::{CachedObjects, ObjectCache, ObjectJson};
+use super::cache_writer::{CacheUpdate, PartitionWriter};
 
 /// Updates within this time are written together.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -32,16 +35,10 @@ pub struct CacheOptions {
     pub restore: bool,
 }
 
-enum CacheUpdate {
-    /// The current version of an object, or `None` if it was deleted.
-    Object(ObjectName, Option<ObjectJson>),
-    /// Removes all other objects.
-    Only(HashSet<ObjectName>),
-    /// The partition is now complete at this resource version.
-    Confirmed(String),
-}
-
 type UpdateSender = mpsc::Sender<(Arc<str>, CacheUpdate)>;
+
+/// How often each partition has lost files.
+type LossCounts = HashMap<Arc<str>, u64>;
 
 /// Handle to the cache of all targets.
 #[derive(Clone)]
@@ -49,6 +46,7 @@ pub(super) struct CacheHandle {
     cache: ObjectCache,
     restore: bool,
     updates: UpdateSender,
+    losses: watch::Receiver<LossCounts>,
 }
 
 /// Handle to the cache of one target.
@@ -58,16 +56,52 @@ pub(super) struct TargetCache {
     partition: Arc<str>,
 }
 
+/// Tells a watch that the cache has lost files of its partition.
+pub(super) struct Losses {
+    counts: watch::Receiver<LossCounts>,
+    partition: Arc<str>,
+    seen: Option<u64>,
+}
+
+impl Losses {
+    /// Whether files were lost since the last call.
+    pub fn take(&mut self) -> bool {
+        let count = self
+            .counts
+            .borrow_and_update()
+            .get(&self.partition)
+            .copied();
+        std::mem::replace(&mut self.seen, count) != count
+    }
+
+    /// Waits for the next loss. It is safe to cancel.
+    pub async fn next(&mut self) {
+        while !self.take() {
+            if self.counts.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
 impl CacheHandle {
     /// Spawns the task on the local runtime. It flushes and exits when the last handle is dropped.
     pub fn start(cache_options: &CacheOptions, server: &str) -> Self {
         let cache = ObjectCache::new(cache_options.folder.clone(), server.to_owned());
         let (updates, written) = mpsc::channel(QUEUE_LENGTH);
-        spawn_local(write_updates(cache.clone(), written));
+        let (loss_counts, losses) = watch::channel(LossCounts::new());
+        let writer = Writer {
+            cache: cache.clone(),
+            partitions: HashMap::new(),
+            loss_counts,
+        };
+        spawn_local(write_updates(writer, written));
+
         Self {
             cache,
             restore: cache_options.restore,
             updates,
+            losses,
         }
     }
 
@@ -82,6 +116,17 @@ impl CacheHandle {
 impl TargetCache {
     pub fn sibling(&self, partition: String) -> Self {
         self.cache_handle.of(partition)
+    }
+
+    /// Subscribes to the losses from now on.
+    pub fn losses(&self) -> Losses {
+        let mut losses = Losses {
+            counts: self.cache_handle.losses.clone(),
+            partition: self.partition.clone(),
+            seen: None,
+        };
+        losses.take();
+        losses
     }
 
     pub async fn write_objects(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
@@ -109,31 +154,39 @@ impl TargetCache {
         let cache = &self.cache_handle.cache;
         cache
             .label(&cache.partition(&self.partition))
+            .whole()
             .map(|label| label.version)
     }
 
-    /// Loads all cached objects, or only `object`. `None` if the cache must not be served.
-    pub async fn restore(&self, object: Option<ObjectName>) -> Option<Loaded> {
+    /// Loads all cached objects, or only `object`. They are absent if they must not be served.
+    pub async fn restore(&self, object: Option<ObjectName>) -> Loaded<CachedObjects> {
         if self.cache_handle.restore {
             self.load(object).await
         } else {
-            None
+            Loaded::Absent
         }
     }
 
     /// Loads a cached object, even if another generation serves.
     pub async fn last_good(&self, name: ObjectName) -> Option<ObjectJson> {
-        self.load(Some(name)).await?.objects.into_iter().next()
+        self.load(Some(name))
+            .await
+            .whole()?
+            .objects
+            .into_iter()
+            .next()
     }
 
-    async fn load(&self, object: Option<ObjectName>) -> Option<Loaded> {
+    async fn load(&self, object: Option<ObjectName>) -> Loaded<CachedObjects> {
         let cache = self.cache_handle.cache.clone();
         let partition = cache.partition(&self.partition);
         let load = move || match object {
             Some(name) => cache.load_one(&partition, &name),
             None => cache.load(&partition),
         };
-        spawn_blocking(load).await.ok().flatten()
+        spawn_blocking(load)
+            .await
+            .unwrap_or_else(|error| Loaded::Damaged(Damage::Unreadable(error.into())))
     }
 
     async fn update(&self, update: CacheUpdate) {
@@ -146,34 +199,49 @@ impl TargetCache {
     }
 }
 
-/// Collects updates into batches, and writes each on a blocking thread.
-async fn write_updates(cache: ObjectCache, mut updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>) {
-    let mut writer = Writer {
-        cache,
-        prepared: HashSet::new(),
-        incomplete: HashSet::new(),
-    };
-
-    while let Some(first) = updates.recv().await {
-        let until = Instant::now() + PAUSE;
-        let mut bytes = size(&first.1);
-        let mut batch = vec![first];
-        while bytes < MAX_BATCH_SIZE
-            && let Ok(Some(next)) = timeout_at(until, updates.recv()).await
-        {
-            bytes += size(&next.1);
-            batch.push(next);
-        }
+/// Writes batches of updates on a blocking thread, and repairs the cache at intervals.
+async fn write_updates(mut writer: Writer, mut updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>) {
+    let mut next_repair = Instant::now() + REPAIR_INTERVAL;
+    loop {
+        let batch = match timeout_at(next_repair, updates.recv()).await {
+            Ok(Some(first)) => collect_batch(first, &mut updates).await,
+            Ok(None) => return,
+            Err(_) => Vec::new(),
+        };
+        let is_repair_due = Instant::now() >= next_repair;
 
         let written = spawn_blocking(move || {
             writer.write(batch);
+            if is_repair_due {
+                writer.repair();
+            }
             writer
         });
         match written.await {
             Ok(back) => writer = back,
             Err(_) => return,
         }
+
+        if is_repair_due {
+            next_repair = Instant::now() + REPAIR_INTERVAL;
+        }
     }
+}
+
+async fn collect_batch(
+    first: (Arc<str>, CacheUpdate),
+    updates: &mut mpsc::Receiver<(Arc<str>, CacheUpdate)>,
+) -> Vec<(Arc<str>, CacheUpdate)> {
+    let until = Instant::now() + PAUSE;
+    let mut bytes = size(&first.1);
+    let mut batch = vec![first];
+    while bytes < MAX_BATCH_SIZE
+        && let Ok(Some(next)) = timeout_at(until, updates.recv()).await
+    {
+        bytes += size(&next.1);
+        batch.push(next);
+    }
+    batch
 }
 
 fn size(update: &CacheUpdate) -> usize {
@@ -185,138 +253,38 @@ fn size(update: &CacheUpdate) -> usize {
 
 struct Writer {
     cache: ObjectCache,
-    /// Partitions that this process has prepared.
-    prepared: HashSet<Arc<str>>,
-    /// Partitions with a failed write. They keep the resource version at which they were last
-    /// complete.
-    incomplete: HashSet<Arc<str>>,
+    /// The partitions that this process has updated.
+    partitions: HashMap<Arc<str>, PartitionWriter>,
+    loss_counts: watch::Sender<LossCounts>,
 }
 
 impl Writer {
-    /// Writes a batch. A partition with a failed write counts as incomplete, which is logged once.
     fn write(&mut self, batch: Vec<(Arc<str>, CacheUpdate)>) {
-        // Of several updates of an object, or of the label, only the last one is written.
-        let key = |partition: &Arc<str>, update: &CacheUpdate| match update {
-            CacheUpdate::Object(name, _) => Some((partition.clone(), Some(name.clone()))),
-            CacheUpdate::Confirmed(_) => Some((partition.clone(), None)),
-            CacheUpdate::Only(_) => None,
-        };
-        let keys = batch
-            .iter()
-            .map(|(partition, update)| key(partition, update));
-        let last: HashMap<_, _> = keys.zip(0..).collect();
-
-        for (at, (partition, update)) in batch.into_iter().enumerate() {
-            let key = key(&partition, &update);
-            if key.is_some() && last.get(&key) != Some(&at) {
-                continue;
+        // The order matters: a receipt must follow the object that it is about.
+        let mut updated = Vec::new();
+        for (name, update) in batch {
+            self.partitions
+                .entry(name.clone())
+                .or_insert_with(|| PartitionWriter::open(&self.cache, &name))
+                .queue(update);
+            if !updated.contains(&name) {
+                updated.push(name);
             }
-            if let Err(error) = self.write_one(&partition, update)
-                && self.incomplete.insert(partition.clone())
-            {
-                tracing::warn!(
-                    what = %partition,
-                    %error,
-                    "cannot write the on-disk cache: a start without the API server would use outdated objects"
-                );
+        }
+
+        for name in updated {
+            if let Some(partition) = self.partitions.get_mut(&name) {
+                partition.flush();
             }
         }
     }
 
-    fn write_one(&mut self, name: &Arc<str>, update: CacheUpdate) -> std::io::Result<()> {
-        let partition = self.cache.partition(name);
-        if !self.prepared.contains(name) {
-            self.cache.prepare(&partition)?;
-            self.prepared.insert(name.clone());
+    fn repair(&mut self) {
+        for (name, partition) in &mut self.partitions {
+            if partition.repair() {
+                self.loss_counts
+                    .send_modify(|counts| *counts.entry(name.clone()).or_default() += 1);
+            }
         }
-
-        match update {
-            CacheUpdate::Object(name, Some(text)) => partition.put(&name, &text),
-            CacheUpdate::Object(name, None) => partition.remove(&name),
-            CacheUpdate::Only(names) => partition.retain(&names),
-            CacheUpdate::Confirmed(_) if self.incomplete.contains(name) => Ok(()),
-            CacheUpdate::Confirmed(version) => self.cache.confirm(&partition, &version, now()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    fn writer(folder: &tempfile::TempDir) -> Writer {
-        let cache = ObjectCache::new(folder.path().join("objects"), "api.test".into());
-        Writer {
-            cache,
-            prepared: HashSet::new(),
-            incomplete: HashSet::new(),
-        }
-    }
-
-    fn object(name: &str, text: Option<&str>) -> (Arc<str>, CacheUpdate) {
-        let text = text.map(|text| ObjectJson::new(text.as_bytes().to_vec()));
-        let (namespace, name) = name.split_once('/').unwrap();
-        (
-            "services".into(),
-            CacheUpdate::Object(ObjectName::new(namespace, name), text),
-        )
-    }
-
-    fn confirmed(version: &str) -> (Arc<str>, CacheUpdate) {
-        ("services".into(), CacheUpdate::Confirmed(version.into()))
-    }
-
-    /// The cached objects and their confirmed version.
-    fn content(writer: &Writer) -> (Vec<String>, String) {
-        let loaded = writer
-            .cache
-            .load(&writer.cache.partition("services"))
-            .expect("a label");
-        let texts = loaded
-            .objects
-            .iter()
-            .map(|text| String::from_utf8(text.to_vec()).unwrap());
-        let mut texts: Vec<_> = texts.collect();
-        texts.sort();
-        (texts, loaded.label.version)
-    }
-
-    #[test]
-    fn the_last_update_of_an_object_wins() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut writer = writer(&folder);
-        let only = HashSet::from([ObjectName::new("shop", "a")]);
-        writer.write(vec![
-            object("shop/a", Some("1")),
-            object("shop/b", Some("2")),
-            ("services".into(), CacheUpdate::Only(only)),
-            object("shop/a", Some("3")),
-            object("shop/c", Some("4")),
-            object("shop/d", Some("5")),
-            object("shop/d", None),
-            confirmed("7"),
-        ]);
-        assert_eq!(content(&writer), (vec!["3".into(), "4".into()], "7".into()));
-    }
-
-    #[test]
-    fn a_failed_write_prevents_confirmation() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut writer = writer(&folder);
-        writer.write(vec![object("shop/a", Some("1")), confirmed("7")]);
-        // A file blocks the creation of the folder.
-        fs::write(folder.path().join("objects/services/blog"), "").unwrap();
-        writer.write(vec![
-            object("blog/b", Some("2")),
-            object("shop/a", Some("3")),
-            confirmed("8"),
-        ]);
-        assert_eq!(
-            content(&writer),
-            (vec!["3".into()], "7".into()),
-            "the last complete version"
-        );
     }
 }

@@ -36,12 +36,15 @@ pub fn cached_config_map(
 ) -> Option<Option<ConfigMap>> {
     let resource = Resource::of(Kind::ConfigMap)?;
     let cache = ObjectCache::new(folder, api.server().to_owned());
-    let loaded = cache.load_one(&cache.partition(&named_partition(resource)), name)?;
+    let loaded = cache
+        .load_one(&cache.partition(&named_partition(resource)), name)
+        .whole()?;
     let Some(text) = loaded.objects.first() else {
         let was_read = cache
             .label(&cache.partition(&receipt_partition(resource, name)))
+            .whole()
             .is_some();
-        return (was_read && loaded.unreadable == 0).then_some(None);
+        return (was_read && loaded.lost == 0).then_some(None);
     };
     decode(resource, &serde_json::from_slice(text).ok()?).map(Some)
 }

@@ -45,6 +45,8 @@ pub(super) struct Feed {
     cache_handle: Option<TargetCache>,
     /// Deleted objects were removed from the on-disk cache.
     pruned: bool,
+    /// The on-disk cache is damaged, and that was reported.
+    is_cache_refused: bool,
     /// Number of consecutive 403 responses.
     forbidden: u32,
 }
@@ -98,6 +100,7 @@ impl Feed {
             state,
             cache_handle,
             pruned: false,
+            is_cache_refused: false,
             forbidden: 0,
             target,
             aggregator,
@@ -185,9 +188,7 @@ impl Feed {
             self.listing = Listing::default();
         }
         if page.is_rewound {
-            for version in self.known.values_mut() {
-                *version = Box::default();
-            }
+            self.forget_versions();
         }
 
         self.decoder.api_version = page.api_version;
@@ -202,6 +203,13 @@ impl Feed {
         self.write_cache(cache_updates).await;
         if let Some(version) = page.completes {
             self.finish(&version).await;
+        }
+    }
+
+    /// Makes the next list decode all objects again, and write them to the on-disk cache.
+    pub fn forget_versions(&mut self) {
+        for version in self.known.values_mut() {
+            *version = Box::default();
         }
     }
 

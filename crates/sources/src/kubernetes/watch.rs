@@ -7,7 +7,7 @@ use portcullis_base::clock::now;
 use portcullis_kube::{Api, ApiError, List, WatchEvent};
 
 use super::aggregator::Aggregator;
-use super::cache_handle::CacheHandle;
+use super::cache_handle::{CacheHandle, Losses, TargetCache};
 use super::feed::Feed;
 use super::target::WatchTarget;
 
@@ -18,6 +18,8 @@ const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct TargetWatch {
     list: List,
     pub feed: Feed,
+    /// `None` if the on-disk cache is disabled.
+    losses: Option<Losses>,
 }
 
 impl TargetWatch {
@@ -35,13 +37,18 @@ impl TargetWatch {
         }
         Self {
             list,
+            losses: cache_handle.as_ref().map(TargetCache::losses),
             feed: Feed::new(target, aggregator, cache_handle),
         }
     }
 
     /// Passes the events of the watch to the feed, until it is dropped.
     pub async fn run(self) {
-        let Self { list, mut feed } = self;
+        let Self {
+            list,
+            mut feed,
+            mut losses,
+        } = self;
         let in_selected = feed.target.in_selected;
         // Objects can only be filtered once the selected namespaces are known.
         if in_selected && feed.selection.wait_for(Option::is_some).await.is_err() {
@@ -57,6 +64,10 @@ impl TargetWatch {
                     None
                 }
                 Ok(()) = feed.selection.changed(), if in_selected => Some("the selected namespaces changed"),
+                () = next_loss(losses.as_mut()) => {
+                    feed.forget_versions();
+                    Some("the on-disk cache has lost files")
+                }
                 () = async { tokio::time::sleep(retry.unwrap_or_default()).await }, if retry.is_some() => {
                     feed.prepare_retries().then_some("a refused object is tried again")
                 }
@@ -78,6 +89,10 @@ impl TargetWatch {
     /// others.
     pub async fn list_once(&mut self) -> Result<(), ApiError> {
         self.feed.prepare_retries();
+        if self.losses.as_mut().is_some_and(Losses::take) {
+            self.feed.forget_versions();
+        }
+
         loop {
             match self.list.next_page().await {
                 Ok(page) => {
@@ -103,5 +118,12 @@ impl TargetWatch {
     pub async fn read_cache(&mut self) -> Result<(), ApiError> {
         self.feed.restore().await;
         Err(ApiError::Timeout)
+    }
+}
+
+async fn next_loss(losses: Option<&mut Losses>) {
+    match losses {
+        Some(losses) => losses.next().await,
+        None => std::future::pending().await,
     }
 }

@@ -12,7 +12,10 @@ fn cache(folder: &Path) -> ObjectCache {
 
 /// The sorted objects of a partition.
 fn texts(cache: &ObjectCache, partition: &Partition) -> Vec<String> {
-    let loaded = cache.load(partition).expect("the partition is complete");
+    let loaded = cache
+        .load(partition)
+        .whole()
+        .expect("the partition is complete");
     let mut texts: Vec<_> = loaded
         .objects
         .iter()
@@ -31,18 +34,21 @@ fn stored_objects_are_loaded_until_they_are_removed() {
     let folder = tempfile::tempdir().unwrap();
     let cache = cache(folder.path());
     let partition = cache.partition("secrets");
-    cache.prepare(&partition).unwrap();
+    cache.prepare(&partition);
     // Namespace and name together exceed the limit for a file name.
     let long = name(&"n".repeat(63), &"a".repeat(253));
     partition.put(&name("shop", "tls"), b"1").unwrap();
     partition.put(&name("", "class"), b"2").unwrap();
     partition.put(&long, b"3").unwrap();
-    assert!(cache.load(&partition).is_none(), "it was never complete");
+    assert!(
+        cache.load(&partition).whole().is_none(),
+        "it was never complete"
+    );
     cache
-        .confirm(&partition, "17", Timestamp::from_unix(1_800_000_000))
+        .confirm(&partition, "17", Timestamp::from_unix(1_800_000_000), 0)
         .unwrap();
     assert_eq!(texts(&cache, &partition), ["1", "2", "3"]);
-    let label = cache.load(&partition).unwrap().label;
+    let label = cache.load(&partition).whole().unwrap().label;
     assert_eq!(
         (label.version.as_str(), label.confirmed),
         ("17", Timestamp::from_unix(1_800_000_000))
@@ -55,6 +61,7 @@ fn stored_objects_are_loaded_until_they_are_removed() {
     assert_eq!(
         cache
             .load_one(&partition, &name("shop", "tls"))
+            .whole()
             .unwrap()
             .objects[0]
             .as_slice(),
@@ -63,14 +70,11 @@ fn stored_objects_are_loaded_until_they_are_removed() {
     assert!(
         cache
             .load_one(&partition, &long)
+            .whole()
             .unwrap()
             .objects
             .is_empty()
     );
-    partition
-        .retain(&HashSet::from([name("", "class")]))
-        .unwrap();
-    assert_eq!(texts(&cache, &partition), ["2"]);
 }
 
 #[test]
@@ -80,13 +84,20 @@ fn only_the_owner_can_read_the_cache() {
     fs::create_dir(&cache.root).unwrap();
     fs::set_permissions(&cache.root, Permissions::from_mode(0o755)).unwrap();
     let partition = cache.partition("secrets");
-    cache.prepare(&partition).unwrap();
+    cache.prepare(&partition);
     partition.put(&name("shop", "tls"), b"key").unwrap();
-    cache.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
-    for path in [&cache.root, &partition.path, &partition.path.join("shop")] {
+    cache.confirm(&partition, "1", Timestamp::EPOCH, 0).unwrap();
+    for path in [
+        &cache.root,
+        &partition.path(),
+        &partition.path().join("shop"),
+    ] {
         assert_eq!(mode(path), 0o700, "{}", path.display());
     }
-    for path in [partition.path.join("shop/tls"), partition.path.join(LABEL)] {
+    for path in [
+        partition.path().join("shop/tls"),
+        partition.path().join(LABEL),
+    ] {
         assert_eq!(mode(&path), 0o600, "{}", path.display());
     }
 }
@@ -99,12 +110,12 @@ fn objects_of_another_server_are_ignored_and_deleted() {
         ObjectCache::new(folder.path().join("objects"), "other.test".into()),
     );
     let partition = one.partition("secrets");
-    one.prepare(&partition).unwrap();
+    one.prepare(&partition);
     partition.put(&name("shop", "tls"), b"key").unwrap();
-    one.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
-    assert!(other.load(&partition).is_none());
-    other.prepare(&partition).unwrap();
-    other.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
+    one.confirm(&partition, "1", Timestamp::EPOCH, 0).unwrap();
+    assert!(other.load(&partition).whole().is_none());
+    other.prepare(&partition);
+    other.confirm(&partition, "1", Timestamp::EPOCH, 0).unwrap();
     assert_eq!(texts(&other, &partition), [""; 0]);
 }
 
@@ -113,26 +124,39 @@ fn a_damaged_file_does_not_affect_others() {
     let folder = tempfile::tempdir().unwrap();
     let cache = cache(folder.path());
     let partition = cache.partition("secrets");
-    cache.prepare(&partition).unwrap();
+    cache.prepare(&partition);
     partition.put(&name("shop", "good"), b"1").unwrap();
     partition.put(&name("shop", "huge"), b"1").unwrap();
-    cache.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
+    cache.confirm(&partition, "1", Timestamp::EPOCH, 0).unwrap();
     // A temporary file from a crash, and a foreign file.
-    fs::write(partition.path.join(".4711"), "half").unwrap();
-    File::options()
+    fs::write(partition.path().join(".4711"), "half").unwrap();
+    fs::File::options()
         .write(true)
-        .open(partition.path.join("shop/huge"))
+        .open(partition.path().join("shop/huge"))
         .unwrap()
         .set_len(MAX_FILE_SIZE + 1)
         .unwrap();
-    let loaded = cache.load(&partition).unwrap();
-    assert_eq!((loaded.objects.len(), loaded.unreadable), (1, 1));
+    let loaded = cache.load(&partition).whole().unwrap();
+    assert_eq!((loaded.objects.len(), loaded.lost), (1, 1));
 
-    fs::write(partition.path.join(LABEL), "{").unwrap();
+    fs::write(partition.path().join(LABEL), "{").unwrap();
     assert!(
-        cache.load(&partition).is_none(),
+        cache.load(&partition).whole().is_none(),
         "the server is unknown without the label"
     );
+}
+
+#[test]
+fn the_label_of_an_earlier_release_is_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let cache = cache(folder.path());
+    let partition = cache.partition("secrets");
+    partition.put(&name("shop", "tls"), b"1").unwrap();
+    let label = r#"{"server":"api.test:6443","version":"17","confirmed":1800000000}"#;
+    fs::write(partition.path().join(LABEL), label).unwrap();
+
+    let cached = cache.load(&partition).whole().unwrap();
+    assert_eq!((cached.objects.len(), cached.lost), (1, 0));
 }
 
 #[test]
@@ -140,8 +164,8 @@ fn unchanged_objects_are_not_rewritten() {
     let folder = tempfile::tempdir().unwrap();
     let cache = cache(folder.path());
     let partition = cache.partition("services");
-    cache.prepare(&partition).unwrap();
-    let path = partition.path.join("shop/web");
+    cache.prepare(&partition);
+    let path = partition.path().join("shop/web");
     let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(&path).unwrap());
     partition.put(&name("shop", "web"), b"1").unwrap();
     let before = inode();
@@ -180,7 +204,7 @@ fn the_cache_can_be_deleted() {
     let folder = tempfile::tempdir().unwrap();
     let cache = cache(folder.path());
     let partition = cache.partition("secrets");
-    cache.prepare(&partition).unwrap();
+    cache.prepare(&partition);
     partition.put(&name("shop", "tls"), b"key").unwrap();
     delete_cache(&cache.root);
     delete_cache(&cache.root);

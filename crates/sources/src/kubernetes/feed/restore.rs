@@ -1,10 +1,15 @@
 //! Use of the on-disk cache by a watch. If the API server is unavailable at the start, cached
 //! objects are served until the first list succeeds.
+//!
+//! A lost object can be the one that guards a path, so a damaged cache delays the start like a
+//! missing one (`docs/adr/0068-a-failure-never-widens-access.md`).
 
 use portcullis_base::clock::{Timestamp, now};
+use portcullis_base::state_files::Loaded;
+use portcullis_store::objects::Kind;
 
 use super::{ApiObject, Delta, Feed, ObjectName, Requirement};
-use crate::kubernetes::cache::{Loaded, ObjectJson};
+use crate::kubernetes::cache::{CachedObjects, ObjectJson};
 
 impl Feed {
     pub(super) async fn write_cache(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
@@ -76,25 +81,35 @@ impl Feed {
         let Some(cache_handle) = &self.cache_handle else {
             return;
         };
-        let Some(loaded) = cache_handle.restore(self.target.object.clone()).await else {
-            if self.target.requirement == Requirement::Optional && self.aggregator.is_restored() {
-                self.forward(Delta::default(), None).await;
+        let loaded = match cache_handle.restore(self.target.object.clone()).await {
+            Loaded::Whole(loaded) => loaded,
+            Loaded::Damaged(_) if !self.can_do_without_objects() => {
+                self.refuse_cache();
+                return;
             }
-            return;
+            Loaded::Absent | Loaded::Damaged(_) => {
+                if self.target.requirement == Requirement::Optional && self.aggregator.is_restored()
+                {
+                    self.forward(Delta::default(), None).await;
+                }
+                return;
+            }
         };
 
         // A required object that the cache lacks may exist, unless a receipt shows that it was
         // read.
         if self.target.object.is_some() && loaded.objects.is_empty() {
-            let is_absent = |receipt| {
-                loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some()
-            };
+            let is_absent =
+                |receipt| loaded.lost == 0 && cache_handle.sibling(receipt).restorable().is_some();
             if !self.aggregator.is_restored() || !self.target.receipt().is_none_or(is_absent) {
                 return;
             }
         }
 
-        let delta = self.decode_cached(&loaded);
+        let Some(delta) = self.decode_cached(&loaded) else {
+            self.refuse_cache();
+            return;
+        };
         tracing::warn!(
             what = %self.target.name,
             objects = self.known.len(),
@@ -103,27 +118,53 @@ impl Feed {
         self.forward(delta, Some(loaded.label.confirmed)).await;
     }
 
-    fn decode_cached(&mut self, loaded: &Loaded) -> Delta {
-        let mut unreadable = loaded.unreadable;
+    /// Whether the loss of objects of this kind can only close routes. Any other kind can have a
+    /// guard, or decide which route or policy applies.
+    fn can_do_without_objects(&self) -> bool {
+        matches!(
+            self.target.resource.kind,
+            Kind::Secret | Kind::EndpointSlice
+        )
+    }
+
+    /// Returns `None` if objects are lost that the others must not be served without.
+    fn decode_cached(&mut self, loaded: &CachedObjects) -> Option<Delta> {
+        let mut lost = loaded.lost;
         let mut delta = Delta::default();
+        let mut versions = Vec::new();
         for text in &loaded.objects {
             let Ok(object) = ApiObject::parse(text) else {
-                unreadable += 1;
+                lost += 1;
                 continue;
             };
             // The namespace selection may have changed since.
             if self.is_wanted(&object.name) {
                 let name = self.decoder.apply(&mut delta, &object);
-                self.known.insert(name, object.version().into());
+                versions.push((name, object.version().into()));
             }
+        }
+
+        if lost > 0 {
+            if !self.can_do_without_objects() {
+                return None;
+            }
+            tracing::warn!(what = %self.target.name, files = lost, "unreadable files in the on-disk cache are ignored");
         }
 
         // These objects are already in the cache.
         delta.cache_updates.clear();
-        if unreadable > 0 {
-            tracing::warn!(what = %self.target.name, files = unreadable, "unreadable files in the on-disk cache are ignored");
+        self.known.extend(versions);
+        Some(delta)
+    }
+
+    /// Leaves the target unlisted, so that the gateway does not start before the API server responds.
+    fn refuse_cache(&mut self) {
+        if !std::mem::replace(&mut self.is_cache_refused, true) {
+            tracing::error!(
+                what = %self.target.name,
+                "the on-disk cache is damaged and is not used: waiting for the API server"
+            );
         }
-        delta
     }
 
     async fn forward(&mut self, delta: Delta, confirmed: Option<Timestamp>) {

@@ -201,16 +201,13 @@ fn the_cache_is_not_served_while_another_generation_serves() {
 }
 
 #[test]
-fn a_damaged_file_is_skipped_and_the_rest_is_served() {
+fn a_damaged_secret_is_skipped_and_the_rest_is_served() {
     with_cache(|server, _, folder| async move {
-        fs::write(
-            folder.path().join("services@shop/shop/before"),
-            "{\"metadata\":",
-        )
-        .unwrap();
+        let file = folder.path().join("secrets.named/shop/named");
+        fs::write(file, "{\"metadata\":").unwrap();
         let (mut seen, _task) = follow(&server, Some(cache_options(&folder, true)));
         seen.until(|seen, _| seen.synced).await;
-        assert!(!seen.has_service("before") && seen.has_service("same"));
+        assert!(!seen.has_secret("named") && seen.has_service("same"));
     });
 }
 
