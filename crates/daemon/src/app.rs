@@ -10,6 +10,7 @@
 
 mod certificates;
 mod config;
+mod file_version;
 mod handover;
 mod inputs;
 mod ports;
@@ -86,6 +87,7 @@ pub fn serve(
     let settings = &loaded.settings;
     logging.set(settings);
     inputs::state_dir::create(settings);
+    certificates::gate_state::hold_file::remove_abandoned_drafts(settings);
 
     // The marks tell the next generation which object this one died of. The file must stay open
     // until the process exits, because of its lock.
@@ -193,6 +195,7 @@ impl Control {
                         self.publish();
                     }
                 }
+                () = self.handover.repair_timer.tick() => self.repair_stored_state(),
                 () = self.ports.retry_timer.tick() => self.retry_ports(),
                 () = self.handover.traffic_state_timer.tick() => self.send_traffic_state(),
                 () = self.tickets.rotation_timer.tick() => {
@@ -216,6 +219,27 @@ impl Control {
                 }
                 Some(name) = self.workers.ended.recv() => bail!("{name} exited unexpectedly"),
             }
+        }
+    }
+
+    /// Repeats the failed writes of the stores that have no task of their own, and writes back what
+    /// they have lost. Reports the failures of all stores.
+    fn repair_stored_state(&mut self) {
+        // Until this generation serves, the files belong to its predecessor.
+        if self.handover.serving {
+            self.certificates.stapler.repair_cache();
+
+            let state = &mut self.handover.successor_state;
+            let had_failed = state.gate().store_error().is_some();
+            state.repair(&self.settings);
+            if had_failed != state.gate().store_error().is_some() {
+                self.certificates.fallbacks.mark_outdated();
+                self.publish_view();
+            }
+        }
+
+        if self.reporting.follow_failed_writes() {
+            self.publish_view();
         }
     }
 

@@ -7,7 +7,6 @@
 mod current;
 
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use anyhow::Context;
 pub use current::CurrentCa;
@@ -15,7 +14,8 @@ use data_encoding::HEXLOWER;
 use portcullis_base::names::HostPattern;
 pub use portcullis_base::names::domains::PRIVATE_DOMAINS as DOMAINS;
 use portcullis_base::names::domains::is_private;
-use portcullis_base::{pem, state_files};
+use portcullis_base::pem;
+use portcullis_base::state_files::{self, Content, Loaded, StateFile};
 use portcullis_certs::keys::KeyPair;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
@@ -46,6 +46,8 @@ pub struct LocalCa {
     pub name: String,
     /// Start of the fingerprint of the root.
     id: [u8; 4],
+    /// The content of its file, from which that can be written back.
+    stored: Content,
 }
 
 /// Whether the name constraints of the root permit `host`.
@@ -69,17 +71,19 @@ pub fn check_wildcard(host: &HostPattern) -> anyhow::Result<()> {
 
 impl LocalCa {
     pub fn exists(state_dir: &Path) -> bool {
-        state_dir.join(FOLDER).join(AUTHORITY).exists()
+        file(state_dir, AUTHORITY).path().exists()
     }
 
     /// Creates the CA on first use.
     pub fn open(state_dir: &Path) -> anyhow::Result<Self> {
         let folder = state_dir.join(FOLDER);
+        state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".tmp"));
+
         if !Self::exists(state_dir) {
-            create(&folder)
+            create(state_dir)
                 .with_context(|| format!("cannot create the local CA in {}", folder.display()))?;
         }
-        Self::read(&folder).with_context(|| {
+        Self::read(state_dir).with_context(|| {
             format!(
                 "cannot use the local CA (delete {} to get a new one)",
                 folder.display()
@@ -88,8 +92,12 @@ impl LocalCa {
     }
 
     /// Loads the CA, and rewrites the file with its root certificate if that is missing or differs.
-    fn read(folder: &Path) -> anyhow::Result<Self> {
-        let text = Zeroizing::new(fs::read(folder.join(AUTHORITY))?);
+    fn read(state_dir: &Path) -> anyhow::Result<Self> {
+        let text = match file(state_dir, AUTHORITY).read() {
+            Loaded::Whole(text) => text,
+            Loaded::Absent => anyhow::bail!("{AUTHORITY} was deleted"),
+            Loaded::Damaged(damage) => return Err(damage.into()),
+        };
         let pair = KeyPair::parse(&text, &text)?;
 
         let now = portcullis_base::clock::now();
@@ -104,19 +112,45 @@ impl LocalCa {
 
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
         let root = pem::encode("CERTIFICATE", pair.leaf());
-        let root_file = folder.join(ROOT);
-        if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
-            state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
-        }
+        let root_file = file(state_dir, ROOT);
+        root_file.ensure(root.as_bytes())?;
 
         let id = std::array::from_fn(|index| pair.fingerprint.as_bytes()[index]);
         let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&id));
         Ok(Self {
             issuer: Issuer::from_ca_cert_pem(&root, key)?,
-            root_file,
+            root_file: root_file.path().to_owned(),
             name,
             id,
+            stored: text,
         })
+    }
+
+    /// Writes this CA back if its file is deleted or damaged. Clients trust its root, and would not
+    /// trust a new one.
+    fn write_back(&self, state_dir: &Path) -> anyhow::Result<()> {
+        // Deleting an expired CA is the way to get a new one.
+        if KeyPair::parse(&self.stored, &self.stored)?.not_after <= portcullis_base::clock::now() {
+            return Ok(());
+        }
+
+        // Other content is never overwritten, because the operator may be replacing the CA.
+        let file = file(state_dir, AUTHORITY);
+        let written = match file.read() {
+            Loaded::Absent => file.create(&self.stored),
+            Loaded::Whole(text) if self.is_remainder(&text) => file.write(&self.stored),
+            Loaded::Whole(_) | Loaded::Damaged(_) => return Ok(()),
+        };
+        let path = file.path().display();
+        written.with_context(|| format!("cannot write the local CA back to {path}"))?;
+        tracing::warn!(%path, "the local CA was deleted or damaged, and is written back");
+        Ok(())
+    }
+
+    /// Whether `text` is what is left of this CA's file after it was cut or zeroed.
+    fn is_remainder(&self, text: &[u8]) -> bool {
+        let intact = text.split(|byte| *byte == 0).next().unwrap_or_default();
+        intact.len() < self.stored.len() && self.stored.starts_with(intact)
     }
 
     pub fn issue(&self, host: &HostPattern) -> anyhow::Result<KeyPair> {
@@ -135,7 +169,7 @@ impl LocalCa {
 }
 
 /// Generates and stores a root that can only issue leaves for the development domains.
-fn create(folder: &Path) -> anyhow::Result<()> {
+fn create(state_dir: &Path) -> anyhow::Result<()> {
     let mut params = params(Vec::new(), ROOT_LIFETIME)?;
     params.not_before = ROOT_START;
     params.not_after = params.not_after.max(ROOT_START + ROOT_LIFETIME);
@@ -158,14 +192,16 @@ fn create(folder: &Path) -> anyhow::Result<()> {
 
     let key = rcgen::KeyPair::generate()?;
     let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
-    let staged = state_files::stage(folder, Zeroizing::new(pair.to_pem()).as_bytes())?;
+
     // If another process was faster, its CA is used.
-    match staged.persist_noclobber(folder.join(AUTHORITY)) {
-        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => {
-            Err(failed.error.into())
-        }
-        _ => Ok(()),
-    }
+    let file = file(state_dir, AUTHORITY);
+    file.create(Zeroizing::new(pair.to_pem()).as_bytes())?;
+    tracing::info!(path = %file.path().display(), "created a local CA: run `portcullis trust` to trust its root");
+    Ok(())
+}
+
+fn file(state_dir: &Path, name: &str) -> StateFile {
+    StateFile::in_store(&state_dir.join(FOLDER), name)
 }
 
 fn params(names: Vec<String>, lifetime: Duration) -> Result<CertificateParams, rcgen::Error> {

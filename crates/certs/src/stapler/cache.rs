@@ -5,16 +5,16 @@
 //! `revoked` or `unknown`. Files are replaced by rename, so a crash leaves a complete one. Staples
 //! are verified again when they are loaded.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use data_encoding::HEXLOWER;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, StateFile};
 use rustls_pki_types::CertificateDer;
 
 use super::fetch::MAX_RESPONSE;
@@ -24,7 +24,11 @@ use crate::ocsp::status::Withdrawal;
 const STAPLE: &str = "der";
 const WITHDRAWN: &str = "withdrawn";
 
-/// Older temporary files were left by a crash; younger ones may belong to another process.
+/// Limit for the responses that stay in memory for [`Cache::repair`].
+const MAX_WATCHED: usize = 10_000;
+
+/// Older temporary files of an earlier release were left by a crash; younger ones may belong to a
+/// process that still runs.
 const ORPHAN_AGE: Duration = Duration::from_secs(3600);
 
 /// In seconds after `thisUpdate`: 400 days, longer than the lifetime of public certificates. This
@@ -43,12 +47,24 @@ pub struct Stored {
 #[derive(Clone, Debug)]
 pub struct Cache {
     dir: PathBuf,
+    /// Staples whose write has failed, and all withdrawals. A lost staple is only fetched again,
+    /// but a lost withdrawal could hide a revocation.
+    watched: Arc<Mutex<BTreeMap<Fingerprint, Response>>>,
+}
+
+#[derive(Debug)]
+enum Response {
+    Staple(Vec<u8>),
+    Withdrawal(Vec<u8>),
 }
 
 impl Cache {
     /// `dir` is created by the first write.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self {
+            dir: dir.into(),
+            watched: Arc::default(),
+        }
     }
 
     /// Loads and verifies the responses for a certificate.
@@ -59,8 +75,10 @@ impl Cache {
         issuer: &CertificateDer<'_>,
         now: Timestamp,
     ) -> Stored {
-        let withdrawal = read_bounded(&self.path(fingerprint, WITHDRAWN))
-            .ok()
+        let withdrawal = self
+            .file(fingerprint, WITHDRAWN)
+            .read()
+            .whole()
             .and_then(|der| {
                 // Verified at its own time, because it also counts after `nextUpdate`.
                 let (this_update, _) = unverified_window(&der)?;
@@ -82,16 +100,16 @@ impl Cache {
         issuer: &CertificateDer<'_>,
         now: Timestamp,
     ) -> Option<Staple> {
-        let path = self.path(fingerprint, STAPLE);
-        let der = read_bounded(&path).ok()?;
+        let file = self.file(fingerprint, STAPLE);
+        let der = file.read().whole()?;
         match verify(&der, leaf, issuer, now) {
             Ok(staple) if staple.is_fresh(now) => Some(staple),
             Ok(_) | Err(ResponseError::Expired) => {
-                remove(&path);
+                remove(&file);
                 None
             }
             Err(refusal) => {
-                tracing::debug!(file = %path.display(), %refusal, "stored staple ignored");
+                tracing::debug!(file = %file.path().display(), %refusal, "stored staple ignored");
                 None
             }
         }
@@ -99,62 +117,80 @@ impl Cache {
 
     /// Saves a staple, and deletes an earlier withdrawal.
     pub fn save(&self, fingerprint: &Fingerprint, staple: &Staple) -> io::Result<()> {
-        self.write(fingerprint, STAPLE, &staple.der)?;
-        remove(&self.path(fingerprint, WITHDRAWN));
-        Ok(())
+        self.store(fingerprint, Response::Staple(staple.der.to_vec()))
     }
 
     /// Saves a response with the status `revoked` or `unknown`, and deletes the staple.
     pub fn withdraw(&self, fingerprint: &Fingerprint, response: &[u8]) -> io::Result<()> {
-        let written = self.write(fingerprint, WITHDRAWN, response);
-        remove(&self.path(fingerprint, STAPLE));
+        self.store(fingerprint, Response::Withdrawal(response.to_vec()))
+    }
+
+    fn store(&self, fingerprint: &Fingerprint, response: Response) -> io::Result<()> {
+        // The lock keeps a repair from writing an older response after this one.
+        let mut watched = self.watched();
+        watched.remove(fingerprint);
+
+        let written = self.write(fingerprint, &response);
+        let is_withdrawal = matches!(response, Response::Withdrawal(_));
+        if is_withdrawal {
+            remove(&self.file(fingerprint, STAPLE));
+        }
+
+        if (is_withdrawal || written.is_err()) && watched.len() < MAX_WATCHED {
+            watched.insert(*fingerprint, response);
+        }
         written
     }
 
-    fn write(&self, fingerprint: &Fingerprint, extension: &str, response: &[u8]) -> io::Result<()> {
-        static COUNTER: AtomicU64 = AtomicU64::new(0);
-        fs::create_dir_all(&self.dir)?;
-        let count = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let temporary = self.dir.join(format!(
-            "{}.{}-{count}.tmp",
-            HEXLOWER.encode(fingerprint.as_bytes()),
-            std::process::id()
-        ));
-
-        let staged = match state_files::stage_at(&temporary, 0o666, response) {
-            Ok(staged) => staged,
-            Err(error) => {
-                remove(&temporary);
-                return Err(error);
-            }
-        };
-        staged.persist(self.path(fingerprint, extension))?;
-        state_files::sync_folder(&self.dir)
+    /// Repeats the writes that have failed, and writes back withdrawals whose file is lost.
+    pub fn repair(&self) {
+        self.watched().retain(|fingerprint, response| {
+            let is_written = self.write(fingerprint, response).is_ok();
+            !is_written || matches!(response, Response::Withdrawal(_))
+        });
     }
 
-    /// Deletes expired responses and temporary files of crashed processes. Other files are kept.
-    pub fn sweep(&self, now: Timestamp) {
-        let Ok(files) = fs::read_dir(&self.dir) else {
-            return;
-        };
-        for path in files.flatten().map(|file| file.path()) {
-            if is_ours(&path) && is_stale(&path, now) {
-                remove(&path);
+    fn write(&self, fingerprint: &Fingerprint, response: &Response) -> io::Result<()> {
+        match response {
+            Response::Withdrawal(der) => self.file(fingerprint, WITHDRAWN).ensure(der),
+            Response::Staple(der) => {
+                self.file(fingerprint, STAPLE).write(der)?;
+                remove(&self.file(fingerprint, WITHDRAWN));
+                Ok(())
             }
         }
     }
 
-    fn path(&self, fingerprint: &Fingerprint, extension: &str) -> PathBuf {
-        self.dir.join(format!(
-            "{}.{extension}",
-            HEXLOWER.encode(fingerprint.as_bytes())
-        ))
+    /// Deletes expired responses and temporary files of crashed processes. Other files are kept.
+    pub fn sweep(&self, now: Timestamp) {
+        state_files::remove_abandoned_drafts(&self.dir, |_| false);
+
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let file = self.file_named(entry.file_name());
+            if is_ours(file.path()) && is_stale(&file, now) {
+                remove(&file);
+            }
+        }
+    }
+
+    fn watched(&self) -> MutexGuard<'_, BTreeMap<Fingerprint, Response>> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn file(&self, fingerprint: &Fingerprint, extension: &str) -> StateFile {
+        let stem = HEXLOWER.encode(fingerprint.as_bytes());
+        self.file_named(format!("{stem}.{extension}"))
+    }
+
+    fn file_named(&self, name: impl AsRef<Path>) -> StateFile {
+        StateFile::in_store(&self.dir, name).at_most(MAX_RESPONSE as u64)
     }
 }
 
 /// Whether a file of the cache is of no further use. An unreadable response is not stale.
-fn is_stale(path: &Path, now: Timestamp) -> bool {
-    let window = || unverified_window(&read_bounded(path).ok()?);
+fn is_stale(file: &StateFile, now: Timestamp) -> bool {
+    let path = file.path();
+    let window = || unverified_window(&file.read().whole()?);
     match path.extension().and_then(|extension| extension.to_str()) {
         Some(STAPLE) => window().is_some_and(|(_, next_update)| next_update <= now),
         Some(WITHDRAWN) => {
@@ -165,24 +201,9 @@ fn is_stale(path: &Path, now: Timestamp) -> bool {
     }
 }
 
-fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(MAX_RESPONSE as u64 + 1)
-        .read_to_end(&mut bytes)?;
-
-    if bytes.len() > MAX_RESPONSE {
-        Err(io::ErrorKind::FileTooLarge.into())
-    } else {
-        Ok(bytes)
-    }
-}
-
-fn remove(path: &Path) {
-    if let Err(error) = fs::remove_file(path)
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        tracing::debug!(file = %path.display(), %error, "staple not deleted");
+fn remove(file: &StateFile) {
+    if let Err(error) = file.remove() {
+        tracing::debug!(file = %file.path().display(), %error, "staple not deleted");
     }
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod traffic_state;
 
 use std::rc::Rc;
 
+use portcullis_base::state_files::REPAIR_INTERVAL;
 use portcullis_settings::choices::RestartMode;
 use portcullis_settings::{ChangeCounts, SettingChange, Settings};
 
@@ -43,6 +44,8 @@ pub(super) struct Handover {
     pub changes: ChangeCounts,
     pub successor_state: SuccessorState,
     pub traffic_state_timer: Timer,
+    /// When the files in the state directory are checked.
+    pub repair_timer: Timer,
 }
 
 impl Handover {
@@ -63,6 +66,7 @@ impl Handover {
             changes: start.changes,
             successor_state,
             traffic_state_timer: Timer::every(traffic_state::INTERVAL),
+            repair_timer: Timer::every(REPAIR_INTERVAL),
         }
     }
 

@@ -9,6 +9,8 @@ mod view;
 use std::sync::Arc;
 
 use portcullis_admin::monitor::affected::Affected;
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::state_files::{self, FailedWrite};
 use portcullis_compile::Compiled;
 use portcullis_store::Changes;
 
@@ -23,6 +25,7 @@ pub(super) struct Reporting {
     pub diagnostics: MergedDiagnostics,
     pub admin: AdminPort,
     pub announcement: Announcement,
+    failed_writes: Vec<FailedWrite>,
 }
 
 impl Reporting {
@@ -31,7 +34,25 @@ impl Reporting {
             diagnostics: MergedDiagnostics::default(),
             admin,
             announcement,
+            failed_writes: Vec::new(),
         }
+    }
+
+    /// Reads which stores cannot write. Returns whether that has changed.
+    pub fn follow_failed_writes(&mut self) -> bool {
+        let before = std::mem::replace(&mut self.failed_writes, state_files::failed_writes());
+        before != self.failed_writes
+    }
+
+    pub fn failed_writes(&self) -> impl Iterator<Item = Diagnostic> {
+        self.failed_writes.iter().map(|FailedWrite { store, error }| {
+            let message = format!(
+                "cannot write {}: {error}; the next start would lack this state: free space, or \
+                 correct the permissions",
+                store.display()
+            );
+            Diagnostic::general(Severity::Warning, "state-dir", Reason::StateNotStored, message)
+        })
     }
 
     /// Notes which objects and hosts the admin port must examine again.

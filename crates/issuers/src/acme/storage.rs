@@ -69,6 +69,15 @@ impl Version {
     }
 }
 
+/// The outcome of a read.
+#[derive(PartialEq)]
+enum Found {
+    /// The copy in memory is now that of the storage.
+    Current,
+    /// The file is deleted, and the copy in memory still has its content.
+    Vanished,
+}
+
 /// The content of a file or Secret.
 type Json = Zeroizing<Vec<u8>>;
 
@@ -111,7 +120,7 @@ impl Storage {
             }
             (None, None) => {
                 let folder = state_files::folder(settings.state_dir.as_deref())?.join("acme");
-                Location::Files(Files { folder })
+                Location::Files(Files::open(folder))
             }
         };
 
@@ -326,14 +335,25 @@ impl Storage {
         let mut version = self.versions[place.index()].lock().await;
         for _ in 0..MAX_CONFLICTS {
             let read = self.read(place, &mut version).await;
-            self.track_fault(place, Access::Read, read)?;
+            if self.track_fault(place, Access::Read, read)? == Found::Vanished {
+                // Otherwise all certificates would be ordered again, with a new account.
+                let document = self.stored().at(place).clone();
+                let written = self.write(document, None, &mut version).await;
+                if self.track_fault(place, Access::Write, written)? {
+                    tracing::warn!(file = %self.name(place), "the ACME state was deleted, and is written back");
+                }
+                continue;
+            }
 
             let mut document = self.stored().at(place).clone();
             if !change(&mut document) {
                 return Ok(false);
             }
 
-            let written = self.write(document, &mut version).await;
+            let expected = version.stored().map(str::to_owned);
+            let written = self
+                .write(document, expected.as_deref(), &mut version)
+                .await;
             if self.track_fault(place, Access::Write, written)? {
                 return Ok(true);
             }
@@ -345,7 +365,7 @@ impl Storage {
         )
     }
 
-    async fn read(&self, place: Place, version: &mut Version) -> anyhow::Result<()> {
+    async fn read(&self, place: Place, version: &mut Version) -> anyhow::Result<Found> {
         let content = match &self.location {
             Location::Files(files) => files.read(place).await,
             Location::Secrets(secrets) => secrets.read(place).await,
@@ -353,17 +373,32 @@ impl Storage {
         let (json, latest) =
             content.with_context(|| format!("cannot read {}", self.name(place)))?;
         if latest == *version {
-            return Ok(());
+            return Ok(Found::Current);
+        }
+
+        if matches!(self.location, Location::Files(_)) {
+            if latest == Version::Absent && version.stored().is_some() {
+                return Ok(Found::Vanished);
+            }
+            // A Secret can be created without data, but an empty file has lost its keys.
+            if latest != Version::Absent && json.is_empty() {
+                bail!(Damaged(self.name(place)));
+            }
         }
 
         let document = format::decode(&json, self.stored().at(place));
         let document = document.ok_or_else(|| Damaged(self.name(place)))?;
         self.install(document, version, latest);
-        Ok(())
+        Ok(Found::Current)
     }
 
-    /// Returns `false` after a conflict.
-    async fn write(&self, document: Document, version: &mut Version) -> anyhow::Result<bool> {
+    /// Returns `false` after a conflict: the stored version is not the `expected` one.
+    async fn write(
+        &self,
+        document: Document,
+        expected: Option<&str>,
+        version: &mut Version,
+    ) -> anyhow::Result<bool> {
         let place = document.place;
         let json = format::encode(&document)?;
         // The copy in memory must be exactly what other readers will see, because claims compare
@@ -372,8 +407,8 @@ impl Storage {
             format::decode(&json, &document).context("cannot serialize the ACME state")?;
 
         let written = match &self.location {
-            Location::Files(files) => files.write(place, json, version.stored()).await,
-            Location::Secrets(secrets) => secrets.write(place, json, version.stored()).await,
+            Location::Files(files) => files.write(place, json, expected).await,
+            Location::Secrets(secrets) => secrets.write(place, json, expected).await,
         };
         let written = written.with_context(|| format!("cannot write {}", self.name(place)))?;
         let Some(latest) = written else {
@@ -455,7 +490,7 @@ impl Storage {
 
     fn name(&self, place: Place) -> String {
         match &self.location {
-            Location::Files(files) => files.path(place).display().to_string(),
+            Location::Files(files) => files.file(place).path().display().to_string(),
             Location::Secrets(secrets) => format!("Secret {}", secrets.name(place)),
         }
     }
@@ -471,6 +506,33 @@ mod tests {
     use crate::acme::record::Record;
     use crate::acme::subject::Wanted;
     use crate::acme::testing::{CA, subject};
+
+    #[tokio::test]
+    async fn a_deleted_file_is_written_back_and_an_empty_one_is_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            state_dir: Some(folder.path().into()),
+            ..Settings::default()
+        };
+        let storage = Storage::new(&settings, None).unwrap();
+        let add_account = |main: &mut Document| {
+            main.accounts
+                .insert(CA.into(), "key".to_owned().into())
+                .is_none()
+        };
+        storage.update(Place::Main, add_account).await.unwrap();
+        let file = folder.path().join("acme/state");
+        let stored = std::fs::read(&file).unwrap();
+
+        std::fs::write(&file, "").unwrap();
+        storage.load().await;
+        assert!(storage.fault().unwrap().contains("is damaged"));
+
+        std::fs::remove_dir_all(folder.path().join("acme")).unwrap();
+        storage.load().await;
+        assert_eq!(storage.fault(), None);
+        assert_eq!(std::fs::read(&file).unwrap(), stored);
+    }
 
     #[tokio::test]
     async fn another_process_finds_names_in_shards_and_requests_their_renewal() {

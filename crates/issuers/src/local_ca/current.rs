@@ -40,18 +40,7 @@ impl CurrentCa {
 
     /// Reads the CA again. Returns whether the problem changed.
     pub fn refresh(&mut self) -> bool {
-        let folder = state_files::folder(self.state_dir.as_deref());
-        // Clients still trust the root of a working CA whose files were deleted, and would not
-        // trust a new one.
-        let is_working = self.ca.is_some() && self.problem.is_none();
-        if is_working && folder.as_ref().is_ok_and(|folder| !LocalCa::exists(folder)) {
-            return false;
-        }
-
-        let opened = folder
-            .map_err(anyhow::Error::from)
-            .and_then(|folder| LocalCa::open(&folder));
-        let problem = match opened {
+        let problem = match self.reopen() {
             Ok(ca) => {
                 self.ca = Some(ca);
                 None
@@ -62,6 +51,14 @@ impl CurrentCa {
         let is_changed = problem != self.problem;
         self.problem = problem;
         is_changed
+    }
+
+    fn reopen(&self) -> anyhow::Result<LocalCa> {
+        let state_dir = state_files::folder(self.state_dir.as_deref())?;
+        if let Some(ca) = &self.ca {
+            ca.write_back(&state_dir)?;
+        }
+        LocalCa::open(&state_dir)
     }
 
     /// Whether a host with the certificate `pair` needs a new one at `now`, and can get it.
@@ -123,7 +120,9 @@ mod tests {
             !current.is_due(Some(&pair), now()),
             "the deleted CA stays in use"
         );
+        assert!(LocalCa::exists(state.path()), "and is written back");
 
+        fs::remove_dir_all(state.path().join(FOLDER)).unwrap();
         LocalCa::open(state.path()).unwrap();
         current.refresh();
         assert!(

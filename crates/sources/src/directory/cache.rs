@@ -2,36 +2,44 @@
 //! unreadable.
 //!
 //! The name of an entry has digests of the manifest's path and of its text, so a start only reads
-//! the entries of manifests that have changed. An entry has the path in its first line, and then
-//! the objects as JSON, without Secrets, kinds that are not read, and comments. A thread writes the
-//! entries, so a change never waits for the disk.
+//! the entries of manifests that have changed. An entry has the path in its first line, a
+//! checksum as a YAML comment in its second, and then the objects as JSON, without Secrets, kinds
+//! that are not read, and comments. A thread writes the entries, so a change never waits for the
+//! disk.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
-use std::io::{self, Read};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
-use std::{fs, iter, mem};
+use std::time::Instant;
+use std::{fs, io, iter, mem};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, Loaded, REPAIR_INTERVAL, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_store::manifest::documents;
 use portcullis_store::objects::{Element, Kind, ReadyPolicy};
 
+use super::roots::Roots;
 use crate::LastGood;
 
 /// In bytes. An entry can be larger than its manifest, because aliases are expanded.
 const MAX_SIZE: u64 = 64 << 20;
+/// The entries that one repair reads. A larger cache takes several repairs.
+const CHECKED_AT_ONCE: usize = 256;
+/// The start of the second line of an entry. Earlier releases wrote no such line.
+const CHECKSUM: &str = "# checksum ";
 
 type Digest = u128;
 /// The digest of the text, by the digest of the path.
 type Index = HashMap<Digest, Digest>;
-/// Without a text, the entry is deleted.
-type Update = (Digest, Option<(Arc<PathBuf>, Arc<SecretText>)>);
+/// The path and the text of a valid manifest.
+type Manifest = (Arc<PathBuf>, Arc<SecretText>);
+/// Without a manifest, the entry is deleted.
+type Update = (Digest, Option<Manifest>);
 
 /// The folder with the entries, and the thread that writes them.
 pub struct ManifestCache {
@@ -44,12 +52,15 @@ pub struct ManifestCache {
 impl ManifestCache {
     /// Lists the entries of earlier runs, and starts the writer. If that fails, they are only read.
     pub fn open(folder: PathBuf) -> Self {
+        state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".staged-"));
         let unclaimed = read_index(&folder);
         let (sender, updates) = mpsc::channel();
         let writer = Writer {
             folder: folder.clone(),
             index: unclaimed.clone(),
-            has_failed: false,
+            manifests: BTreeMap::new(),
+            unwritten: BTreeSet::new(),
+            next_checked: 0,
         };
 
         let thread = thread::Builder::new()
@@ -58,7 +69,7 @@ impl ManifestCache {
         let writer = match thread {
             Ok(thread) => Some((sender, thread)),
             Err(error) => {
-                report(&folder, &error);
+                tracing::warn!(folder = %folder.display(), %error, "cannot store the last good manifests");
                 None
             }
         };
@@ -80,23 +91,41 @@ impl ManifestCache {
         if current.is_some_and(|text| digest_of(text.as_bytes()) == version) {
             return None;
         }
-        read_entry(&entry(&self.folder, key, version)).map(|(_, text)| text)
+
+        match read_entry(&entry(&self.folder, key, version)) {
+            Loaded::Whole((_, text)) => Some(text),
+            Loaded::Absent => None,
+            // A part of an entry could have a route without the object that guards its paths.
+            Loaded::Damaged(error) => {
+                tracing::warn!(file = %path.display(), %error, "the stored last good version of a manifest is not used");
+                None
+            }
+        }
     }
 
-    /// Returns the remaining entries of manifests in the `unreadable` folders, and deletes all
-    /// others.
-    pub fn claim_rest(&mut self, unreadable: &[&PathBuf]) -> Vec<LastGood> {
+    /// Returns the remaining entries of manifests in the `unreadable` folders. Deletes all others,
+    /// except those of another gateway.
+    pub fn claim_rest(&mut self, roots: &Roots, unreadable: &[&PathBuf]) -> Vec<LastGood> {
         let mut kept = Vec::new();
         for (key, version) in mem::take(&mut self.unclaimed) {
-            if !unreadable.is_empty()
-                && let Some((path, text)) = read_entry(&entry(&self.folder, key, version))
-                && unreadable.iter().any(|folder| path.starts_with(folder))
-            {
+            let Some((path, text)) = read_entry(&entry(&self.folder, key, version)).whole() else {
+                self.send((key, None));
+                continue;
+            };
+
+            if unreadable.iter().any(|folder| path.starts_with(folder)) {
                 kept.push(LastGood {
                     path,
                     text: Arc::new(text.into()),
                 });
-            } else {
+                continue;
+            }
+
+            // A gateway that shares the state directory may be stopped, so only its manifest shows
+            // whether it still needs the entry.
+            let is_of_another_gateway =
+                roots.containing(&path).is_none() && path.try_exists().unwrap_or(true);
+            if !is_of_another_gateway {
                 self.send((key, None));
             }
         }
@@ -129,66 +158,137 @@ impl Drop for ManifestCache {
 struct Writer {
     folder: PathBuf,
     index: Index,
-    /// The last write has failed, and that was logged.
-    has_failed: bool,
+    /// The valid manifests of this run. Their texts are shared with the tree.
+    manifests: BTreeMap<Digest, Manifest>,
+    /// Manifests whose entry could not be written, or is lost.
+    unwritten: BTreeSet<Digest>,
+    /// The position in `manifests` at which the next repair starts.
+    next_checked: usize,
 }
 
 impl Writer {
-    /// Of the updates that wait for one manifest, only the newest is written.
     fn run(mut self, updates: &mpsc::Receiver<Update>) {
-        while let Ok(first) = updates.recv() {
-            let newest: HashMap<_, _> = iter::once(first).chain(updates.try_iter()).collect();
-            for update in newest {
-                self.apply(update);
+        let mut next_repair = Instant::now() + REPAIR_INTERVAL;
+        loop {
+            match updates.recv_timeout(next_repair.saturating_duration_since(Instant::now())) {
+                Ok(first) => {
+                    // Of the updates that wait for one manifest, only the newest is written.
+                    let newest: HashMap<_, _> =
+                        iter::once(first).chain(updates.try_iter()).collect();
+                    for update in newest {
+                        self.apply(update);
+                    }
+                }
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+            }
+
+            if Instant::now() >= next_repair {
+                self.repair();
+                next_repair = Instant::now() + REPAIR_INTERVAL;
             }
         }
     }
 
-    /// Replaces or deletes the entry of one manifest. Of consecutive failures, the first is logged.
+    /// Replaces or deletes the entry of one manifest.
     fn apply(&mut self, (key, manifest): Update) {
-        let version = manifest
-            .as_ref()
-            .map(|(_, text)| digest_of(text.as_bytes()));
-        if self.index.get(&key) == version.as_ref() {
-            return;
-        }
-
-        let outdated = self.index.remove(&key);
-        if let (Some((path, text)), Some(version)) = (manifest, version) {
-            let written = self.write(&entry(&self.folder, key, version), &path, &text);
-            match &written {
-                Ok(()) => _ = self.index.insert(key, version),
-                Err(error) if !self.has_failed => report(&self.folder, error),
-                Err(_) => {}
+        let outdated = if let Some(manifest) = manifest {
+            let version = digest_of(manifest.1.as_bytes());
+            self.manifests.insert(key, manifest);
+            let previous = self.index.insert(key, version);
+            if previous == Some(version) {
+                return;
             }
-            self.has_failed = written.is_err();
-        }
+            self.write(key);
+            previous
+        } else {
+            self.manifests.remove(&key);
+            self.unwritten.remove(&key);
+            self.index.remove(&key)
+        };
 
         // The old entry is deleted even after a failure, because it can have objects that were
         // removed.
         if let Some(outdated) = outdated {
-            let _ = fs::remove_file(entry(&self.folder, key, outdated));
+            let _ = entry(&self.folder, key, outdated).remove();
         }
     }
 
-    /// Does not sync: an entry that a power failure damages counts as missing.
-    fn write(&self, entry: &Path, path: &Path, text: &str) -> io::Result<()> {
-        let mut content = serde_json::to_vec(&path.to_string_lossy())?;
-        for mut document in documents(text).filter_map(|document| document.content.ok()) {
-            let written = write_objects(&mut document, None, &mut content);
-            document.wipe();
-            written?;
-        }
+    /// Checks some entries, and writes those that are lost or whose write has failed.
+    fn repair(&mut self) {
+        let is_lost = |key: &&Digest| {
+            let entry = self.entry_of(**key);
+            entry.is_some_and(|entry| read_entry(&entry).whole().is_none())
+        };
 
-        state_files::create_folder(&self.folder)?;
-        let staged = self.folder.join(format!("{STAGED}{}", std::process::id()));
-        let _ = fs::remove_file(&staged);
-        state_files::stage_unsynced_at(&staged, 0o600, &content)?.persist(entry)?;
-        Ok(())
+        let start = if self.next_checked < self.manifests.len() {
+            self.next_checked
+        } else {
+            0
+        };
+        let mut sample = self.manifests.keys().skip(start).take(CHECKED_AT_ONCE);
+        if sample.any(|key| !self.unwritten.contains(key) && is_lost(&key)) {
+            self.unwritten = self.manifests.keys().filter(is_lost).copied().collect();
+        }
+        self.next_checked = start + CHECKED_AT_ONCE;
+
+        // After one failure the others would fail too, each after parsing its manifest.
+        while let Some(&key) = self.unwritten.first()
+            && self.write(key)
+        {}
+    }
+
+    /// Writes the entry of a manifest, and returns whether that worked. The file reports a failure.
+    fn write(&mut self, key: Digest) -> bool {
+        self.unwritten.remove(&key);
+        let (Some((path, text)), Some(entry)) = (self.manifests.get(&key), self.entry_of(key))
+        else {
+            return true;
+        };
+
+        let is_written = encode(path, text).is_ok_and(|content| entry.write(&content).is_ok());
+        if !is_written {
+            self.unwritten.insert(key);
+        }
+        is_written
+    }
+
+    fn entry_of(&self, key: Digest) -> Option<StateFile> {
+        Some(entry(&self.folder, key, *self.index.get(&key)?))
     }
 }
 
-const STAGED: &str = ".staged-";
+fn encode(path: &Path, text: &str) -> io::Result<Vec<u8>> {
+    let mut objects = Vec::new();
+    for mut document in documents(text).filter_map(|document| document.content.ok()) {
+        let written = write_objects(&mut document, None, &mut objects);
+        document.wipe();
+        written?;
+    }
+
+    let path = serde_json::to_string(&path.to_string_lossy())?;
+    let checksum = digest_of(&objects);
+    let mut content = format!("{path}\n{CHECKSUM}{checksum:032x}").into_bytes();
+    content.extend(objects);
+    Ok(content)
+}
+
+fn decode(content: &[u8]) -> Option<(PathBuf, String)> {
+    let content = str::from_utf8(content).ok()?;
+    let (path, mut objects) = content.split_once('\n')?;
+
+    if let Some(rest) = objects.strip_prefix(CHECKSUM) {
+        let (checksum, checked) = rest.split_at_checked(32)?;
+        if Digest::from_str_radix(checksum, 16).ok()? != digest_of(checked.as_bytes()) {
+            return None;
+        }
+        objects = checked;
+    } else if !objects.starts_with("---\n") {
+        // This is no entry of an earlier release either.
+        return None;
+    }
+    Some((serde_json::from_str(path).ok()?, objects.into()))
+}
 
 /// Appends one line for each object. `list` is the `apiVersion` and the `kind` of items without
 /// their own.
@@ -247,10 +347,6 @@ fn is_cached(api_version: &str, kind: &str) -> bool {
     is_read || (api_version, kind) == ("v1", "Endpoints")
 }
 
-fn report(folder: &Path, error: &io::Error) {
-    tracing::warn!(folder = %folder.display(), %error, "cannot store the last good manifests");
-}
-
 fn digest_of(bytes: &[u8]) -> Digest {
     digest(&SHA256, bytes)
         .as_ref()
@@ -262,8 +358,11 @@ fn key_of(path: &Path) -> Digest {
     digest_of(path.as_os_str().as_encoded_bytes())
 }
 
-fn entry(folder: &Path, key: Digest, version: Digest) -> PathBuf {
-    folder.join(format!("{key:032x}-{version:032x}"))
+/// Entries are not synced, because the checksum reveals what a power failure has damaged.
+fn entry(folder: &Path, key: Digest, version: Digest) -> StateFile {
+    StateFile::in_store(folder, format!("{key:032x}-{version:032x}"))
+        .unsynced()
+        .at_most(MAX_SIZE)
 }
 
 /// Builds the index from the file names, which have the form `KEY-VERSION` in hexadecimal.
@@ -284,25 +383,19 @@ fn read_index(folder: &Path) -> Index {
             let mut both = [other, version];
             both.sort_by_key(|version| {
                 entry(folder, key, *version)
+                    .path()
                     .metadata()
                     .and_then(|metadata| metadata.modified())
                     .ok()
             });
             let [older, newer] = both;
-            let _ = fs::remove_file(entry(folder, key, older));
+            let _ = entry(folder, key, older).remove();
             index.insert(key, newer);
         }
     }
     index
 }
 
-fn read_entry(entry: &Path) -> Option<(PathBuf, String)> {
-    let mut content = String::new();
-    fs::File::open(entry)
-        .ok()?
-        .take(MAX_SIZE)
-        .read_to_string(&mut content)
-        .ok()?;
-    let (path, text) = content.split_once('\n')?;
-    Some((serde_json::from_str(path).ok()?, text.into()))
+fn read_entry(entry: &StateFile) -> Loaded<(PathBuf, String)> {
+    entry.load(|content| decode(&content))
 }

@@ -1,3 +1,4 @@
+use std::fs::File;
 use std::time::SystemTime;
 
 use super::*;
@@ -39,7 +40,7 @@ impl Fixture {
     }
 
     fn file(&self) -> PathBuf {
-        self.cache.path(&self.id, STAPLE)
+        self.cache.file(&self.id, STAPLE).path().to_owned()
     }
 
     /// Puts `bytes` where the staple would be.
@@ -106,6 +107,26 @@ fn an_unwritable_folder_is_an_error() {
     assert!(fixture.cache.save(&fixture.id, &fixture.staple).is_err());
     assert_eq!(fixture.load(NOW), None);
     fixture.cache.sweep(NOW);
+}
+
+#[test]
+fn a_repair_repeats_a_failed_write_and_restores_a_withdrawal() {
+    let fixture = Fixture::new();
+    let Fixture { cache, id, .. } = &fixture;
+    fs::write(&cache.dir, "a file where the folder should be").unwrap();
+    assert!(cache.save(id, &fixture.staple).is_err());
+    fs::remove_file(&cache.dir).unwrap();
+    cache.repair();
+    assert_eq!(fixture.load(NOW), Some(fixture.staple.clone()));
+
+    cache.withdraw(id, b"revoked").unwrap();
+    fs::remove_dir_all(&cache.dir).unwrap();
+    cache.repair();
+    assert_eq!(
+        *cache.file(id, WITHDRAWN).read().whole().unwrap(),
+        b"revoked"
+    );
+    assert_eq!(fixture.load(NOW), None);
 }
 
 #[test]

@@ -1,20 +1,20 @@
 //! What the gate knows from earlier versions of objects: the certificates that stay in use, its
 //! warnings, and the intermediates that completed chains.
 //!
-//! The next generation gets all of it. `<state-dir>/held-certificates.json` has it for the next
+//! The next generation gets all of it. The [`HoldFile`] has it for the next
 //! start, but a private key only while that holds back another certificate.
 
+pub(crate) mod hold_file;
+
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fs, io};
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
+use portcullis_base::pem;
 use portcullis_base::text::SecretText;
-use portcullis_base::{pem, state_files};
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
@@ -24,9 +24,9 @@ use portcullis_settings::choices::Source;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
-const FILE: &str = "held-certificates.json";
+use self::hold_file::HoldFile;
+use crate::app::inputs::state_dir::Author;
 
 /// The part of the gate's knowledge that cannot be computed again from the current objects.
 #[derive(Default)]
@@ -109,12 +109,10 @@ pub(crate) struct SavedMemory {
     intermediates: Vec<(String, String)>,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct File {
-    held: Vec<SavedBinding>,
-    #[serde(flatten)]
-    memory: SavedMemory,
+impl SavedMemory {
+    pub fn is_empty(&self) -> bool {
+        self.doubts.is_empty() && self.intermediates.is_empty()
+    }
 }
 
 /// The certificates that were restored, so that their hosts share one copy.
@@ -353,47 +351,37 @@ impl GateState {
     /// Reads what the last run has stored.
     pub fn load(settings: &Settings) -> Self {
         let mut state = Self::default();
-        let Some(path) = path(settings) else {
-            return state;
-        };
-        if !settings.keep_objects {
-            return state;
-        }
-
-        match read(&path) {
-            Ok(File { held, memory }) => {
-                let mut restored = Restored::default();
-                for saved in held {
-                    state.restore(saved, &mut restored);
-                }
-                state.restore_memory(memory);
-                state.is_from_file = true;
+        if settings.keep_objects
+            && let Some(file) = HoldFile::load(settings)
+        {
+            let mut restored = Restored::default();
+            for saved in file.held {
+                state.restore(saved, &mut restored);
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot read the held certificates")
-            }
+            state.restore_memory(file.memory);
+            state.is_from_file = true;
         }
         state
     }
 
     /// Writes or deletes the file if the state has changed.
     pub fn store(&mut self, settings: &Settings) {
-        if self.is_stored {
-            return;
+        if !std::mem::replace(&mut self.is_stored, true) {
+            self.write(&self.file(settings), settings);
         }
-        self.is_stored = true;
+    }
 
-        let Some(path) = path(settings) else { return };
-        let file = if settings.keep_objects {
-            self.file()
-        } else {
-            File::default()
-        };
-        self.store_error = None;
-        if let Err(error) = write(&path, &file) {
-            tracing::warn!(path = %path.display(), %error, "cannot store the held certificates: a stop ends their holds");
-            self.store_error = Some(format!("cannot write {}: {error}", path.display()));
+    /// Repeats a failed write, and writes the file back if it is deleted or damaged.
+    pub fn repair(&mut self, settings: &Settings) {
+        let file = self.file(settings);
+        if !file.is_empty() || self.store_error.is_some() {
+            self.write(&file, settings);
+        }
+    }
+
+    fn write(&mut self, file: &HoldFile, settings: &Settings) {
+        if let Some(state_dir) = &settings.state_dir {
+            self.store_error = file.store(state_dir, settings).err();
         }
     }
 
@@ -402,7 +390,11 @@ impl GateState {
     }
 
     /// The part of the state that outlasts a stop: the held certificates and the gate's memory.
-    fn file(&self) -> File {
+    fn file(&self, settings: &Settings) -> HoldFile {
+        if !settings.keep_objects {
+            return HoldFile::default();
+        }
+
         let mut held: Vec<_> = self
             .places()
             .filter(|(_, binding)| binding.hold.is_some())
@@ -423,7 +415,8 @@ impl GateState {
             previous = Some(pair.digest);
         }
 
-        File {
+        HoldFile {
+            author: Author::of(settings),
             held: entries,
             memory: self.memory(),
         }
@@ -493,39 +486,4 @@ fn saved(place: Place, binding: &Binding, pem: SecretText) -> Option<SavedBindin
         was_listed: binding.was_listed,
         secret_created: binding.certificate.secret_created,
     })
-}
-
-fn path(settings: &Settings) -> Option<PathBuf> {
-    settings.state_dir.as_ref().map(|folder| folder.join(FILE))
-}
-
-fn read(path: &Path) -> io::Result<File> {
-    let text = Zeroizing::new(fs::read(path)?);
-    // The error of the parser could quote a key.
-    serde_json::from_slice(&text).map_err(|_| io::ErrorKind::InvalidData.into())
-}
-
-/// Replaces the file atomically, or deletes it if there is nothing to store.
-fn write(path: &Path, file: &File) -> io::Result<()> {
-    // A crash can have left this file.
-    let draft = path.with_extension("new");
-    remove(&draft)?;
-
-    if file.held.is_empty() && file.memory.doubts.is_empty() && file.memory.intermediates.is_empty()
-    {
-        return remove(path);
-    }
-
-    let text = Zeroizing::new(serde_json::to_vec(file)?);
-    state_files::stage_at(&draft, 0o600, &text)?.persist(path)?;
-    Ok(())
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    // On a read-only file system, even the removal of a missing file fails.
-    if path.exists() {
-        fs::remove_file(path)
-    } else {
-        Ok(())
-    }
 }

@@ -4,19 +4,22 @@
 //! through the supervisor.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fs, io};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::{BASE64, HEXLOWER};
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, Loaded, StateFile};
 use portcullis_settings::Settings;
 use portcullis_store::list_downloads::{Download, ListKey};
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Event, Store};
 use portcullis_tls::path::RevocationList;
 use serde::{Deserialize, Serialize};
+
+use crate::app::file_version::FileVersion;
+use crate::app::inputs::state_dir::Author;
 
 const FOLDER: &str = "revocation-lists";
 /// Bytes of lists in the message to the supervisor, which has a limit.
@@ -27,7 +30,8 @@ pub(crate) struct KeptLists(BTreeMap<ListKey, Kept>);
 
 struct Kept {
     list: Arc<RevocationList>,
-    is_stored: bool,
+    /// The version of its file when that was last seen whole. `None` if the list is not stored.
+    stored: Option<FileVersion>,
 }
 
 /// The meaning of a field must never change, because other versions read it.
@@ -41,37 +45,47 @@ pub(crate) struct SavedList {
     der: String,
 }
 
+/// The content of a file.
+#[derive(Serialize, Deserialize)]
+struct ListFile {
+    #[serde(flatten)]
+    list: SavedList,
+    #[serde(default)]
+    author: Author,
+}
+
 impl KeptLists {
     /// Adds the lists in the state directory, except those that the previous generation passed on.
     pub fn load(&mut self, settings: &Settings) {
-        let Some(Ok(files)) = folder(settings).map(fs::read_dir) else {
+        let Some(folder) = folder(settings) else {
             return;
         };
+        state_files::remove_abandoned_drafts(&folder, |name| name.ends_with(".new"));
 
-        for file in files.flatten() {
+        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+            let file = StateFile::in_store(&folder, entry.file_name());
             let path = file.path();
             if path.extension().is_none_or(|extension| extension != "json") {
                 continue;
             }
 
-            let Some((key, list)) = read(&path) else {
-                tracing::warn!(path = %path.display(), "cannot read a stored revocation list");
-                continue;
-            };
-            self.0.entry(key).or_insert(Kept {
-                list,
-                is_stored: true,
-            });
+            match read(&file) {
+                Loaded::Whole((key, list)) => {
+                    let stored = FileVersion::of(path);
+                    self.0.entry(key).or_insert(Kept { list, stored });
+                }
+                Loaded::Damaged(error) => {
+                    tracing::warn!(path = %path.display(), %error, "cannot read a stored revocation list");
+                }
+                Loaded::Absent => {}
+            }
         }
     }
 
     /// Adds a list that the previous generation could not store.
     pub fn restore(&mut self, saved: SavedList) {
         if let Some((key, list)) = decode(saved) {
-            self.0.entry(key).or_insert(Kept {
-                list,
-                is_stored: false,
-            });
+            self.0.entry(key).or_insert(Kept { list, stored: None });
         }
     }
 
@@ -100,27 +114,40 @@ impl KeptLists {
             return false;
         }
 
-        let mut is_stored = false;
-        if let Some(folder) = folder(settings) {
-            match write(&folder, key, list.map(|list| saved(key, list))) {
-                Ok(()) => is_stored = true,
-                Err(error) => {
-                    tracing::warn!(path = %folder.display(), %error, "cannot store a revocation list");
-                }
-            }
-        }
-
-        let before = match list {
-            Some(list) => self.0.insert(
-                key.clone(),
-                Kept {
-                    list: list.clone(),
-                    is_stored,
-                },
-            ),
-            None => self.0.remove(key),
+        let Some(list) = list else {
+            remove(key, settings);
+            return self.0.remove(key).is_some_and(|kept| kept.stored.is_none());
         };
-        !is_stored || before.is_some_and(|kept| !kept.is_stored)
+
+        let stored = write(key, list, settings);
+        let list = list.clone();
+        let before = self.0.insert(key.clone(), Kept { list, stored });
+        stored.is_none() || before.is_some_and(|kept| kept.stored.is_none())
+    }
+
+    /// Repeats failed writes, and writes back the lists whose file is lost. Returns the same as
+    /// [`set`](Self::set).
+    pub fn repair(&mut self, settings: &Settings) -> bool {
+        let mut has_changed = false;
+        for (key, kept) in &mut self.0 {
+            let Some(file) = file(key, settings) else {
+                return false;
+            };
+            let version = FileVersion::of(file.path());
+            let was_stored = kept.stored.is_some();
+            if was_stored && version == kept.stored {
+                continue;
+            }
+
+            // Another gateway may have stored a newer list.
+            kept.stored = if was_stored && read(&file).whole().is_some() {
+                version
+            } else {
+                write(key, &kept.list, settings)
+            };
+            has_changed |= was_stored != kept.stored.is_some();
+        }
+        has_changed
     }
 
     /// The lists that must pass through the supervisor: the smallest first, as far as they fit.
@@ -128,7 +155,7 @@ impl KeptLists {
         let mut all: Vec<_> = self
             .0
             .iter()
-            .filter(|(_, kept)| !kept.is_stored)
+            .filter(|(_, kept)| kept.stored.is_none())
             .map(|(key, kept)| (key, &kept.list))
             .collect();
         all.sort_by_key(|(_, list)| list.der().len());
@@ -140,9 +167,8 @@ impl KeptLists {
     }
 }
 
-fn read(path: &Path) -> Option<(ListKey, Arc<RevocationList>)> {
-    let text = fs::read(path).ok()?;
-    decode(serde_json::from_slice(&text).ok()?)
+fn read(file: &StateFile) -> Loaded<(ListKey, Arc<RevocationList>)> {
+    file.load(|text| decode(serde_json::from_slice(&text).ok()?))
 }
 
 fn decode(saved: SavedList) -> Option<(ListKey, Arc<RevocationList>)> {
@@ -154,6 +180,7 @@ fn decode(saved: SavedList) -> Option<(ListKey, Arc<RevocationList>)> {
     let list = RevocationList::parse(&der)?;
     Some(((object, saved.url.into()), list.into()))
 }
+
 fn saved(((kind, name), url): &ListKey, list: &RevocationList) -> SavedList {
     SavedList {
         kind: kind.as_str().into(),
@@ -171,24 +198,36 @@ fn folder(settings: &Settings) -> Option<PathBuf> {
         .map(|folder| folder.join(FOLDER))
 }
 
-fn write(folder: &Path, ((kind, name), url): &ListKey, list: Option<SavedList>) -> io::Result<()> {
+fn file(((kind, name), url): &ListKey, settings: &Settings) -> Option<StateFile> {
     let id = digest(&SHA256, format!("{kind} {name} {url}").as_bytes());
-    let path = folder
-        .join(HEXLOWER.encode(id.as_ref()))
-        .with_extension("json");
+    let name = format!("{}.json", HEXLOWER.encode(id.as_ref()));
+    Some(StateFile::in_store(&folder(settings)?, name))
+}
 
-    // A crash can leave this file.
-    let draft = path.with_extension("new");
-    let _ = fs::remove_file(&draft);
-
-    let Some(list) = list else {
-        return if path.exists() {
-            fs::remove_file(path)
-        } else {
-            Ok(())
-        };
+/// Returns the version of the file, or `None` if it is not written. The file reports a failure.
+fn write(key: &ListKey, list: &RevocationList, settings: &Settings) -> Option<FileVersion> {
+    let file = file(key, settings)?;
+    let content = ListFile {
+        list: saved(key, list),
+        author: Author::of(settings),
     };
-    state_files::create_folder(folder)?;
-    state_files::stage_at(&draft, 0o600, &serde_json::to_vec(&list)?)?.persist(path)?;
-    Ok(())
+    file.write(&serde_json::to_vec(&content).ok()?).ok()?;
+    FileVersion::of(file.path())
+}
+
+fn remove(key: &ListKey, settings: &Settings) {
+    let Some(file) = file(key, settings) else {
+        return;
+    };
+
+    // A start loads the lists of all gateways that share the folder, and then drops the unused ones.
+    let content = file.load(|text| serde_json::from_slice::<ListFile>(&text).ok());
+    if content
+        .whole()
+        .is_some_and(|content| content.author.is_another_gateway(settings))
+    {
+        return;
+    }
+    // After a failure, the next start drops the list again.
+    let _ = file.remove();
 }

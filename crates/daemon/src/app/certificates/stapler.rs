@@ -133,6 +133,13 @@ impl Stapler {
             .collect()
     }
 
+    /// Repairs the cache on disk, in the background.
+    pub fn repair_cache(&self) {
+        if let Some(cache) = self.cache.clone() {
+            tokio::task::spawn_blocking(move || cache.repair());
+        }
+    }
+
     /// Combines what the cache on disk and the previous generation know about a certificate.
     fn known_status(&self, certificate: &ServedCertificate, now: Timestamp) -> Option<OcspStatus> {
         let request = staple_request(certificate)?;

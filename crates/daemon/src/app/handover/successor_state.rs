@@ -258,6 +258,14 @@ impl SuccessorState {
         has_changed
     }
 
+    /// Repeats failed writes to the state directory, and writes back the files that are lost.
+    pub fn repair(&mut self, settings: &Settings) {
+        self.gate.repair(settings);
+        if self.lists.repair(settings) {
+            self.is_sent = false;
+        }
+    }
+
     /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next
     /// change.
     pub fn send(&mut self, link: &Link, settings: &Settings) {

@@ -1,17 +1,17 @@
 //! Reads the MaxMind databases that the settings name, and again when their files change.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 use std::{fs, io};
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, StateFile};
 use portcullis_net::memory;
 use portcullis_settings::Settings;
 use portcullis_snippets::geoip::Database;
+
+use crate::app::file_version::FileVersion;
 
 /// The folder in the state directory with copies of the last good databases.
 const COPIES: &str = "last-good-geoip";
@@ -27,25 +27,8 @@ struct Loaded {
     /// The last good contents, with their size in bytes.
     database: Option<(Arc<Database>, u64)>,
     error: Option<String>,
-}
-
-/// Changes when a file is written or replaced.
-#[derive(Clone, Copy, PartialEq)]
-struct FileVersion {
-    modified: SystemTime,
-    size: u64,
-    inode: u64,
-}
-
-impl FileVersion {
-    fn of(path: &Path) -> Option<Self> {
-        let metadata = fs::metadata(path).ok()?;
-        Some(Self {
-            modified: metadata.modified().ok()?,
-            size: metadata.len(),
-            inode: metadata.ino(),
-        })
-    }
+    /// The version of the copy in the state directory, if that has these contents.
+    copied: Option<FileVersion>,
 }
 
 impl GeoFiles {
@@ -74,8 +57,8 @@ impl GeoFiles {
                 .sum();
 
             let name = file.path.to_string_lossy().replace('/', "_");
-            let copy = state_dir.map(|folder| folder.join(COPIES).join(name));
-            loaded.refresh(&file.path, copy.as_deref(), limit.saturating_sub(used));
+            let copy = state_dir.map(|folder| StateFile::in_store(&folder.join(COPIES), name));
+            loaded.refresh(&file.path, copy.as_ref(), limit.saturating_sub(used));
 
             file.contents.store(
                 loaded
@@ -83,6 +66,11 @@ impl GeoFiles {
                     .as_ref()
                     .map(|(database, _)| database.clone()),
             );
+
+            // This follows the release of the previous database, whose room it needs.
+            if let Some(copy) = &copy {
+                loaded.keep_copy(&file.path, copy);
+            }
             self.0.insert(file.path.clone(), loaded);
         }
 
@@ -114,17 +102,18 @@ impl GeoFiles {
 impl Loaded {
     /// Reads `path` again if it has changed. After an error the last good database stays in use:
     /// the one in memory, or else the `copy` that an earlier process stored. `room` is in bytes.
-    fn refresh(&mut self, path: &Path, copy: Option<&Path>, room: u64) {
+    fn refresh(&mut self, path: &Path, copy: Option<&StateFile>, room: u64) {
         let version = FileVersion::of(path);
         if version.is_some() && version == self.version {
             return;
         }
         self.version = version;
 
-        match read(path, copy, room) {
+        match read(path, room) {
             Ok(database) => {
                 self.database = Some(database);
                 self.error = None;
+                self.copied = None;
             }
             Err(error) => {
                 // A lack of room or permissions can end without a change of the file.
@@ -136,15 +125,37 @@ impl Loaded {
                 if self.database.is_none()
                     && let Some(copy) = copy
                 {
-                    self.database = read(copy, None, room).ok();
+                    self.database = read(copy.path(), room).ok();
                 }
             }
         }
     }
+
+    /// Copies the valid file at `path`, and again after a failure or the loss of the copy.
+    fn keep_copy(&mut self, path: &Path, copy: &StateFile) {
+        let is_copied = self.copied.is_some() && self.copied == FileVersion::of(copy.path());
+        if is_copied || self.error.is_some() {
+            return;
+        }
+
+        // The parser has taken the bytes, so they are read again. A newer version may be invalid.
+        let Ok(bytes) = fs::read(path) else { return };
+        if FileVersion::of(path) != self.version {
+            return;
+        }
+
+        if let Some(folder) = copy.path().parent() {
+            state_files::remove_abandoned_drafts(folder, |name| name.starts_with(".tmp"));
+        }
+        // The file reports a failure.
+        if copy.ensure(&bytes).is_ok() {
+            self.copied = FileVersion::of(copy.path());
+        }
+    }
 }
 
-/// Reads a database of at most `room` bytes, and stores it at `copy` if it is valid.
-fn read(path: &Path, copy: Option<&Path>, room: u64) -> io::Result<(Arc<Database>, u64)> {
+/// Reads a database of at most `room` bytes.
+fn read(path: &Path, room: u64) -> io::Result<(Arc<Database>, u64)> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is no file"));
@@ -155,18 +166,7 @@ fn read(path: &Path, copy: Option<&Path>, room: u64) -> io::Result<(Arc<Database
         ));
     }
 
-    // The parser takes the bytes, so the copy is staged first, and kept only if they are valid.
-    let bytes = fs::read(path)?;
-    let staged = copy
-        .and_then(Path::parent)
-        .map(|folder| state_files::stage(folder, &bytes));
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
-    let database = Database::parse(bytes, path).map_err(invalid)?;
-
-    if let (Some(staged), Some(copy)) = (staged, copy)
-        && let Err(error) = staged.and_then(|staged| Ok(staged.persist(copy)?))
-    {
-        tracing::warn!(path = %copy.display(), %error, "cannot store a copy of a database");
-    }
+    let database = Database::parse(fs::read(path)?, path).map_err(invalid)?;
     Ok((Arc::new(database), metadata.len()))
 }

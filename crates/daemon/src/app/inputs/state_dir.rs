@@ -7,9 +7,37 @@ use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_sources::kubernetes::delete_cache;
 use rustix::fs::{Access, access};
+use serde::{Deserialize, Serialize};
 
 const OBJECT_CACHE: &str = "objects";
 const MANIFEST_CACHE: &str = "last-good-manifests";
+
+/// The gateway that has written a file, named by its first folder of manifests. It is empty for a
+/// cluster, and in the files of earlier releases.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Author(String);
+
+impl Author {
+    pub fn of(settings: &Settings) -> Self {
+        let Some(folder) = settings.manifests.first() else {
+            return Self::default();
+        };
+        let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.clone());
+        // This removes a slash at the end.
+        let folder: PathBuf = folder.components().collect();
+        Self(folder.to_string_lossy().into_owned())
+    }
+
+    /// Whether the file must be left alone. Its gateway may be stopped, so only its manifests show
+    /// that it still exists.
+    pub fn is_another_gateway(&self, settings: &Settings) -> bool {
+        *self != Self::of(settings) && Path::new(&self.0).try_exists().unwrap_or(true)
+    }
+
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}
 
 /// Creates the state directory. The gateway also works without one.
 pub(crate) fn create(settings: &Settings) {

@@ -72,6 +72,7 @@ impl Control {
         found.extend(self.workers.limit_server_outage());
         found.extend(inputs.zone.diagnostic(settings));
         found.extend(inputs.geo_files.diagnostics());
+        found.extend(self.reporting.failed_writes());
         found.extend(self.ports.diagnostics(settings));
         if let Some(cluster) = &self.cluster {
             found.extend(cluster.outbox.diagnostics());

@@ -1,14 +1,14 @@
 //! The documents in a folder, which several gateways can share.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, Loaded, StateFile};
 use tokio::task::spawn_blocking;
 
 use super::{Json, Version};
@@ -18,19 +18,24 @@ use crate::acme::document::Place;
 const POLL: Duration = Duration::from_millis(500);
 
 pub(super) struct Files {
-    pub folder: PathBuf,
+    folder: PathBuf,
 }
 
 impl Files {
+    pub fn open(folder: PathBuf) -> Self {
+        state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".tmp"));
+        Self { folder }
+    }
+
     /// Without an extension, so that it is not read as a manifest if the state directory is among
     /// the manifests.
-    pub fn path(&self, place: Place) -> PathBuf {
-        self.folder.join(place.name("state"))
+    pub fn file(&self, place: Place) -> StateFile {
+        StateFile::in_store(&self.folder, place.name("state"))
     }
 
     pub async fn read(&self, place: Place) -> anyhow::Result<(Json, Version)> {
-        let path = self.path(place);
-        Ok(spawn_blocking(move || read(&path)).await??)
+        let file = self.file(place);
+        Ok(spawn_blocking(move || read(&file)).await??)
     }
 
     /// Returns the new version, or `None` if the file no longer has `version`.
@@ -40,21 +45,21 @@ impl Files {
         json: Json,
         version: Option<&str>,
     ) -> anyhow::Result<Option<String>> {
-        let folder = self.folder.clone();
-        let path = self.path(place);
+        let lock_file = StateFile::in_store(&self.folder, "lock");
+        let file = self.file(place);
         let version = version.map(str::to_owned);
 
         let write = move || {
-            let staged = state_files::stage(&folder, &json)?;
-
             // The lock makes the comparison and the rename one step for all processes.
-            let lock = File::create(folder.join("lock"))?;
+            lock_file.create(b"")?;
+            let lock = File::options().write(true).open(lock_file.path())?;
             lock.lock()?;
-            let (_, current) = read(&path)?;
+
+            let (_, current) = read(&file)?;
             if current.stored() != version.as_deref() {
                 return Ok(None);
             }
-            staged.persist(path)?;
+            file.write(&json)?;
             io::Result::Ok(Some(version_of(&json)))
         };
         Ok(spawn_blocking(write).await??)
@@ -63,7 +68,7 @@ impl Files {
     pub async fn watch(&self, place: Place, changed: impl AsyncFn(Option<&str>)) {
         let mut last = None;
         loop {
-            let metadata = tokio::fs::metadata(self.path(place)).await.ok();
+            let metadata = tokio::fs::metadata(self.file(place).path()).await.ok();
             let stamp =
                 metadata.map(|file| (file.ino(), file.size(), file.ctime(), file.ctime_nsec()));
             if last.replace(stamp) != Some(stamp) {
@@ -74,15 +79,15 @@ impl Files {
     }
 }
 
-fn read(path: &Path) -> io::Result<(Json, Version)> {
-    let json: Json = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok((Json::default(), Version::Absent));
+fn read(file: &StateFile) -> io::Result<(Json, Version)> {
+    match file.read() {
+        Loaded::Absent => Ok((Json::default(), Version::Absent)),
+        Loaded::Whole(json) => {
+            let version = Version::Stored(version_of(&json));
+            Ok((json, version))
         }
-        json => json?.into(),
-    };
-    let version = Version::Stored(version_of(&json));
-    Ok((json, version))
+        Loaded::Damaged(damage) => Err(io::Error::other(damage)),
+    }
 }
 
 fn version_of(json: &[u8]) -> String {

@@ -199,3 +199,23 @@ fn a_damaged_cache_counts_as_missing_and_the_newer_of_two_entries_wins() {
         assert_eq!(fixture.run(), "");
     }
 }
+
+#[test]
+fn an_entry_that_is_cut_between_two_objects_is_not_used() {
+    let fixture = Fixture::new(&[("1.yaml", &(map("a") + &map("b")))]);
+    fixture.run();
+    fixture.write("1.yaml", BROKEN);
+    let entry = fixture.entries().remove(0);
+    let content = fs::read_to_string(&entry).unwrap();
+
+    fs::write(&entry, content.rsplit_once("\n---\n").unwrap().0).unwrap();
+    assert_eq!(fixture.run(), "");
+
+    // Earlier releases wrote no checksum.
+    let lines: Vec<_> = content
+        .lines()
+        .filter(|line| !line.starts_with(CHECKSUM))
+        .collect();
+    fs::write(&entry, lines.join("\n")).unwrap();
+    assert_eq!(fixture.run(), "ab");
+}

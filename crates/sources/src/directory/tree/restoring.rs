@@ -70,7 +70,7 @@ impl Tree {
     pub(super) fn restore_unlisted(&mut self, now: Instant) {
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         if let Some(cache) = &mut self.cache {
-            let kept = cache.claim_rest(&unreadable);
+            let kept = cache.claim_rest(&self.roots, &unreadable);
             self.restore(&kept, now);
         }
     }
