@@ -158,6 +158,16 @@ impl Compiled {
             && self.recheck_at().is_none_or(|at| at > now)
     }
 
+    /// The default certificate if no Secret provides one.
+    pub fn generated_certificate(&self) -> &KeyPair {
+        &self.certificates.generated
+    }
+
+    /// Replaces it, as of the next compile of all hosts.
+    pub fn set_generated_certificate(&mut self, pair: KeyPair) {
+        self.certificates.generated = Arc::new(pair);
+    }
+
     /// When the control loop must call [`compile`] even without changes.
     pub fn recheck_at(&self) -> Option<Timestamp> {
         self.rechecks.next()

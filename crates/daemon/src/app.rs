@@ -9,6 +9,7 @@
 //! workers drain. The supervisor handles signals.
 
 mod certificates;
+mod clock;
 mod config;
 mod file_version;
 mod handover;
@@ -180,6 +181,7 @@ impl Control {
 
                 // These are the timers of the subjects.
                 () = sleep_until(recheck) => self.recheck(),
+                () = self.config.clock_timer.tick() => self.follow_clock(),
                 () = self.config.removed_guards_timer.tick() => {
                     if self.config.store.expire_removed_guards(now()) {
                         self.publish();

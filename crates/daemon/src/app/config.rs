@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_compile::{Compiled, backends_of_settings, compile};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
@@ -14,6 +14,8 @@ use super::timer::Timer;
 
 /// How often the warnings about removed guards are checked for their end.
 const REMOVED_GUARDS_CHECK: Duration = Duration::from_secs(10);
+/// How often the clock is checked for jumps.
+const CLOCK_CHECK: Duration = Duration::from_secs(5);
 
 /// The store, with the result of its last compile.
 pub(crate) struct Config {
@@ -21,6 +23,12 @@ pub(crate) struct Config {
     pub compiled: Compiled,
     pub suspects: Suspects,
     pub removed_guards_timer: Timer,
+    pub clock_timer: Timer,
+    /// The time that the last compile was given.
+    pub compiled_at: Timestamp,
+    /// The latest time of the wall clock that any part of `compiled` is based on.
+    pub latest_compile: Timestamp,
+    compiles_all_next: bool,
 }
 
 impl Config {
@@ -30,6 +38,10 @@ impl Config {
             compiled,
             suspects: Suspects::default(),
             removed_guards_timer: Timer::every(REMOVED_GUARDS_CHECK),
+            clock_timer: Timer::every(CLOCK_CHECK),
+            compiled_at: Timestamp::MIN,
+            latest_compile: Timestamp::MIN,
+            compiles_all_next: false,
         }
     }
 
@@ -50,7 +62,15 @@ impl Config {
         ]);
         self.store.set_snippet_settings(settings);
 
-        self.store.take_changes()
+        let mut changes = self.store.take_changes();
+        changes.all_hosts |= std::mem::take(&mut self.compiles_all_next);
+        changes
+    }
+
+    /// Makes the next compile start from the current time, for all objects.
+    pub fn compile_all_next(&mut self) {
+        self.compiles_all_next = true;
+        self.latest_compile = Timestamp::MIN;
     }
 
     /// Compiles `changes`, and returns the previous result. Returns `None` if that is still
@@ -61,6 +81,8 @@ impl Config {
             return None;
         }
 
+        self.compiled_at = now;
+        self.latest_compile = self.latest_compile.max(now);
         let next = compile(&self.store, changes, settings, &self.compiled, now);
         Some(std::mem::replace(&mut self.compiled, next))
     }

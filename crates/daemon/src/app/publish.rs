@@ -258,7 +258,12 @@ impl Control {
         // This stands for the default certificate.
         hosts.push(HostPattern::Any);
 
-        let has_changed = state.update(compiled, &self.config.store, hosts.iter());
+        let has_changed = state.update(
+            compiled,
+            &self.config.store,
+            hosts.iter(),
+            self.config.compiled_at,
+        );
         self.handover.send_successor_state(&self.settings);
 
         // The owner of a fallback can change although the fallback does not.

@@ -5,6 +5,7 @@
 //! start, but a private key only while that holds back another certificate.
 
 pub(crate) mod hold_file;
+mod suspended_holds;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
 
 use self::hold_file::HoldFile;
+use self::suspended_holds::{SuspendedHolds, has_same_pair};
 use crate::app::inputs::state_dir::Author;
 
 /// The part of the gate's knowledge that cannot be computed again from the current objects.
@@ -34,6 +36,7 @@ pub(crate) struct GateState {
     by_host: BTreeMap<HostPattern, Vec<Binding>>,
     /// The certificates that stay in use on Gateways, each with the ID of its listener.
     of_gateways: Vec<(String, Binding)>,
+    suspended: SuspendedHolds,
     renewal_warnings: RenewalWarnings,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
     /// It was read from the file, and not passed on by a running generation.
@@ -159,16 +162,21 @@ impl GateState {
         }
     }
 
-    /// Follows a compile that may have changed `hosts`. Returns whether anything differs.
+    /// Follows a compile at the time `now` that may have changed `hosts`. Returns whether anything differs.
     pub fn update<'a>(
         &mut self,
         compiled: &Compiled,
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
+        now: Timestamp,
     ) -> bool {
         let mut has_changed = false;
 
         if !self.has_same_gateways(compiled) {
+            for (listener, binding) in &self.of_gateways {
+                self.suspended
+                    .suspend(Place::Listener(listener.clone()), binding, now);
+            }
             self.of_gateways = compiled
                 .last_good_listener_certificates()
                 .cloned()
@@ -177,7 +185,7 @@ impl GateState {
         }
 
         for host in hosts {
-            has_changed |= self.set_host(host, compiled.last_good_certificates(store, host));
+            has_changed |= self.set_host(host, compiled.last_good_certificates(store, host), now);
         }
 
         if self.renewal_warnings != compiled.renewal_warnings
@@ -209,7 +217,7 @@ impl GateState {
     }
 
     /// Returns whether `bindings` differ from those that the host had.
-    fn set_host(&mut self, host: &HostPattern, bindings: Vec<Binding>) -> bool {
+    fn set_host(&mut self, host: &HostPattern, bindings: Vec<Binding>, now: Timestamp) -> bool {
         let before = self
             .by_host
             .get(host)
@@ -224,6 +232,10 @@ impl GateState {
             return false;
         }
 
+        for binding in before {
+            self.suspended
+                .suspend(Place::Host(host.clone()), binding, now);
+        }
         if bindings.is_empty() {
             self.by_host.remove(host);
         } else {
@@ -232,14 +244,55 @@ impl GateState {
         true
     }
 
+    /// Offers the suspended holds that are valid again to the next compile, and deletes those that
+    /// are over. Returns whether there were any.
+    pub fn resume_holds(&mut self, compiled: &mut Compiled, store: &Store, now: Timestamp) -> bool {
+        let has_pruned = self.suspended.prune(store, now);
+        let valid = self.suspended.take_valid(now);
+        if !has_pruned && valid.is_empty() {
+            return false;
+        }
+
+        let mut resumed = BTreeMap::<_, Vec<_>>::new();
+        for (place, binding) in valid {
+            resumed.entry(place).or_default().push(binding);
+        }
+
+        // The inherited certificates replace all previous ones, such as a hold of another key type.
+        for (place, binding) in self.places() {
+            if let Some(bindings) = resumed.get_mut(&place)
+                && !bindings.iter().any(|known| has_same_pair(known, binding))
+            {
+                bindings.push(binding.clone());
+            }
+        }
+        for (place, bindings) in resumed {
+            place.inherit(compiled, bindings);
+        }
+
+        self.is_stored = false;
+        true
+    }
+
+    /// What the next process starts from. Its first compile suspends the same holds again.
+    fn for_next_process(&self) -> Vec<(Place, &Binding)> {
+        // A certificate whose Secret is invalid stays in use while its hold is suspended.
+        let in_use = self
+            .places()
+            .filter(|(place, binding)| !self.suspended.contains(place, binding));
+        in_use.chain(self.suspended.iter()).collect()
+    }
+
     pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {
         self.by_host.keys()
     }
 
     pub fn bindings(&self) -> impl Iterator<Item = SavedBinding> {
-        self.places().filter_map(|(place, binding)| {
-            saved(place, binding, binding.certificate.pair.to_pem().into())
-        })
+        self.for_next_process()
+            .into_iter()
+            .filter_map(|(place, binding)| {
+                saved(place, binding, binding.certificate.pair.to_pem().into())
+            })
     }
 
     /// The intermediates that complete chains, with their namespace.
@@ -395,10 +448,8 @@ impl GateState {
             return HoldFile::default();
         }
 
-        let mut held: Vec<_> = self
-            .places()
-            .filter(|(_, binding)| binding.hold.is_some())
-            .collect();
+        let mut held = self.for_next_process();
+        held.retain(|(_, binding)| binding.hold.is_some());
 
         // Many hosts can share a certificate. Sorted, only the first of them needs its text.
         held.sort_by_key(|(_, binding)| binding.certificate.pair.digest);

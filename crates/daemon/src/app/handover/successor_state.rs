@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
@@ -250,8 +251,18 @@ impl SuccessorState {
         compiled: &Compiled,
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
+        now: Timestamp,
     ) -> bool {
-        let has_changed = self.gate.update(compiled, store, hosts);
+        let has_changed = self.gate.update(compiled, store, hosts, now);
+        if has_changed {
+            self.is_sent = false;
+        }
+        has_changed
+    }
+
+    /// See [`GateState::resume_holds`].
+    pub fn resume_holds(&mut self, compiled: &mut Compiled, store: &Store, now: Timestamp) -> bool {
+        let has_changed = self.gate.resume_holds(compiled, store, now);
         if has_changed {
             self.is_sent = false;
         }
