@@ -7,7 +7,7 @@ mod chains;
 mod issuers;
 mod moves;
 mod new_replicas;
-mod sites;
+pub mod sites;
 mod withdrawals;
 
 use std::fs;

@@ -110,6 +110,7 @@ mod slow_clients;
 mod snippets;
 mod solvers;
 mod starting;
+mod stored_state;
 mod subrequests;
 mod tcp_services;
 mod tenants;

@@ -2,8 +2,8 @@
 //! certificate.
 
 mod openssl;
-mod responder;
-mod site;
+pub mod responder;
+pub mod site;
 
 use std::fs;
 use std::sync::Arc;

@@ -22,6 +22,7 @@ pub const CXX: System = System::Debian("c++", "g++");
 pub const DEBOOTSTRAP: System = System::Debian("debootstrap", "debootstrap");
 pub const DNSMASQ: System = System::Debian("dnsmasq", "dnsmasq-base");
 pub const DPKG: System = System::Debian("dpkg-deb", "dpkg");
+pub const FAKETIME: System = System::Debian("faketime", "faketime");
 pub const GIT: System = System::Debian("git", "git");
 pub const GO: System = System::Other(
     "go",

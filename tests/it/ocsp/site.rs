@@ -141,7 +141,7 @@ impl Site {
 }
 
 /// Writes a Secret with this certificate and an Ingress.
-fn write_host(folder: &Folder, host: &str, leaf: &Issued, chain: &[&CertificateDer<'_>]) {
+pub fn write_host(folder: &Folder, host: &str, leaf: &Issued, chain: &[&CertificateDer<'_>]) {
     let name = host.replace('.', "-");
     let chain: String = chain.iter().map(|der| certificate_pem(der)).collect();
     let chain = indented(&(certificate_pem(&leaf.der) + &chain));

@@ -6,8 +6,8 @@
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
-    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT, NGINX,
-    NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
+    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, FAKETIME, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT,
+    NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -72,7 +72,7 @@ fn suites() -> [Suite; 6] {
             "it",
             "the program with folders of manifests",
             Plan::requiring(&[
-                OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, ROOT,
+                OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, FAKETIME, ROOT,
             ])
             .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
             .then(cargo_test("--test it")),

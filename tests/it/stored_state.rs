@@ -1,0 +1,194 @@
+//! No disk and no clock can destroy a key or open a route: every store with every fault.
+
+mod clock;
+mod faults;
+mod object_cache;
+mod site;
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown};
+
+use portcullis::testing::eventually;
+
+use self::faults::{Damage, contents, files};
+use self::site::{ACME, HOLDS, LOCAL_CA, STORES, Site};
+use crate::gateway::{Gateway, Setup};
+use crate::launcher::{Folder, Launcher, portcullis};
+
+const NOT_STORED: &str = "StateNotStored";
+
+fn stop(mut gateway: Gateway) -> Folder {
+    gateway.terminate();
+    gateway.wait();
+    gateway.folder
+}
+
+fn spawn(folder: Folder) -> Gateway {
+    let launcher = Launcher::new(folder);
+    let command = launcher.command(portcullis());
+    launcher.spawn(command)
+}
+
+fn until_reported(gateway: &Gateway, text: &str) {
+    eventually(text, || {
+        gateway.api("diagnostics").to_string().contains(text)
+    });
+}
+
+#[test]
+fn what_a_running_gateway_loses_is_written_back() {
+    let (site, gateway) = Site::start();
+    let state = gateway.path("state");
+
+    for damage in Damage::ALL {
+        for store in STORES {
+            damage.apply_to_all(&state.join(store));
+        }
+
+        // Another gateway may have added keys to this file, so only the operator replaces it.
+        if damage != Damage::Deleted {
+            until_reported(&gateway, "is damaged: restore or delete it");
+            Damage::Deleted.apply_to_all(&state.join(ACME));
+        }
+        site.until_stored(&gateway);
+    }
+    site.assert_whole(&site.start_without_sources(stop(gateway)));
+}
+
+#[test]
+fn what_a_stopped_gateway_loses_opens_nothing_and_replaces_no_key_silently() {
+    let (site, gateway) = Site::start();
+    let mut folder = stop(gateway);
+    let backup = contents(&folder.path("state"));
+
+    for store in STORES {
+        for damage in Damage::ALL {
+            let case = format!("{store} is {damage:?}");
+            faults::restore(&folder.path("state"), &backup);
+            damage.apply_to_all(&folder.path("state").join(store));
+            folder.write("log", "");
+
+            let gateway = site.start_without_sources(folder);
+            site.assert_denies(&gateway, &case);
+
+            let report = match (store, damage) {
+                (LOCAL_CA, Damage::Deleted) => "created a local CA",
+                // A start cannot tell these from a first start.
+                (_, Damage::Deleted) => "",
+                (LOCAL_CA, _) => "cannot use the local CA",
+                (HOLDS, _) => "cannot read the held certificates",
+                (ACME, _) => "is damaged: restore or delete it",
+                _ => "",
+            };
+            eventually(&case, || gateway.log().contains(report));
+            assert!(!gateway.log().contains("PRIVATE KEY"), "{case}");
+            folder = stop(gateway);
+        }
+    }
+
+    // The backup brings everything back.
+    faults::restore(&folder.path("state"), &backup);
+    site.assert_whole(&site.start_without_sources(folder));
+}
+
+#[test]
+fn a_failed_write_is_a_problem_and_is_repeated() {
+    let (site, gateway) = Site::start();
+    let state = gateway.path("state");
+
+    // Like a full disk, a file in place of the state directory fails the writes of root too.
+    gateway.frozen(|| {
+        fs::remove_dir_all(&state).unwrap();
+        fs::write(&state, "").unwrap();
+    });
+    for store in STORES {
+        eventually(store, || {
+            let answer = gateway.api("diagnostics");
+            answer["diagnostics"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|found| {
+                    found["reason"] == NOT_STORED && found["message"].to_string().contains(store)
+                })
+        });
+    }
+    site.assert_denies(&gateway, "while writes fail");
+
+    fs::remove_file(&state).unwrap();
+    site.until_stored(&gateway);
+    eventually("the problems end", || {
+        let reasons = gateway.reasons();
+        !reasons
+            .iter()
+            .any(|reason| reason == NOT_STORED || reason == "FallbackNotKept")
+    });
+    site.assert_whole(&site.start_without_sources(stop(gateway)));
+}
+
+#[test]
+fn a_start_deletes_the_temporary_files_of_a_killed_process() {
+    let (site, gateway) = Site::start();
+    let folder = stop(gateway);
+    let state = folder.path("state");
+
+    let of_earlier_releases = [
+        "held-certificates.new",
+        "acme/.tmpAbC123",
+        "local-ca/.tmpAbC123",
+    ];
+    let mut leftovers = Vec::from(of_earlier_releases.map(|name| state.join(name)));
+    for store in STORES {
+        let folder = if store == HOLDS { "" } else { store };
+        leftovers.push(state.join(folder).join(".draft-AbC123"));
+    }
+    for path in &leftovers {
+        fs::write(path, "half of a key").unwrap();
+    }
+
+    let gateway = spawn(folder).ready();
+    for path in &leftovers {
+        eventually(&path.to_string_lossy(), || !path.exists());
+    }
+    site.until_stored(&gateway);
+}
+
+#[test]
+fn a_second_gateway_deletes_nothing_of_a_stopped_one() {
+    let (site, gateway) = Site::start();
+    let folder = stop(gateway);
+    let state = folder.path("state");
+    let before = STORES.map(|store| contents(&state.join(store)));
+
+    let second = Setup::new().setting(&format!("state-dir: {}", state.display()));
+    stop(second.start());
+
+    let after = contents(&state);
+    for (path, content) in before.iter().flatten() {
+        assert!(after.get(path) == Some(content), "{}", path.display());
+    }
+    site.assert_whole(&site.start_without_sources(folder));
+}
+
+#[test]
+#[ignore = "requires root: cargo xtask test it"]
+fn root_keeps_the_owner_of_the_state_directory() {
+    const NOBODY: u32 = 65534;
+    let (site, gateway) = Site::start();
+    let state = gateway.path("state");
+
+    // The gateway runs as root, and writes everything again.
+    gateway.frozen(|| {
+        fs::remove_dir_all(&state).unwrap();
+        fs::create_dir(&state).unwrap();
+        chown(&state, Some(NOBODY), Some(NOBODY)).unwrap();
+    });
+    site.until_stored(&gateway);
+    let _folder = stop(gateway);
+
+    for store in STORES.map(|store| state.join(store)) {
+        for path in files(&store).iter().chain([&store]) {
+            assert_eq!(path.metadata().unwrap().uid(), NOBODY, "{}", path.display());
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! A wall clock that jumps, at a start or while the gateway runs.
+
+use std::fs;
+use std::path::PathBuf;
+
+use portcullis::testing::certificates::PemPair;
+use portcullis::testing::eventually;
+use portcullis_base::clock::now;
+
+use super::{stop, until_reported};
+use crate::gate::sites::{self, Pki, SOURCES, leaf_of, verified};
+use crate::gateway::Gateway;
+use crate::launcher::{Folder, Launcher, portcullis};
+
+const DAY: i64 = 24 * 3600;
+const YEAR: i64 = 365 * DAY;
+
+fn library() -> PathBuf {
+    let folders = fs::read_dir("/usr/lib").unwrap().flatten();
+    folders
+        .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
+        .find(|library| library.exists())
+        .expect("libfaketime is not installed: apt-get install faketime")
+}
+
+/// Sets the gateway's clock `offset` seconds ahead. Its monotonic clock stays, as with NTP.
+fn set_clock(folder: &Folder, offset: i64) {
+    folder.write("clock", &format!("{offset:+}\n"));
+}
+
+fn start_at(folder: Folder, offset: i64) -> Gateway {
+    set_clock(&folder, offset);
+    let mut program = portcullis();
+    program
+        .env("LD_PRELOAD", library())
+        .env("FAKETIME_TIMESTAMP_FILE", folder.path("clock"))
+        .env("FAKETIME_CACHE_DURATION", "1")
+        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+        .env("FAKETIME_FORCE_MONOTONIC_FIX", "0")
+        .env("NO_FAKE_STAT", "1");
+
+    let launcher = Launcher::new(folder);
+    let command = launcher.command(program);
+    launcher.spawn(command).ready()
+}
+
+fn stored_keys(gateway: &Gateway) -> usize {
+    let text = fs::read_to_string(gateway.path("state/held-certificates.json"));
+    text.unwrap_or_default()
+        .matches("BEGIN PRIVATE KEY")
+        .count()
+}
+
+/// Every source of certificates holds back an expired renewal. Returns the stopped gateway.
+fn with_holds(pki: &Pki) -> (Folder, [PemPair; 5]) {
+    let issue = |from: i64, to: i64| {
+        SOURCES.map(|source| {
+            let host = source.host();
+            pki.first
+                .leaf(&[&host])
+                .valid(now() + from * DAY, now() + to * DAY)
+                .issue()
+        })
+    };
+    let held = issue(-2, 88);
+    let gateway = sites::start(&held, "");
+    for (source, expired) in SOURCES.iter().zip(issue(-110, -20)) {
+        source.write(&gateway.folder, &expired);
+    }
+    eventually("the holds are stored", || {
+        stored_keys(&gateway) == SOURCES.len()
+    });
+    (stop(gateway), held)
+}
+
+fn until_serving(gateway: &Gateway, pki: &Pki, pairs: &[PemPair; 5]) {
+    for (source, pair) in SOURCES.iter().zip(pairs) {
+        eventually(&format!("{source:?} is held again"), || {
+            verified(gateway, &pki.root.pem(), &source.host()) == Ok(leaf_of(pair))
+        });
+    }
+}
+
+#[test]
+#[ignore = "requires faketime: cargo xtask test it"]
+fn holds_outlive_starts_with_a_wrong_clock() {
+    let pki = Pki::new();
+    let (mut folder, held) = with_holds(&pki);
+
+    // In the second case, the renewal seems valid.
+    for offset in [-7 * DAY, -30 * DAY, DAY - now().unix(), 11 * YEAR] {
+        let gateway = start_at(stop(start_at(folder, offset)), offset);
+        gateway.restart();
+        assert_eq!(stored_keys(&gateway), SOURCES.len(), "{offset}");
+
+        set_clock(&gateway.folder, 0);
+        until_serving(&gateway, &pki, &held);
+        folder = stop(gateway);
+    }
+}
+
+#[test]
+#[ignore = "requires faketime: cargo xtask test it"]
+fn holds_outlive_a_jump_but_not_the_deletion_of_their_secret() {
+    let pki = Pki::new();
+    let (folder, held) = with_holds(&pki);
+    let gateway = start_at(folder, 0);
+    let jump_ahead = || {
+        set_clock(&gateway.folder, 11 * YEAR);
+        eventually("the holds end", || {
+            gateway.metric("portcullis_certificate_held") < 1.0
+        });
+    };
+
+    jump_ahead();
+    set_clock(&gateway.folder, 0);
+    until_serving(&gateway, &pki, &held);
+
+    jump_ahead();
+    for source in SOURCES {
+        let name = source.file(&held[0]).0;
+        fs::remove_file(gateway.path("manifests").join(name)).unwrap();
+    }
+    eventually("the keys are deleted", || stored_keys(&gateway) == 0);
+}
+
+#[test]
+#[ignore = "requires faketime: cargo xtask test it"]
+fn expiry_and_the_generated_certificate_follow_the_clock() {
+    let pki = Pki::new();
+    let pair = pki
+        .first
+        .leaf(&["a.example"])
+        .valid(now() - DAY, now() + DAY);
+    let setup = sites::setup("")
+        .secret("tls", &pair.issue())
+        .manifest(sites::ingress("a.example", Some("tls")));
+    let gateway = start_at(stop(setup.start()), 0);
+    let generated_until = || {
+        let answer = gateway.api("certificates");
+        let mut all = answer["certificates"].as_array().unwrap().iter();
+        let generated = all.find(|row| row["secret"].is_null()).unwrap();
+        generated["not_after"].as_str().unwrap().to_owned()
+    };
+    let first = generated_until();
+
+    set_clock(&gateway.folder, 2 * YEAR);
+    until_reported(&gateway, "CertificateExpired");
+    eventually("the generated certificate is renewed", || {
+        generated_until() > first
+    });
+    let second = generated_until();
+
+    set_clock(&gateway.folder, 0);
+    eventually("the expiry is withdrawn", || {
+        !gateway
+            .reasons()
+            .iter()
+            .any(|reason| reason == "CertificateExpired")
+    });
+    eventually("the generated certificate is valid", || {
+        generated_until() < second
+    });
+}
