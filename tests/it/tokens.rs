@@ -608,6 +608,10 @@ fn each_issuer_has_its_own_keys_and_rules() {
             &site("typo")
                 .own_annotation("jwt-issuers", &listed.replace("required-claims", "claims")),
         )
+        .ingress(
+            &site("split")
+                .own_annotation("jwt-issuers", &listed.replace("web, ci", r#""web\tci""#)),
+        )
         .named("map.yaml", &stored("ConfigMap", "data", robots.key_set()))
         .named(
             "secret.yaml",
@@ -631,6 +635,8 @@ fn each_issuer_has_its_own_keys_and_rules() {
             "{token}"
         );
     }
+    // One audience with whitespace in it must not count as two.
+    assert_eq!(status("split", &robots.token(deploy.clone())), 503);
     assert!(robots.server.requests().is_empty());
     gateway.write(
         "map.yaml",

@@ -177,12 +177,13 @@ pub const NETWORKS: Reader<Vec<IpNet>> = Reader {
 };
 pub const NETWORKS_EXAMPLE: &str = "10.0.0.0/8, 192.0.2.7";
 
+/// What separates the entries of a list.
+pub const SEPARATORS: [char; 5] = [',', ' ', '\t', '\r', '\n'];
+
 /// Splits a list at commas and whitespace. Fails if it has no entries: an empty list of networks
 /// would allow every client.
 pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invalid> {
-    let entries = value
-        .split([',', ' ', '\t', '\r', '\n'])
-        .filter(|entry| !entry.is_empty());
+    let entries = value.split(SEPARATORS).filter(|entry| !entry.is_empty());
     if entries.clone().next().is_none() {
         return Err(Invalid::Value);
     }

@@ -14,7 +14,7 @@ use portcullis_tokens::token::Audiences;
 use serde::Deserialize;
 
 use super::external_auth::identity_field;
-use super::readers::{CONFIG_MAP, ROUTE_SECRET, entries, token};
+use super::readers::{CONFIG_MAP, ROUTE_SECRET, SEPARATORS, entries, token};
 use super::row::Access::Guard;
 use super::row::OnInvalid::Closes;
 use super::row::{Annotation, AnnotationValue, Invalid, Reader, annotations};
@@ -153,7 +153,7 @@ fn listed_issuer(
             Listed::Number(number) => number.to_string(),
             // The items are joined and split again, so a separator would make several of one.
             Listed::Items(items)
-                if key == "audiences" && items.iter().any(|item| item.contains([',', ' '])) =>
+                if key == "audiences" && items.iter().any(|item| item.contains(SEPARATORS)) =>
             {
                 return Err(Invalid::Value);
             }
