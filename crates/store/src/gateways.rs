@@ -321,8 +321,12 @@ impl GatewayObjects {
         self.dependents(object, Kind::routes())
     }
 
-    /// The hostnames of the listeners that name no Secret, and those of the routes of their
-    /// parents.
+    /// The hosts that may be served with the default certificate: the hostnames of the listeners
+    /// that name no Secret, and those of the routes of their parents. The gate asks for them to
+    /// learn whether a name that a renewal drops is still needed.
+    ///
+    /// Only the compiler knows which listener admits which route, so all routes of the parent
+    /// count. A host too many can hold a renewal, which is reported. A missing one would go down.
     pub fn hosts_without_secret(&self) -> impl Iterator<Item = &HostPattern> {
         let gateways = self
             .gateways

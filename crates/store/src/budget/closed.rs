@@ -213,7 +213,9 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
         } else {
             PathSyntax::Unreadable
         },
+        // An old alias stays closed. Without it, a wildcard host would answer for that name.
         aliases: union(&own.aliases, &earlier.aliases),
+        // Ciphers, redirects and precedence deny no request, so the new ones apply.
         ..own.clone()
     };
 

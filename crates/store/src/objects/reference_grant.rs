@@ -164,7 +164,8 @@ impl Decode for ReferenceGrant {
             let group = item.text_of("group", diagnostics).unwrap_or_default();
 
             // Without a name, the entry covers all objects of the kind. An empty name is more likely
-            // an unset variable of a template, so it makes the entry invalid.
+            // an unset variable of a template, so it makes the entry invalid. A null
+            // counts as no name, because the API server removes it before any controller sees it.
             let name = match item.get("name") {
                 Some(name) => Some(name.some_text(diagnostics)?.to_owned()),
                 None => None,
