@@ -2,8 +2,9 @@
 //!
 //! While that file belongs to another gateway, this one uses `held-certificates-<id>.json`.
 
-use std::io;
+use std::cmp::Reverse;
 use std::path::Path;
+use std::{fs, io};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
@@ -16,6 +17,8 @@ use super::{SavedBinding, SavedMemory};
 use crate::app::inputs::state_dir::Author;
 
 const NAME: &str = "held-certificates";
+/// In bytes.
+const ID_SIZE: usize = 8;
 
 /// The content of the file.
 #[derive(Default, Serialize, Deserialize)]
@@ -30,20 +33,28 @@ pub(super) struct HoldFile {
 impl HoldFile {
     /// Reads what the last run has stored.
     pub fn load(settings: &Settings) -> Option<Self> {
-        let state_dir = settings.state_dir.as_deref()?;
-
-        // The common file counts whoever wrote it, because the manifests may have moved.
-        for file in [own_file(state_dir, settings), common_file(state_dir)] {
+        let mut newest = None;
+        let mut is_any_damaged = false;
+        for file in existing_files(settings.state_dir.as_deref()?) {
             match read(&file) {
-                Loaded::Whole(content) => return Some(content),
+                Loaded::Whole(content) if content.author == Author::of(settings) => {
+                    return Some(content);
+                }
+                Loaded::Whole(content) => newest = newest.or(Some(content)),
                 Loaded::Absent => {}
                 Loaded::Damaged(error) => {
                     tracing::error!(path = %file.path().display(), %error, "cannot read the held certificates: their holds end");
-                    return None;
+                    is_any_damaged = true;
                 }
             }
         }
-        None
+
+        // The damaged file may be the right one, and an older one could bring a withdrawn key back.
+        if is_any_damaged {
+            return None;
+        }
+        // The manifests may have moved, so the file of another author counts too.
+        newest
     }
 
     pub fn is_empty(&self) -> bool {
@@ -52,25 +63,42 @@ impl HoldFile {
 
     /// Replaces the file, or deletes it if there is nothing to store. Errors name the file.
     pub fn store(&self, state_dir: &Path, settings: &Settings) -> Result<(), String> {
-        let own = own_file(state_dir, settings);
+        // With `keep-objects: false`, no key may stay on disk, whoever wrote it.
+        let is_of_another_gateway = |file: &StateFile| {
+            let content = read(file).whole();
+            settings.keep_objects
+                && content.is_some_and(|content| content.author.is_another_gateway(settings))
+        };
+        let (of_others, mut obsolete): (Vec<_>, Vec<_>) = existing_files(state_dir)
+            .into_iter()
+            .partition(is_of_another_gateway);
+
         let common = common_file(state_dir);
-        let is_taken = |content: Self| content.author.is_another_gateway(settings);
-        let file = if own.path().exists() || read(&common).whole().is_some_and(is_taken) {
-            own
+        let file = if of_others.iter().any(|other| other.path() == common.path()) {
+            own_file(state_dir, settings)
         } else {
             common
         };
 
-        self.write(&file)
-            .map_err(|error| format!("cannot write {}: {error}", file.path().display()))
+        // Without a file of its own, the next start would take that of another gateway, and resume
+        // the holds that have ended.
+        if !self.is_empty() || !of_others.is_empty() {
+            self.write(&file).map_err(|error| failure(&file, &error))?;
+            obsolete.retain(|other| other.path() != file.path());
+        }
+        for file in obsolete {
+            file.remove().map_err(|error| failure(&file, &error))?;
+        }
+        Ok(())
     }
 
     fn write(&self, file: &StateFile) -> io::Result<()> {
-        if self.is_empty() {
-            return file.remove();
-        }
         file.ensure(&Zeroizing::new(serde_json::to_vec(self)?))
     }
+}
+
+fn failure(file: &StateFile, error: &io::Error) -> String {
+    format!("cannot write {}: {error}", file.path().display())
 }
 
 /// Deletes the keys that a killed process has left.
@@ -85,12 +113,113 @@ fn read(file: &StateFile) -> Loaded<HoldFile> {
     file.load(|text| serde_json::from_slice(&text).ok())
 }
 
+/// The files of all gateways, the newest first.
+fn existing_files(state_dir: &Path) -> Vec<StateFile> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(state_dir).into_iter().flatten().flatten() {
+        if entry.file_name().to_str().is_some_and(is_hold_file) {
+            let modified = entry.metadata().and_then(|metadata| metadata.modified());
+            found.push((Reverse(modified.ok()), entry.path()));
+        }
+    }
+
+    found.sort();
+    found
+        .into_iter()
+        .map(|(_, path)| StateFile::new(path))
+        .collect()
+}
+
+/// Whether a gateway chooses this name. A copy that an operator has made has another one.
+fn is_hold_file(name: &str) -> bool {
+    let Some(suffix) = name.strip_prefix(NAME) else {
+        return false;
+    };
+    match suffix.strip_suffix(".json") {
+        Some("") => true,
+        Some(suffix) => suffix
+            .strip_prefix('-')
+            .is_some_and(|id| id.len() == 2 * ID_SIZE && HEXLOWER.decode(id.as_bytes()).is_ok()),
+        None => false,
+    }
+}
+
 fn common_file(state_dir: &Path) -> StateFile {
     StateFile::new(state_dir.join(format!("{NAME}.json")))
 }
 
 fn own_file(state_dir: &Path, settings: &Settings) -> StateFile {
     let id = digest(&SHA256, Author::of(settings).as_bytes());
-    let id = HEXLOWER.encode(&id.as_ref()[..8]);
+    let id = HEXLOWER.encode(&id.as_ref()[..ID_SIZE]);
     StateFile::new(state_dir.join(format!("{NAME}-{id}.json")))
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::*;
+
+    /// The settings of a gateway whose manifests are in a folder of their own for each release.
+    fn release(root: &TempDir, name: &str) -> Settings {
+        let manifests = root.path().join(name);
+        fs::create_dir_all(&manifests).unwrap();
+
+        Settings {
+            manifests: vec![manifests],
+            state_dir: Some(root.path().to_owned()),
+            ..Settings::default()
+        }
+    }
+
+    fn empty(settings: &Settings) -> HoldFile {
+        HoldFile {
+            author: Author::of(settings),
+            ..HoldFile::default()
+        }
+    }
+
+    fn store(root: &TempDir, settings: &Settings) {
+        empty(settings).store(root.path(), settings).unwrap();
+    }
+
+    fn is_loaded_from(author: &Settings, settings: &Settings) -> bool {
+        HoldFile::load(settings).is_some_and(|file| file.author == Author::of(author))
+    }
+
+    #[test]
+    fn moved_manifests_continue_from_the_newest_file_and_never_return_to_it() {
+        let root = tempfile::tempdir().unwrap();
+        let [first, second, third] = ["41", "42", "43"].map(|name| release(&root, name));
+        let common = common_file(root.path());
+        empty(&first).write(&common).unwrap();
+        let written = fs::File::open(common.path()).unwrap();
+        written.set_modified(std::time::UNIX_EPOCH).unwrap();
+
+        assert!(is_loaded_from(&first, &second));
+        store(&root, &second);
+        assert!(is_loaded_from(&second, &second));
+        assert!(is_loaded_from(&second, &third));
+        assert!(is_loaded_from(&first, &first));
+    }
+
+    #[test]
+    fn files_are_deleted_when_their_gateway_is_gone_or_nothing_may_be_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let [first, second, mut third] = ["41", "42", "43"].map(|name| release(&root, name));
+        empty(&first).write(&common_file(root.path())).unwrap();
+        store(&root, &second);
+        let backup = root.path().join("held-certificates-backup.json");
+        fs::write(&backup, "{}").unwrap();
+
+        fs::remove_dir(&second.manifests[0]).unwrap();
+        store(&root, &third);
+        assert!(!own_file(root.path(), &second).path().exists());
+        assert!(is_loaded_from(&first, &first));
+
+        third.keep_objects = false;
+        store(&root, &third);
+        assert!(existing_files(root.path()).is_empty());
+        assert!(backup.exists());
+    }
 }
