@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
-use portcullis_base::digests::ChainDigest;
+use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::HostPattern;
 use portcullis_base::pem;
 use portcullis_base::text::SecretText;
@@ -246,8 +246,14 @@ impl GateState {
 
     /// Offers the suspended holds that are valid again to the next compile, and deletes those that
     /// are over. Returns whether there were any.
-    pub fn resume_holds(&mut self, compiled: &mut Compiled, store: &Store, now: Timestamp) -> bool {
-        let has_pruned = self.suspended.prune(store, now);
+    pub fn resume_holds(
+        &mut self,
+        compiled: &mut Compiled,
+        store: &Store,
+        is_revoked: impl Fn(&Fingerprint) -> bool,
+        now: Timestamp,
+    ) -> bool {
+        let has_pruned = self.suspended.prune(store, is_revoked, now);
         let valid = self.suspended.take_valid(now);
         if !has_pruned && valid.is_empty() {
             return false;

@@ -262,7 +262,10 @@ impl SuccessorState {
 
     /// See [`GateState::resume_holds`].
     pub fn resume_holds(&mut self, compiled: &mut Compiled, store: &Store, now: Timestamp) -> bool {
-        let has_changed = self.gate.resume_holds(compiled, store, now);
+        let mut gate = std::mem::take(&mut self.gate);
+        let has_changed = gate.resume_holds(compiled, store, |leaf| self.is_revoked(leaf), now);
+        self.gate = gate;
+
         if has_changed {
             self.is_sent = false;
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use portcullis_base::clock::Timestamp;
+use portcullis_base::digests::Fingerprint;
 use portcullis_certs::map::{Binding, Hold};
 use portcullis_store::Store;
 
@@ -58,11 +59,19 @@ impl SuspendedHolds {
     }
 
     /// Deletes those that are no longer needed. Returns whether there were any.
-    pub fn prune(&mut self, store: &Store, now: Timestamp) -> bool {
+    pub fn prune(
+        &mut self,
+        store: &Store,
+        is_revoked: impl Fn(&Fingerprint) -> bool,
+        now: Timestamp,
+    ) -> bool {
         let mut has_changed = false;
         self.0.retain(|_, all| {
             let before = all.len();
-            all.retain(|suspended| !suspended.is_over(store, now));
+            all.retain(|suspended| {
+                let leaf = &suspended.binding.certificate.pair.fingerprint;
+                !is_revoked(leaf) && !suspended.is_over(store, now)
+            });
             has_changed |= all.len() < before;
             !all.is_empty()
         });
