@@ -146,6 +146,11 @@ impl KeptLists {
                 write(key, &kept.list, settings)
             };
             has_changed |= was_stored != kept.stored.is_some();
+
+            // Lists can be large, and the other writes would fail too.
+            if kept.stored.is_none() {
+                break;
+            }
         }
         has_changed
     }
