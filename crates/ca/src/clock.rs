@@ -71,8 +71,8 @@ impl Reading {
 }
 
 impl GuardedClock {
-    /// The time for a reconciliation. `root_due` is when the root needs renewal.
-    pub fn read(&mut self, reading: Reading, root_due: OffsetDateTime) -> OffsetDateTime {
+    /// The time for a reconciliation. `root_due` is when the CA would renew its root.
+    pub fn read(&mut self, reading: Reading, root_due: Option<OffsetDateTime>) -> OffsetDateTime {
         let Some(followed) = self.followed else {
             self.doubted_since = Some(reading.monotonic);
             return self.follow(reading);
@@ -84,7 +84,7 @@ impl GuardedClock {
         }
 
         // From an impossible time, a jump ahead is the correction.
-        if is_plausible(expected) && reading.wall >= root_due {
+        if is_plausible(expected) && root_due.is_some_and(|due| reading.wall >= due) {
             let jump = self.jump.get_or_insert(reading);
             if reading.monotonic.duration_since(jump.monotonic) < JUMP_GRACE {
                 return expected;

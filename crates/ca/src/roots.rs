@@ -105,6 +105,8 @@ pub enum RootError {
         secret: ObjectName,
         reason: StoreError,
     },
+    #[error("the clock shows {0}, which is before the start of the root: correct the clock first")]
+    ClockBehind(OffsetDateTime),
     #[error("Secret {0} now contains a plugged-in CA")]
     PluggedIn(ObjectName),
     #[error("cannot create a root certificate: {0}")]
@@ -258,7 +260,13 @@ pub async fn rotate<S: CaStore>(
     options: &RootOptions,
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
-    renew(store, options, read(store, options).await?, now).await
+    let material = read(store, options).await?;
+
+    // A root of that time would replace the good one in all namespaces.
+    if !clock::is_plausible(now) && now < material.certificate.not_before {
+        return Err(RootError::ClockBehind(now));
+    }
+    renew(store, options, material, now).await
 }
 
 /// Adds and removes roots that workloads trust besides those of the signing key.

@@ -206,13 +206,14 @@ impl SigningCa {
         }
     }
 
-    /// When a self-signed root is due for renewal, or a plugged-in CA expires.
-    pub fn due_at(&self) -> OffsetDateTime {
+    /// When a self-signed root is due for renewal. Only the operator renews a plugged-in CA.
+    pub fn due_at(&self) -> Option<OffsetDateTime> {
         match &self.origin {
-            Origin::SelfSigned(root, options) => {
-                roots::due_at(root.authority.signer(), options.grace_percent)
-            }
-            Origin::Plugged(_) => self.authority.expires_at(),
+            Origin::SelfSigned(root, options) => Some(roots::due_at(
+                root.authority.signer(),
+                options.grace_percent,
+            )),
+            Origin::Plugged(_) => None,
         }
     }
 

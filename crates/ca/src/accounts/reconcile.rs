@@ -141,10 +141,15 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
             proven
         };
         let inputs = (account.cloned(), shared_namespace.cloned());
-        let planned = checked.plan(existing, inputs, time, || {
+        let plan_at = |time| {
             plan(
                 &name, account, namespace, existing, authority, options, time,
             )
+        };
+        // Both times must agree on a deletion: today's roots may not be valid at the earlier one.
+        let planned = checked.plan(existing, inputs, time, || match plan_at(now) {
+            RenewalAction::Delete if time != now => plan_at(time),
+            action => action,
         });
         let action = match planned {
             // An account that an incomplete list lacks may still exist.

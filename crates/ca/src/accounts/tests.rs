@@ -581,3 +581,30 @@ async fn checking_secrets_lets_other_tasks_run() {
     fixture.pass(NOW).await;
     assert!(fixture.pass(NOW).now_or_never().is_none());
 }
+
+#[tokio::test]
+async fn a_start_deletes_no_secret_that_is_older_than_the_renewed_root() {
+    let fixture = Fixture::new().await;
+    fixture.pass(NOW).await;
+    let (store, later) = (&fixture.store, NOW + hours(48));
+    store.contents().namespaces = vec![namespace("shop", &[("ca.istio.io/override", "false")])];
+
+    let options = crate::roots::RootOptions::default();
+    crate::roots::rotate(store, &options, later).await.unwrap();
+    let change = (&Default::default(), fixture.authority.roots());
+    let renewed = crate::roots::change_trusted(store, &options, change, later).await;
+    let authority = renewed.unwrap().authority;
+    assert_eq!(authority.roots().len(), 1);
+
+    let summary = super::reconcile::reconcile_changed(
+        store,
+        &authority,
+        &fixture.options,
+        &Default::default(),
+        &Default::default(),
+        later,
+        OffsetDateTime::UNIX_EPOCH,
+    )
+    .await;
+    assert_eq!(summary.unwrap().deleted, 0);
+}

@@ -438,7 +438,8 @@ async fn a_directory_forgets_deleted_namespaces() {
     std::fs::remove_file(manifests.join("new.yaml")).unwrap();
     controller.reconcile(NOW).await;
     controller.reconcile(NOW).await;
-    assert!(!exists("secrets/shop") && !exists("configmaps/shop"));
+    assert!(!exists("configmaps/shop/istio-ca-root-cert.json"));
+    assert!(exists("secrets/shop"), "a container may have mounted it");
     assert!(!exists("configmaps/blog/istio-ca-root-cert.json"));
     assert!(exists("configmaps/blog/other.json"));
     assert!(exists("configmaps/bank/istio-ca-root-cert.json"));

@@ -219,7 +219,7 @@ async fn using_old_key<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
     let secrets = secrets_of_mesh(store, options, &material.roots).await?;
-    let signer = &material.certificate;
+    let signer = material.signer_at(now);
 
     let mut missing = ledger::outstanding(store, &options.storage_namespace, signer, now).await?;
     for secret in &secrets {

@@ -421,3 +421,14 @@ async fn the_secret_does_not_grow_with_renewals() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_machine_that_has_lost_its_time_does_not_rotate_the_root() {
+    let store = MemoryStore::default();
+    load_or_create(&store, &options(), NOW).await.unwrap();
+    let before = store.contents().secrets.clone();
+
+    let rotated = rotate(&store, &options(), OffsetDateTime::UNIX_EPOCH).await;
+    assert!(matches!(rotated, Err(RootError::ClockBehind(_))));
+    assert_eq!(store.contents().secrets, before);
+}

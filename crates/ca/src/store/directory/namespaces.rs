@@ -34,8 +34,8 @@ pub fn existing(
         .collect())
 }
 
-/// Deletes the CA's ConfigMaps in namespaces that no longer exist, and their folders once they are
-/// empty.
+/// Deletes the CA's ConfigMaps in namespaces that no longer exist. Their folders stay, because
+/// a container that has mounted one would not see its replacement.
 pub fn forget_deleted(store: &DirectoryStore, storage_namespace: &str) -> Result<(), StoreError> {
     // A manifest that cannot be read may declare any namespace.
     let (documents, None) = store.manifests.read() else {
@@ -43,19 +43,11 @@ pub fn forget_deleted(store: &DirectoryStore, storage_namespace: &str) -> Result
     };
     let existing = existing(store, documents)?;
 
-    for kind in [Kind::Secret, Kind::ConfigMap] {
-        for folder in list(&store.state.join(kind.folder()))? {
-            let is_deleted = namespace_of(&folder)
-                .is_some_and(|name| name != storage_namespace && !existing.contains_key(name));
-            if !is_deleted {
-                continue;
-            }
-
-            if matches!(kind, Kind::ConfigMap) {
-                delete_config_maps(&folder, storage_namespace)?;
-            }
-            // This fails if the folder has files of others, and then it stays.
-            let _ = fs::remove_dir(&folder);
+    for folder in list(&store.state.join(Kind::ConfigMap.folder()))? {
+        let is_deleted = namespace_of(&folder)
+            .is_some_and(|name| name != storage_namespace && !existing.contains_key(name));
+        if is_deleted {
+            delete_config_maps(&folder, storage_namespace)?;
         }
     }
     Ok(())
