@@ -376,9 +376,11 @@ pub(super) fn is_unknown(host: &HostPattern) -> bool {
 }
 
 impl<'a> Place<'a> {
-    /// The requests of a match, in a form that is equal for a version and its stand-in.
+    /// The requests of a match, in a form that is equal for a version and its
+    /// [stand-in](super), which is what a source could still read of an invalid object.
     fn of_match(matched: &'a RuleMatch) -> Self {
-        // A stand-in has invalid regular expressions, so only exact values are compared.
+        // A stand-in is never served, so its source makes each regular expression invalid, and none
+        // is compiled. Only exact values can be compared.
         let text = |value: &'a ValueMatch| match value {
             ValueMatch::Exact(text) => Some(text),
             _ => None,
@@ -393,7 +395,8 @@ impl<'a> Place<'a> {
             (name, text(value)).hash(&mut hasher);
         }
 
-        // The expression of a path is made invalid with parentheses at its end.
+        // The expression of a path is made invalid with parentheses at its end. They are trimmed
+        // from all kinds of paths: at worst, that saves a warning about a path that ends with one.
         let mut path = matched.path.trim_end_matches('(');
         if matched.kind == PathMatch::Prefix {
             path = without_final_slash(path);

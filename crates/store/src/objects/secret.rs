@@ -287,7 +287,7 @@ impl Decode for Secret {
 
         let ticket_keys =
             (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
-        // Any value can count as an API key, so Secrets with private keys or ticket keys have no
+        // Any value can count as an API key, so Secrets with a key pair or ticket keys have no
         // users.
         let users = if pair.is_none() && ticket_keys.is_none() {
             Some(Arc::new(decode_users(object, diagnostics)))
