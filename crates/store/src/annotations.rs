@@ -283,6 +283,8 @@ fn prepare(given: &mut Vec<Given<'_>>) {
     let firewall = given
         .iter()
         .find(|given| given.name == "enable-modsecurity");
+    // Only a valid `false` drops the rules. With an invalid switch they are still read, so that a
+    // typo cannot turn them off.
     if firewall.is_some_and(|switch| readers::boolean(switch.text) == Ok(false)) {
         given.retain(|given| given.name != "modsecurity-snippet");
     }

@@ -119,7 +119,9 @@ with_kinds!(objects {
 
 /// An object of one kind, decoded from the root of its document.
 trait Decode: Sized {
-    /// `None` if the object is unusable.
+    /// Returns `None` if the object is unusable. That is no deletion: its last good version stays
+    /// in use, except where a stand-in shows that this would lose a guard (see the module
+    /// `budget`). `Some` replaces the last version, even if invalid parts were left out.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,

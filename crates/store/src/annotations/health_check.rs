@@ -67,6 +67,8 @@ pub fn health_check(
         return (None, problems);
     }
 
+    // Health checks restrict no access, so an invalid path only turns them off. All endpoints then
+    // get requests, including those that would fail a check.
     let checked = path.and_then(parse_path);
     if let Some(value) = path
         && checked.is_none()

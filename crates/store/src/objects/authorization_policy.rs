@@ -423,6 +423,8 @@ fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics
     // A missing key is reported below, as the unknown condition "".
     let key = key.unwrap_or_default();
     let Some(attribute) = attribute_of_key(key) else {
+        // The error refuses the whole policy and clears its rules, so the empty term, which would
+        // match every request, is never evaluated.
         let message = format!("unknown condition {}", quoted(key));
         diagnostics.error(&field, Reason::UnknownKey, message);
         return Term::new();
@@ -554,6 +556,7 @@ fn values<T>(
         match parse(text) {
             Ok(value) => Some(value),
             Err(why) => {
+                // The shortened list is never evaluated, because any error refuses the policy.
                 diagnostics.error(item, reason, format!("{} {why}", quoted(text)));
                 None
             }

@@ -47,6 +47,8 @@ impl Decode for EndpointSlice {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
+        // A slice of another type, such as FQDN, is unusable and adds no endpoints. If an earlier
+        // version of it had IP addresses, those keep getting requests.
         if let Some(field) = object.get("addressType")
             && !matches!(field.text(diagnostics)?, "IPv4" | "IPv6")
         {
@@ -81,6 +83,8 @@ impl EndpointPort {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let protocol = decode_protocol(item, diagnostics)?;
         let port = match item.get("port") {
+            // Only this entry is dropped. The endpoints of the slice then get no requests for the
+            // Service port of this name, but still serve the others.
             Some(field) => Some(field.port(diagnostics)?),
             None => None,
         };

@@ -381,6 +381,8 @@ fn decode_listeners(
     let mut listeners = Vec::new();
     let mut names = BTreeSet::new();
     for item in list.items(diagnostics) {
+        // Without a valid name, port, protocol and hostname, it is unknown what the listener should
+        // close. It is left out, so no route attaches to it; the other listeners are served.
         let Some(mut listener) = ListenerSpec::decode(&item, namespace, diagnostics) else {
             continue;
         };
@@ -430,6 +432,8 @@ impl FrontendTls {
 impl ClientValidation {
     fn decode(tls: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
         let validation = tls.get("validation")?;
+        // The validation stays even if no reference is valid, because `None` would admit clients
+        // without a certificate. `compile` reports that there is no usable CA.
         let authorities =
             validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
                 decode_authority(item, namespace, diagnostics)

@@ -51,6 +51,8 @@ impl RouteObject {
             return None;
         };
 
+        // An invalid hostname is left out, and the route serves the others. If none is left, this
+        // version is unusable and does not replace the last good one.
         let hosts = decode_hostnames(&spec, diagnostics)?;
         let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
         let patterns = PatternText::default();

@@ -188,6 +188,8 @@ impl Decode for Ingress {
             diagnostics,
         );
 
+        // A class that is not text makes this version unusable. Treating it as missing could make
+        // the gateway serve an Ingress that is meant for another controller.
         let class = match spec.get("ingressClassName") {
             Some(field) => Some(field.text(diagnostics)?.to_owned()),
             None => None,
@@ -277,6 +279,8 @@ impl IngressRule {
             return None;
         }
         item.only(&["host", "http"], diagnostics);
+        // A rule with an invalid host is dropped with its paths, because without a host it would
+        // match all hosts. The other rules of the Ingress are still served.
         let host = match item.get("host") {
             Some(field) => Some(decode_host(&field, diagnostics)?.to_owned()),
             None => None,

@@ -267,6 +267,7 @@ fn structured_annotations<'a>(
 fn decode_time(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Timestamp> {
     let text = field.text(diagnostics)?;
     let time = Timestamp::from_rfc3339(text);
+    // An object without a time counts as the youngest, so it cannot win a conflict by its age.
     if time.is_none() {
         let message = format!("{} is not an RFC 3339 time and is ignored", quoted(text));
         diagnostics.warning(field, Reason::InvalidTime, message);

@@ -69,6 +69,8 @@ impl MtlsMode {
         let Some(field) = mtls.get("mode") else {
             return Self::Unset;
         };
+        // An invalid mode does not stay `Unset`: its error refuses the policy, which then counts as
+        // STRICT and rejects clients without a certificate.
         match field.some_text(diagnostics) {
             None | Some("UNSET") => Self::Unset,
             Some("DISABLE") => Self::Disable,

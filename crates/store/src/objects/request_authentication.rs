@@ -85,6 +85,8 @@ impl Decode for RequestAuthentication {
                 rule.only(&RULE_FIELDS, diagnostics);
                 let provider = provider(rule, &metadata, diagnostics);
                 let usage = usage(rule, diagnostics);
+                // A rule without a provider has reported an error. That refuses the whole object
+                // and closes its targets, so the remaining rules are not used either.
                 Some((provider?, usage))
             },
         );

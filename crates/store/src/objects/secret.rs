@@ -441,8 +441,13 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
     keys.into()
 }
 
-/// Collects values that are password hashes or could be API keys. Others are ignored, because most
-/// Secrets have another purpose.
+/// Reads the values as password hashes, as API keys, as the credentials of an OpenID Connect
+/// client, and as a JWK Set for verifying tokens.
+///
+/// A value that does not fit one of these uses is not reported, because most Secrets have another
+/// purpose. A user with an unsupported hash cannot log in. Invalid credentials and an invalid JWK
+/// Set are kept as errors: `compile` reports them for the routes that name the Secret, and closes
+/// those.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file =
         decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
@@ -459,6 +464,7 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
     );
 
     let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
+    // The first of these keys that exists decides. If its value is invalid, the next is not tried.
     let key_set = KEY_SET_KEYS
         .iter()
         .find_map(|key| Some(KeySet::from_json(values.get(*key)?).map(Arc::new)));

@@ -66,8 +66,13 @@ impl Decode for Service {
 
         let kind = match spec.text_of("type", diagnostics) {
             Some("ExternalName") => {
+                // Unlike a missing `spec`, an invalid name is an error that makes this version
+                // unusable, so requests still go to the last good one. If there is none, they fail
+                // as for a Service that does not exist.
                 ServiceKind::ExternalName(decode_external_name(&spec, diagnostics)?)
             }
+            // NodePort and LoadBalancer are reached through their endpoints, like ClusterIP. An
+            // unknown type is treated the same, so its requests fail if it has no endpoints.
             _ => ServiceKind::Cluster,
         };
         let ports = spec.list_of("ports", diagnostics, ServicePort::decode);
@@ -89,6 +94,8 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
     let mut addresses = Vec::new();
     let mut seen = BTreeSet::new();
     let mut read = |field: &Field<'_>, diagnostics: &mut Diagnostics| {
+        // Text that is no address, such as `None`, is skipped without a diagnostic. If no address
+        // is left, the Service counts as headless, and `service-upstream` uses its endpoints.
         let address = field
             .text(diagnostics)
             .and_then(|text| text.parse::<IpAddr>().ok());
@@ -174,6 +181,8 @@ pub(super) fn decode_protocol(
 impl ServicePort {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let port = item.require("port", "the port has no number", diagnostics)?;
+        // A port for another protocol, such as SCTP, is valid in Kubernetes. The gateway cannot use
+        // it, so it is left out without a diagnostic.
         let protocol = decode_protocol(item, diagnostics)?;
         Some(Self {
             name: optional_text(item, "name", diagnostics),

@@ -42,6 +42,7 @@ impl StatedCanary {
             header: self.header.map(|name| HeaderRule { name, values }),
             cookie: self.cookie,
             weight: self.weight,
+            // An unset total is 0 here. It and any total below 100 make the weight a percentage.
             total: self.total.max(100),
         }))
     }

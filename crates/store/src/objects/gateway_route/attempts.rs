@@ -34,6 +34,8 @@ pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsu
     };
 
     if let Some(retry) = rule.get("retry") {
+        // A count above the limit is lowered without a diagnostic, and the rule is served. A
+        // negative one is an error, which closes the rule.
         rules.retries = number(&retry.member("attempts"))?
             .unwrap_or(1)
             .min(MAX_RETRIES);

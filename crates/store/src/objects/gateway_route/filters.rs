@@ -66,6 +66,8 @@ pub(super) fn decode_backend(
         diagnostics.error(item, Reason::UnsupportedValue, message);
     }
 
+    // A backend with an invalid port is kept, so that its share of the requests gets 500 and does
+    // not move to the other backends.
     let port = item.get("port").and_then(|port| port.port(diagnostics));
     Some(BackendRef {
         group: to.group,
@@ -255,6 +257,7 @@ fn decode_mirror(
         &mut Diagnostics::new(),
     );
 
+    // A fraction above 1 is no error: it mirrors every request. A negative number closes the rule.
     let fraction = mirror.member("fraction");
     let denominator = number(&fraction.member("denominator"))?.unwrap_or(100);
     let numerator = number(&fraction.member("numerator"))?.unwrap_or(denominator);
@@ -277,6 +280,8 @@ fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
     /// In seconds.
     const DEFAULT_MAX_AGE: u64 = 5;
 
+    // An item that is not text is skipped here, but the shortened list is never served:
+    // `decode_rule` checks the types afterwards and closes the rule, whose requests get 500.
     let texts = |key| -> Vec<&str> {
         let items = cors.element().items_at([key]);
         items.iter().filter_map(|item| item.text_at([])).collect()
@@ -303,7 +308,9 @@ fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
         methods = HeaderValue::from_static("GET, HEAD, POST");
     }
 
-    // A value of another type closes the rule in `decode_rule`.
+    // A negative age becomes 0, which tells browsers not to cache the preflight response. That
+    // allows nothing more, so the rule is still served. A value of another type closes the rule in
+    // `decode_rule`.
     let max_age = match cors.get("maxAge").map(|age| age.element()) {
         Some(Element::Integer(seconds)) => u64::try_from(*seconds).unwrap_or(0),
         _ => DEFAULT_MAX_AGE,

@@ -47,8 +47,13 @@ const METHODS: [Method; 9] = [
 
 /// Decodes one entry of `matches`.
 ///
-/// For an invalid match, sets `unsupported` and returns a wider one, which takes few requests from
-/// other rules. A rule with a guard uses the module `covering` instead.
+/// An invalid match sets `unsupported`, so all requests of its rule get 500. It is widened to what
+/// can still be read of it, because without it another rule would send its requests to a backend
+/// that was not meant for them.
+///
+/// The wider match competes by the usual precedence, so it can also fail requests that a less
+/// specific rule would have served. For a rule with a guard, the caller replaces it with the
+/// matches of the module `covering`, which also keep the precedence that was written.
 pub(super) fn decode(
     kind: Kind,
     item: &Field<'_>,
@@ -73,12 +78,14 @@ pub(super) fn decode(
         Ok(matched) => matched,
         Err(message) => {
             *unsupported = Some(message);
-            // A gRPC match has no `path`, so it is widened to `/`.
+            // A gRPC match has no `path`, so it is widened to the prefix `/`. Calls that no more
+            // specific rule matches then get 500.
             wider_path(text(&path, "type"), value)
         }
     };
 
-    // If one condition is invalid, all are dropped, which widens the match too.
+    // If one condition is invalid, all are dropped. Requests for the path then get 500 whatever
+    // their method, headers and query, unless another match takes precedence.
     match decode_conditions(item, patterns) {
         Ok(conditions) => matched.conditions = conditions,
         Err(message) => *unsupported = Some(message),
@@ -89,7 +96,8 @@ pub(super) fn decode(
 /// A match for the valid start of an invalid path.
 fn wider_path(kind: Option<&str>, value: &str) -> RuleMatch {
     let pattern = PathPattern::covering(value);
-    // A pattern for `/` would take precedence over all prefixes of the host.
+    // An expression stays a pattern, so that it still precedes the prefixes of the host. If its
+    // literal start is only `/`, that would fail all their requests, so it becomes a prefix.
     if kind == Some("RegularExpression") && pattern.prefix() != "/" {
         return with_pattern(value, pattern);
     }
@@ -156,6 +164,8 @@ fn unanchored(part: Option<&str>) -> &str {
 }
 
 fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupported> {
+    // The route has exceeded its budget for expressions, so the store will refuse this version. The
+    // unparsed placeholder never forwards a request; it only tells which ones to close.
     if !patterns.add(PathPattern::parsed_length(source)) {
         return Ok(with_pattern(source, PathPattern::covering(source)));
     }
@@ -188,6 +198,8 @@ fn decode_conditions(item: &Field<'_>, patterns: &PatternText) -> Result<Conditi
     let method = text(item, "method").map(method).transpose()?;
     let mut query = Vec::new();
     let mut seen = HashSet::new();
+    // The Gateway API says that only the first condition for a name counts. Later ones are not
+    // parsed, so an invalid expression in them does not close the rule.
     for item in list(&item.member("queryParams")) {
         let name: Box<str> = text(&item, "name").unwrap_or_default().into();
         if seen.insert(name.clone()) {
@@ -232,6 +244,7 @@ pub(super) fn value_match(
 ) -> Result<ValueMatch, Unsupported> {
     match kind.unwrap_or("Exact") {
         "Exact" => Ok(ValueMatch::Exact(value.into())),
+        // As in `pattern`, the store will refuse this version, so `Any` lets no request through.
         "RegularExpression" if !patterns.add(value.len()) => Ok(ValueMatch::Any),
         "RegularExpression" => {
             let options = Options {

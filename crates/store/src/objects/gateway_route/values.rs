@@ -9,7 +9,8 @@ use crate::objects::{Diagnostics, Element, Field};
 pub type Unsupported = Box<str>;
 
 pub(super) fn list<'a>(field: &'a Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
-    // The API server has checked the types.
+    // A value that is not a list yields no items. It needs no diagnostic here, because the check in
+    // `gateway_fields` reports it and closes the rule or listener.
     field.items(&mut Diagnostics::new())
 }
 

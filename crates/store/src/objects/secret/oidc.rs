@@ -54,6 +54,8 @@ fn credentials(
             continue;
         }
 
+        // A weak previous secret is an error too, because cookies that were made with it would be
+        // accepted. The routes that use this client are then closed.
         let secret = value.trim_ascii();
         if secret.len() < MIN_COOKIE_SECRET {
             return Err(CredentialsError::Weak(key));
