@@ -212,6 +212,8 @@ fn a_list_is_renewed_before_it_expires_and_needs_no_state_directory_for_a_restar
             .root
             .revocation_list_valid(&[], now() - 100, now() + 9999),
     );
+    // The metric does not show an object whose first download is still running.
+    company.until(&gateway, true, None);
     eventually("the next list", || {
         let text = gateway.admin("/metrics");
         let ends = text
