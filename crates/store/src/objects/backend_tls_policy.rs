@@ -50,6 +50,7 @@ fn decode_alt_name(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ex
         _ => ExpectedName::Host(item.member("hostname").some_text(diagnostics)?.into()),
     })
 }
+
 impl Decode for BackendTlsPolicy {
     fn decode(
         metadata: Metadata,
@@ -75,6 +76,11 @@ impl Decode for BackendTlsPolicy {
         let names = validation.list_of("subjectAltNames", diagnostics, decode_alt_name);
         let well_known = validation.text_of("wellKnownCACertificates", diagnostics);
 
+        // Without its names, the policy would accept any certificate for `hostname`.
+        let listed = validation.member("subjectAltNames");
+        let invalid_name = (names.len() < listed.items(&mut Diagnostics::new()).count())
+            .then(|| "spec.validation.subjectAltNames has an entry without a name".into());
+
         Some(Self {
             generation: super::gateway::generation(object),
             metadata,
@@ -89,7 +95,7 @@ impl Decode for BackendTlsPolicy {
             // An unknown value sets `not_understood`, which closes the Services of the policy.
             uses_public_roots: well_known == Some("System"),
             names,
-            not_understood: check_object(object, &BACKEND_TLS_POLICY),
+            not_understood: check_object(object, &BACKEND_TLS_POLICY).or(invalid_name),
         })
     }
 }

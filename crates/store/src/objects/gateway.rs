@@ -339,10 +339,9 @@ impl ListenerSpec {
         let allowed = item.member("allowedRoutes");
         let kinds = allowed.list_of("kinds", diagnostics, |item, diagnostics| {
             let group = item.text_of("group", diagnostics).unwrap_or(GROUP);
-            Some((
-                group.to_owned(),
-                item.member("kind").some_text(diagnostics)?.to_owned(),
-            ))
+            // An entry without a kind stays and admits nothing. An empty list would admit all kinds.
+            let kind = item.member("kind").some_text(diagnostics);
+            Some((group.to_owned(), kind.unwrap_or_default().to_owned()))
         });
         let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
 

@@ -193,7 +193,10 @@ fn decode_parent(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Pare
         namespace: text("namespace", diagnostics),
         name: item.member("name").some_text(diagnostics)?.into(),
         section: text("sectionName", diagnostics),
-        port: item.get("port").and_then(|port| port.port(diagnostics)),
+        // No listener has port 0. Without a port, an invalid one would select all listeners.
+        port: item
+            .get("port")
+            .map(|port| port.port(diagnostics).unwrap_or(0)),
     })
 }
 

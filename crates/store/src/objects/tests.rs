@@ -800,3 +800,42 @@ fn a_grant_with_an_empty_name_permits_nothing() {
     assert!(permits(json!({})) && permits(json!({ "name": "tls" })));
     assert!(!permits(json!({ "name": "" })));
 }
+
+#[test]
+fn an_invalid_entry_does_not_lift_the_restriction_that_it_states() {
+    let decoded = |kind: &str, spec: Value| {
+        let (object, diagnostics) = decode(&json!({
+            "apiVersion": "gateway.networking.k8s.io/v1", "kind": kind,
+            "metadata": { "name": "web" }, "spec": spec,
+        }));
+        assert!(!diagnostics.is_empty(), "{kind}");
+        object.unwrap()
+    };
+
+    let spec = json!({ "parentRefs": [{ "name": "edge", "port": 70000 }] });
+    let Object::GatewayRoute(route) = decoded("HTTPRoute", spec) else {
+        panic!("no route");
+    };
+    assert_eq!(route.route.parents[0].port, Some(0));
+
+    let spec = json!({ "gatewayClassName": "portcullis", "listeners": [{
+        "name": "http", "port": 80, "protocol": "HTTP",
+        "allowedRoutes": { "kinds": [{ "kind": "" }] },
+    }] });
+    let Object::Gateway(gateway) = decoded("Gateway", spec) else {
+        panic!("no Gateway");
+    };
+    assert!(!gateway.listeners[0].kinds.is_empty());
+
+    let spec = json!({
+        "targetRefs": [{ "group": "", "kind": "Service", "name": "web" }],
+        "validation": {
+            "hostname": "web.example", "wellKnownCACertificates": "System",
+            "subjectAltNames": [{ "type": "URI", "uri": "" }],
+        },
+    });
+    let Object::BackendTlsPolicy(policy) = decoded("BackendTLSPolicy", spec) else {
+        panic!("no policy");
+    };
+    assert!(policy.not_understood.is_some());
+}
