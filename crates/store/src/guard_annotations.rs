@@ -9,7 +9,8 @@ use crate::annotations::{OWN_PREFIX, rows};
 use crate::routes::effects::Effects;
 use crate::routes::guards::{NamedGuard, digest};
 
-/// The guards among `annotations`, which have these `effects`.
+/// The guards among `annotations`, which have these `effects`. Those of two versions of an object
+/// are compared to notice that an edit has removed one.
 pub(crate) fn among(
     annotations: &BTreeMap<String, String>,
     prefix: &str,
@@ -17,6 +18,7 @@ pub(crate) fn among(
 ) -> Box<[NamedGuard]> {
     let mut guards = Vec::new();
     for (key, text) in annotations {
+        // An empty value counts as not set, as it does when the annotations are read.
         if let Some((given, name)) = key.split_once('/')
             && (given == prefix || given == OWN_PREFIX)
             && !text.is_empty()
