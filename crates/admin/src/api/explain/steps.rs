@@ -1,5 +1,8 @@
 //! Describes each stage of a dry run.
 
+mod backend;
+mod handshake;
+
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -7,20 +10,15 @@ use http::header::CONTENT_LENGTH;
 use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::report::Subject;
 use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::access::auth_filter::AuthService;
 use portcullis_snapshot::access::authentication::AuthRule;
-use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
-use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::backends::endpoint_health::FailureKind;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::routing::solvers::Token;
 use portcullis_snippets::access_rules::Satisfy;
 use portcullis_telemetry::reasons::Reason;
-use portcullis_tls::accept::HandshakeError;
 use serde::Serialize;
 
 use super::limits;
@@ -28,10 +26,8 @@ use super::question::Question;
 use crate::api::access::describe_rule;
 use crate::api::routes::condition_names;
 use crate::monitor::checks::Checks;
-use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
-use crate::monitor::problem::{Problem, Repair, State, date, plural, sentence};
-use crate::monitor::relays::Transport;
+use crate::monitor::problem::{Problem, Repair, State, plural, sentence};
 use crate::monitor::survey::{HostVerdict, Survey};
 
 const NAMED_PATHS: usize = 10;
@@ -91,114 +87,6 @@ impl<'a> Steps<'a> {
             verdict,
             listener,
             checks,
-        }
-    }
-
-    pub fn explain_wrong_scheme(&mut self) -> Option<StatusCode> {
-        let settings = &self.survey.configuration.snapshot.settings;
-        let host = &self.question.host;
-        let (cause, status) = if self.question.is_tls {
-            (
-                "The handshake fails, because this port is for plain HTTP",
-                None,
-            )
-        } else {
-            (
-                "400 Bad Request. This port is for HTTPS",
-                Some(StatusCode::BAD_REQUEST),
-            )
-        };
-        self.add(
-            Stage::Response,
-            State::Fails,
-            format!("{cause}. Use https://{host}:{}/.", settings.https_port),
-        );
-        status
-    }
-
-    pub fn explain_rejected_handshake(&mut self, error: &HandshakeError) {
-        let name = HostPattern::Exact(self.question.host.clone());
-        match (error, self.listener) {
-            (HandshakeError::UnrecognizedName, Some(_)) => {
-                self.add_problem(
-                    Stage::Tls,
-                    self.checks
-                        .check_certificate(&name, None, self.listener)
-                        .problem,
-                );
-            }
-            _ => self.add(
-                Stage::Tls,
-                State::Fails,
-                format!("The gateway has no route for {name}."),
-            ),
-        }
-        self.add(
-            Stage::Response,
-            State::Fails,
-            "The gateway rejects the TLS handshake.",
-        );
-    }
-
-    /// Describes a completed handshake. There is no certificate for plain HTTP or passthrough.
-    pub fn explain_handshake(&mut self, certificate: Option<&Arc<ServedCertificate>>) {
-        let Some(certificate) = certificate else {
-            if self.question.is_tls {
-                self.add(
-                    Stage::Tls,
-                    State::Works,
-                    "The backend terminates TLS (passthrough).",
-                );
-            }
-            return;
-        };
-
-        let name = HostPattern::Exact(self.question.host.clone());
-        let mut tls = self
-            .checks
-            .check_certificate(&name, Some(certificate), self.listener);
-        if let Some(verdict) = self.verdict {
-            // Diagnostics belong to the configured host, which can be a wildcard.
-            let has_same_fault = verdict.tls == tls.state && tls.state != TlsState::Valid;
-            // A client with other key types can get another certificate.
-            let is_worse_for_others = tls.state == TlsState::Valid
-                && matches!(
-                    verdict.tls,
-                    TlsState::Revoked | TlsState::Expired | TlsState::Rejected
-                );
-            if has_same_fault || is_worse_for_others {
-                tls = self.checks.check_tls(&verdict.host);
-            }
-        }
-
-        match tls.problem {
-            // The missing route is the cause, so the certificate needs no repair.
-            Some(problem) if self.verdict.is_none() => {
-                self.add(Stage::Tls, problem.state, format!("{}.", problem.symptom))
-            }
-            Some(problem) => {
-                let message = format!("{}. {}", problem.symptom, problem.message);
-                self.add_problem(Stage::Tls, Some(Problem { message, ..problem }));
-            }
-            None => {
-                let pair = &certificate.pair;
-                let mut text = format!(
-                    "The certificate is valid until {}.",
-                    date(pair.accepted_until)
-                );
-                if pair.lineage.is_bare() && pair.issuer_url.is_some() {
-                    text += " The chain is only the leaf: unless clients trust its issuer itself, \
-                             append that.";
-                }
-                self.add_about(
-                    Stage::Tls,
-                    text,
-                    certificate
-                        .secret
-                        .as_ref()
-                        .map(|secret| format!("Secret {secret}")),
-                );
-            }
         }
     }
 
@@ -750,62 +638,6 @@ impl<'a> Steps<'a> {
         None
     }
 
-    /// Describes the backend and its problems. Returns the status if no endpoint would get the
-    /// request: there is none (503), policies deny the client (403), or none is reachable (502).
-    fn explain_backend(
-        &mut self,
-        forwarding: &Forwarding,
-        shares: &[&ServedRoute],
-    ) -> Option<StatusCode> {
-        let cluster = &*forwarding.cluster.live();
-        for served in shares {
-            let problem = self.checks.check_route(served);
-            if served.backend() != Some(&cluster.key) {
-                // Another backend of the rule affects only its own share of the requests.
-                self.add_problem(
-                    Stage::Backend,
-                    problem.map(|problem| Problem {
-                        state: State::Degraded,
-                        ..problem
-                    }),
-                );
-            } else if cluster.endpoints.is_empty() {
-                self.add_problem(Stage::Backend, problem);
-            }
-        }
-        if cluster.endpoints.is_empty() {
-            return Some(StatusCode::SERVICE_UNAVAILABLE);
-        }
-
-        let denied = self.checks.denied(cluster, Some(self.question.client));
-        let is_denied = denied
-            .as_ref()
-            .is_some_and(|problem| problem.state == State::Fails);
-        self.add_problem(Stage::Access, denied);
-        if is_denied {
-            return Some(StatusCode::FORBIDDEN);
-        }
-
-        // A relayed connection has no request target.
-        let relayed = forwarding.target.is_none().then_some(Transport::Tcp);
-        let service = || Some(format!("Service {}", cluster.key));
-        match self.checks.unhealthy(cluster, relayed) {
-            None => self.add_about(Stage::Backend, describe_endpoints(cluster), service()),
-            problem => self.add_problem(Stage::Backend, problem),
-        }
-        if let Some(text) = describe_zones(cluster) {
-            self.add_about(Stage::Backend, text, service());
-        }
-        if let Some(text) = describe_slow_start(cluster) {
-            self.add_about(Stage::Backend, text, service());
-        }
-
-        let unreachable = cluster
-            .failing()
-            .filter(|(_, failure)| failure.kind == FailureKind::Connect);
-        (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
-    }
-
     fn add(&mut self, stage: Stage, state: State, text: impl Into<String>) {
         self.list.push(Step {
             stage,
@@ -868,38 +700,4 @@ fn describe_forwarding(forwarding: &Forwarding, is_checked: bool) -> String {
         Some(_) => "The gateway forwards the request",
     };
     format!("{step} to an endpoint. Whether that responds was not tested.")
-}
-
-fn describe_endpoints(cluster: &Cluster) -> String {
-    match cluster.endpoints.first().map(|endpoint| &**endpoint) {
-        Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
-        _ => format!(
-            "The backend has {}.",
-            plural(cluster.endpoints.len(), "ready endpoint")
-        ),
-    }
-}
-fn describe_zones(cluster: &Cluster) -> Option<String> {
-    let ignored = |why: &str| format!("Zone hints are ignored: {why}.");
-    Some(match cluster.balancing.hints.as_ref()? {
-        ZoneHints::Followed { zone, .. } if cluster.has_lost_zone() => {
-            ignored(&format!("no endpoint for zone {zone} is healthy"))
-        }
-        ZoneHints::Followed { zone, local } => {
-            let local = plural(local.len(), "endpoint");
-            format!("Requests without a session or hash prefer the {local} for zone {zone}.")
-        }
-        ZoneHints::NoneFor { zone } => ignored(&format!("no ready endpoint is for zone {zone}")),
-        ZoneHints::Incomplete => ignored("a ready endpoint has none"),
-        ZoneHints::UnknownZone => ignored("the zone of this replica is unknown"),
-    })
-}
-
-fn describe_slow_start(cluster: &Cluster) -> Option<String> {
-    let seconds = cluster.balancing.slow_start?.as_secs();
-    let starting = cluster.starting().count();
-    Some(format!(
-        "New endpoints reach their full share of requests in {seconds} s. In slow start: \
-         {starting}."
-    ))
 }

@@ -1,0 +1,105 @@
+//! The steps about the backend of a request and its endpoints.
+
+use http::StatusCode;
+use portcullis_proxy::dry_run::Forwarding;
+use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::FailureKind;
+
+use super::{Stage, Steps};
+use crate::monitor::hosts::ServedRoute;
+use crate::monitor::problem::{Problem, State, plural};
+use crate::monitor::relays::Transport;
+
+impl Steps<'_> {
+    /// Describes the backend and its problems. Returns the status if no endpoint would get the
+    /// request: there is none (503), policies deny the client (403), or none is reachable (502).
+    pub(super) fn explain_backend(
+        &mut self,
+        forwarding: &Forwarding,
+        shares: &[&ServedRoute],
+    ) -> Option<StatusCode> {
+        let cluster = &*forwarding.cluster.live();
+        for served in shares {
+            let problem = self.checks.check_route(served);
+            if served.backend() != Some(&cluster.key) {
+                // Another backend of the rule affects only its own share of the requests.
+                self.add_problem(
+                    Stage::Backend,
+                    problem.map(|problem| Problem {
+                        state: State::Degraded,
+                        ..problem
+                    }),
+                );
+            } else if cluster.endpoints.is_empty() {
+                self.add_problem(Stage::Backend, problem);
+            }
+        }
+        if cluster.endpoints.is_empty() {
+            return Some(StatusCode::SERVICE_UNAVAILABLE);
+        }
+
+        let denied = self.checks.denied(cluster, Some(self.question.client));
+        let is_denied = denied
+            .as_ref()
+            .is_some_and(|problem| problem.state == State::Fails);
+        self.add_problem(Stage::Access, denied);
+        if is_denied {
+            return Some(StatusCode::FORBIDDEN);
+        }
+
+        // A relayed connection has no request target.
+        let relayed = forwarding.target.is_none().then_some(Transport::Tcp);
+        let service = || Some(format!("Service {}", cluster.key));
+        match self.checks.unhealthy(cluster, relayed) {
+            None => self.add_about(Stage::Backend, describe_endpoints(cluster), service()),
+            problem => self.add_problem(Stage::Backend, problem),
+        }
+        if let Some(text) = describe_zones(cluster) {
+            self.add_about(Stage::Backend, text, service());
+        }
+        if let Some(text) = describe_slow_start(cluster) {
+            self.add_about(Stage::Backend, text, service());
+        }
+
+        let unreachable = cluster
+            .failing()
+            .filter(|(_, failure)| failure.kind == FailureKind::Connect);
+        (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
+    }
+}
+
+fn describe_endpoints(cluster: &Cluster) -> String {
+    match cluster.endpoints.first().map(|endpoint| &**endpoint) {
+        Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
+        _ => format!(
+            "The backend has {}.",
+            plural(cluster.endpoints.len(), "ready endpoint")
+        ),
+    }
+}
+
+fn describe_zones(cluster: &Cluster) -> Option<String> {
+    let ignored = |why: &str| format!("Zone hints are ignored: {why}.");
+    Some(match cluster.balancing.hints.as_ref()? {
+        ZoneHints::Followed { zone, .. } if cluster.has_lost_zone() => {
+            ignored(&format!("no endpoint for zone {zone} is healthy"))
+        }
+        ZoneHints::Followed { zone, local } => {
+            let local = plural(local.len(), "endpoint");
+            format!("Requests without a session or hash prefer the {local} for zone {zone}.")
+        }
+        ZoneHints::NoneFor { zone } => ignored(&format!("no ready endpoint is for zone {zone}")),
+        ZoneHints::Incomplete => ignored("a ready endpoint has none"),
+        ZoneHints::UnknownZone => ignored("the zone of this replica is unknown"),
+    })
+}
+
+fn describe_slow_start(cluster: &Cluster) -> Option<String> {
+    let seconds = cluster.balancing.slow_start?.as_secs();
+    let starting = cluster.starting().count();
+    Some(format!(
+        "New endpoints reach their full share of requests in {seconds} s. In slow start: \
+         {starting}."
+    ))
+}

@@ -1,0 +1,122 @@
+//! The steps before a request: the port, the TLS handshake and its certificate.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::ServedCertificate;
+use portcullis_tls::accept::HandshakeError;
+
+use super::{Stage, Steps};
+use crate::monitor::checks::certificates::TlsState;
+use crate::monitor::problem::{Problem, State, date};
+
+impl Steps<'_> {
+    pub fn explain_wrong_scheme(&mut self) -> Option<StatusCode> {
+        let settings = &self.survey.configuration.snapshot.settings;
+        let host = &self.question.host;
+        let (cause, status) = if self.question.is_tls {
+            (
+                "The handshake fails, because this port is for plain HTTP",
+                None,
+            )
+        } else {
+            (
+                "400 Bad Request. This port is for HTTPS",
+                Some(StatusCode::BAD_REQUEST),
+            )
+        };
+        self.add(
+            Stage::Response,
+            State::Fails,
+            format!("{cause}. Use https://{host}:{}/.", settings.https_port),
+        );
+        status
+    }
+
+    pub fn explain_rejected_handshake(&mut self, error: &HandshakeError) {
+        let name = HostPattern::Exact(self.question.host.clone());
+        match (error, self.listener) {
+            (HandshakeError::UnrecognizedName, Some(_)) => {
+                self.add_problem(
+                    Stage::Tls,
+                    self.checks
+                        .check_certificate(&name, None, self.listener)
+                        .problem,
+                );
+            }
+            _ => self.add(
+                Stage::Tls,
+                State::Fails,
+                format!("The gateway has no route for {name}."),
+            ),
+        }
+        self.add(
+            Stage::Response,
+            State::Fails,
+            "The gateway rejects the TLS handshake.",
+        );
+    }
+
+    /// Describes a completed handshake. There is no certificate for plain HTTP or passthrough.
+    pub fn explain_handshake(&mut self, certificate: Option<&Arc<ServedCertificate>>) {
+        let Some(certificate) = certificate else {
+            if self.question.is_tls {
+                self.add(
+                    Stage::Tls,
+                    State::Works,
+                    "The backend terminates TLS (passthrough).",
+                );
+            }
+            return;
+        };
+
+        let name = HostPattern::Exact(self.question.host.clone());
+        let mut tls = self
+            .checks
+            .check_certificate(&name, Some(certificate), self.listener);
+        if let Some(verdict) = self.verdict {
+            // Diagnostics belong to the configured host, which can be a wildcard.
+            let has_same_fault = verdict.tls == tls.state && tls.state != TlsState::Valid;
+            // A client with other key types can get another certificate.
+            let is_worse_for_others = tls.state == TlsState::Valid
+                && matches!(
+                    verdict.tls,
+                    TlsState::Revoked | TlsState::Expired | TlsState::Rejected
+                );
+            if has_same_fault || is_worse_for_others {
+                tls = self.checks.check_tls(&verdict.host);
+            }
+        }
+
+        match tls.problem {
+            // The missing route is the cause, so the certificate needs no repair.
+            Some(problem) if self.verdict.is_none() => {
+                self.add(Stage::Tls, problem.state, format!("{}.", problem.symptom))
+            }
+            Some(problem) => {
+                let message = format!("{}. {}", problem.symptom, problem.message);
+                self.add_problem(Stage::Tls, Some(Problem { message, ..problem }));
+            }
+            None => {
+                let pair = &certificate.pair;
+                let mut text = format!(
+                    "The certificate is valid until {}.",
+                    date(pair.accepted_until)
+                );
+                if pair.lineage.is_bare() && pair.issuer_url.is_some() {
+                    text += " The chain is only the leaf: unless clients trust its issuer itself, \
+                             append that.";
+                }
+                self.add_about(
+                    Stage::Tls,
+                    text,
+                    certificate
+                        .secret
+                        .as_ref()
+                        .map(|secret| format!("Secret {secret}")),
+                );
+            }
+        }
+    }
+}
