@@ -63,7 +63,7 @@ impl HoldFile {
 
     /// Replaces the file, or deletes it if there is nothing to store. Errors name the file.
     pub fn store(&self, state_dir: &Path, settings: &Settings) -> Result<(), String> {
-        // With `keep-objects: false`, no key may stay on disk, whoever wrote it.
+        // With `keep-objects: false`, no gateway's keys may stay on disk.
         let is_of_another_gateway = |file: &StateFile| {
             let content = read(file).whole();
             settings.keep_objects
