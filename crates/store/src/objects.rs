@@ -53,7 +53,7 @@ use declare::objects;
 pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
 pub use gateway::{Gateway, GatewayClass, ListenerSet};
-pub use gateway_route::RouteObject;
+pub use gateway_route::{RouteObject, is_harmless_filter_type, services_of_guards};
 pub use ingress::{
     Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName,
 };

@@ -9,7 +9,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_store::budget::UNKNOWN_HOST;
 use portcullis_store::near_misses::intended_kind;
 use portcullis_store::near_misses::words::nearest;
-use portcullis_store::objects::{Kind, is_label, is_subdomain};
+use portcullis_store::objects::{Kind, is_harmless_filter_type, is_label, is_subdomain};
 use serde_json::{Map, Value, json};
 
 use self::tokens::{Token, field, items, position, split_at_all, text, value};
@@ -500,14 +500,40 @@ fn filters(item: &[Token<'_>]) -> Vec<Value> {
         .collect();
 
     // The type alone shows that the rule is guarded, even if no Service can be read.
-    if services.is_empty()
-        && item.iter().any(|token| {
-            token.is("type") && matches!(token.text, Some("ExternalAuth" | "ExtensionRef"))
-        })
+    let first_filter = position(item, "filters").unwrap_or(item.len());
+    let mut guards = 0;
+    for (at, token) in item
+        .iter()
+        .enumerate()
+        .filter(|(_, token)| token.is("type"))
     {
+        let Some(name) = token.text.map(word) else {
+            continue;
+        };
+        // These two need no readable `filters` before them.
+        let is_known_guard = matches!(name, "ExternalAuth" | "ExtensionRef");
+        if is_known_guard || at > first_filter && !is_harmless_type(name) {
+            guards += 1;
+        }
+    }
+    if services.len() < guards {
         services.push(None);
     }
     services.into_iter().map(stand_in::auth_filter).collect()
+}
+
+/// Damaged text does not show whether a `type` is that of a filter, or of another part of its rule.
+fn is_harmless_type(name: &str) -> bool {
+    const OF_OTHER_PARTS: [&str; 7] = [
+        "Cookie",
+        "Exact",
+        "Header",
+        "PathPrefix",
+        "RegularExpression",
+        "ReplaceFullPath",
+        "ReplacePrefixMatch",
+    ];
+    is_harmless_filter_type(name) || OF_OTHER_PARTS.contains(&name)
 }
 
 fn listener(item: &[Token<'_>]) -> Value {

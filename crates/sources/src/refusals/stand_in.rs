@@ -9,7 +9,9 @@ use portcullis_base::names::HostPattern;
 use portcullis_store::annotations::CLOSES_NAMESPACE;
 use portcullis_store::budget::UNKNOWN_HOST;
 use portcullis_store::objects::entries::MAX_PARENTS;
-use portcullis_store::objects::{Element, IngressRule, Kind, Object, is_subdomain};
+use portcullis_store::objects::{
+    Element, IngressRule, Kind, Object, is_subdomain, services_of_guards,
+};
 use portcullis_store::routes::guards::abbreviated;
 use serde_json::{Value, json};
 
@@ -271,19 +273,10 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
     }
 
     let rule = |rule: &Element<'_>| {
-        let is_guard = |filter: &&Element<'_>| {
-            filter.get("externalAuth").is_some()
-                || matches!(
-                    filter.get_str("type"),
-                    Some("ExternalAuth" | "ExtensionRef")
-                )
-        };
-        let guards = rule
-            .items_at(["filters"])
-            .iter()
-            .filter(is_guard)
+        let guards = services_of_guards(rule)
+            .into_iter()
             .take(MAX_FILTERS)
-            .map(|filter| auth_filter(filter.text_at(["externalAuth", "backendRef", "name"])));
+            .map(|service| auth_filter(Some(service)));
         let matches = rule.items_at(["matches"]).iter().map(without_automata);
         json!({ "matches": matches.collect::<Value>(), "filters": guards.collect::<Value>() })
     };

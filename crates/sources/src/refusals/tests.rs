@@ -347,3 +347,47 @@ proptest! {
         prop_assert_eq!(covered(&stand_ins_of_text(&text)[0]), covered(&replacement(kind, &document)), "{}", text);
     }
 }
+
+#[test]
+fn all_stand_ins_of_a_route_have_the_guards_that_the_store_sees() {
+    let auth = stand_in::auth_filter(Some("login"));
+    let rewrite = json!({ "type": "URLRewrite", "urlRewrite": { "path": { "type": "ReplaceFullPath", "replaceFullPath": "/" } } });
+    let cases = [
+        (
+            json!({ "backendRefs": [{ "name": "web", "filters": [auth] }] }),
+            true,
+        ),
+        (json!({ "filters": [{ "type": "BasicAuth" }] }), true),
+        (json!({ "filters": [{ "type": "ExtensionRef" }] }), true),
+        (json!({ "filters": [rewrite] }), false),
+    ];
+
+    for (mut rule, is_guarded) in cases {
+        rule["matches"] = json!([{ "path": { "type": "PathPrefix", "value": "/admin" } }]);
+        let mut route = with_spec(json!({ "parentRefs": [{ "name": "edge" }], "rules": [rule] }));
+        route["apiVersion"] = json!("gateway.networking.k8s.io/v1");
+        route["kind"] = json!("HTTPRoute");
+        let text = route.to_string();
+
+        let Ok(Decoded::Object(original)) = decoded(Kind::HttpRoute, &route) else {
+            panic!("{text}")
+        };
+        let Salvaged::Named(salvaged) = salvage_text(&text).remove(0) else {
+            panic!("{text}")
+        };
+        let reduced = replacement(Kind::HttpRoute, &route);
+        let unexpanded = stand_ins_of_text(&text).remove(0);
+
+        let found = [original, salvaged, reduced, unexpanded].map(|object| {
+            let Object::GatewayRoute(object) = object else {
+                panic!("{text}")
+            };
+            object
+                .route
+                .rules
+                .iter()
+                .any(|rule| rule.filters.guard.is_some())
+        });
+        assert_eq!(found, [is_guarded; 4], "{text}");
+    }
+}

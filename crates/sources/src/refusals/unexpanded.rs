@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::HashSet;
 
 use portcullis_store::annotations::{CLOSES_NAMESPACE, OWN_PREFIX};
-use portcullis_store::objects::Kind;
+use portcullis_store::objects::{Kind, is_harmless_filter_type};
 use serde_json::{Map, Value, json};
 
 use super::lenient::Node;
@@ -101,15 +101,26 @@ impl<'a> Graph<'a> {
             .map(|name| self.copy(name))
             .collect();
 
-        let mut filters = self
+        let has_guard = self
             .items_at(spec, "rules")
             .into_iter()
-            .flat_map(|rule| self.items_at(rule, "filters"));
-        let has_guard = filters.any(|filter| self.get(filter, "externalAuth").is_some());
+            .any(|rule| self.has_guard(rule));
         let rules = has_guard.then(|| json!([{ "filters": [stand_in::auth_filter(None)] }]));
 
         let spec = json!({ "parentRefs": parents, "hostnames": hostnames, "rules": rules });
         Some(json!({ "metadata": metadata, "spec": spec }))
+    }
+
+    /// Whether a rule or one of its backends has a filter that may restrict access.
+    fn has_guard(&self, rule: usize) -> bool {
+        let owners = [rule].into_iter().chain(self.items_at(rule, "backendRefs"));
+        let mut filters = owners.flat_map(|owner| self.items_at(owner, "filters"));
+        filters.any(|filter| {
+            !self
+                .text_at(filter, "type")
+                .is_some_and(is_harmless_filter_type)
+                || self.get(filter, "externalAuth").is_some()
+        })
     }
 
     fn parent_ref(&self, node: usize) -> Option<Map<String, Value>> {

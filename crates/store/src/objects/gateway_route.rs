@@ -15,6 +15,7 @@ mod solver;
 mod values;
 
 use filters::{FilterContext, decode_backend, decode_filters};
+pub use filters::{is_harmless_filter_type, services_of_guards};
 use matches::PatternText;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;

@@ -189,18 +189,26 @@ fn decode_response_modifier(
     Ok(())
 }
 
-/// Whether a filter has a known type that cannot deny a request.
+/// Whether this type of filter is known, and cannot deny a request.
+pub fn is_harmless_filter_type(name: &str) -> bool {
+    let is_known = FILTER_FIELDS.iter().any(|(kind, _)| *kind == name);
+    is_known && !["ExtensionRef", "ExternalAuth"].contains(&name)
+}
+
 fn is_harmless(filter: &Element<'_>) -> bool {
-    let known = FILTER_FIELDS
-        .iter()
-        .find(|(kind, _)| filter.get_str("type") == Some(kind));
-    known.is_some_and(|(_, key)| !["extensionRef", "externalAuth"].contains(key))
+    filter.get_str("type").is_some_and(is_harmless_filter_type)
         && filter.get("externalAuth").is_none()
 }
 
 /// Stands for all filters of a rule and of its backends that may restrict access, also if they are
 /// invalid.
 pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
+    let services = services_of_guards(rule);
+    (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
+}
+
+/// The name of the Service of each filter that may restrict access, in a rule or its backends.
+pub fn services_of_guards<'a>(rule: &'a Element<'_>) -> Vec<&'a str> {
     let mut services = Vec::new();
     for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
         let Element::Map(entries) = owner else {
@@ -225,7 +233,7 @@ pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
         }
     }
 
-    (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
+    services
 }
 
 fn about_extension(reference: &Field<'_>) -> Unsupported {
