@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::{fs, io};
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
@@ -27,8 +28,27 @@ struct Loaded {
     /// The last good contents, with their size in bytes.
     database: Option<(Arc<Database>, u64)>,
     error: Option<String>,
-    /// The version of the copy in the state directory, if that has these contents.
-    copied: Option<FileVersion>,
+    copy: CopyState,
+}
+
+/// Whether the state directory has a copy of the database in memory.
+#[derive(Default)]
+enum CopyState {
+    #[default]
+    Untried,
+    /// The version of the copy, or `None` after a failure.
+    Tried(Option<FileVersion>),
+    Repeating(JoinHandle<Option<FileVersion>>),
+}
+
+impl CopyState {
+    /// Waits for a repeated attempt.
+    fn finish(&mut self) {
+        *self = match std::mem::take(self) {
+            Self::Repeating(thread) => Self::Tried(thread.join().unwrap_or_default()),
+            finished => finished,
+        };
+    }
 }
 
 impl GeoFiles {
@@ -109,11 +129,13 @@ impl Loaded {
         }
         self.version = version;
 
+        // A copy in progress takes the room of the new version, and could overwrite its copy.
+        self.copy.finish();
         match read(path, room) {
             Ok(database) => {
                 self.database = Some(database);
                 self.error = None;
-                self.copied = None;
+                self.copy = CopyState::Untried;
             }
             Err(error) => {
                 // A lack of room or permissions can end without a change of the file.
@@ -133,25 +155,46 @@ impl Loaded {
 
     /// Copies the valid file at `path`, and again after a failure or the loss of the copy.
     fn keep_copy(&mut self, path: &Path, copy: &StateFile) {
-        let is_copied = self.copied.is_some() && self.copied == FileVersion::of(copy.path());
-        if is_copied || self.error.is_some() {
+        let is_running =
+            matches!(&self.copy, CopyState::Repeating(thread) if !thread.is_finished());
+        if is_running || self.error.is_some() {
             return;
         }
+        self.copy.finish();
 
-        // The parser has taken the bytes, so they are read again. A newer version may be invalid.
-        let Ok(bytes) = fs::read(path) else { return };
-        if FileVersion::of(path) != self.version {
-            return;
-        }
-
-        if let Some(folder) = copy.path().parent() {
-            state_files::remove_abandoned_drafts(folder, |name| name.starts_with(".tmp"));
-        }
-        // The file reports a failure.
-        if copy.ensure(&bytes).is_ok() {
-            self.copied = FileVersion::of(copy.path());
-        }
+        let version = self.version;
+        self.copy = match self.copy {
+            CopyState::Untried => CopyState::Tried(write_copy(path, version, copy)),
+            CopyState::Tried(Some(written)) if FileVersion::of(copy.path()) == Some(written) => {
+                return;
+            }
+            // A disk can stay full for days, and each attempt reads the whole database.
+            _ => {
+                let path = path.to_owned();
+                let copy = copy.clone();
+                thread::Builder::new()
+                    .name("geoip-copy".into())
+                    .spawn(move || write_copy(&path, version, &copy))
+                    .map_or(CopyState::Tried(None), CopyState::Repeating)
+            }
+        };
     }
+}
+
+/// Copies `path` if it still has this `version`. Returns the version of the copy.
+fn write_copy(path: &Path, version: Option<FileVersion>, copy: &StateFile) -> Option<FileVersion> {
+    // The parser has taken the bytes, so they are read again. A newer version may be invalid.
+    let bytes = fs::read(path).ok()?;
+    if FileVersion::of(path) != version {
+        return None;
+    }
+
+    if let Some(folder) = copy.path().parent() {
+        state_files::remove_abandoned_drafts(folder, |name| name.starts_with(".tmp"));
+    }
+    // The file reports a failure.
+    copy.ensure(&bytes).ok()?;
+    FileVersion::of(copy.path())
 }
 
 /// Reads a database of at most `room` bytes.
@@ -169,4 +212,36 @@ fn read(path: &Path, room: u64) -> io::Result<(Arc<Database>, u64)> {
     let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
     let database = Database::parse(fs::read(path)?, path).map_err(invalid)?;
     Ok((Arc::new(database), metadata.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_copy_is_repeated_on_another_thread_until_it_succeeds() {
+        let folder = tempfile::tempdir().unwrap();
+        let original = folder.path().join("original");
+        fs::write(&original, "database").unwrap();
+        let store = folder.path().join(COPIES);
+        let copy = StateFile::in_store(&store, "copy");
+
+        let mut loaded = Loaded {
+            version: FileVersion::of(&original),
+            ..Loaded::default()
+        };
+        let mut starts_thread = || {
+            loaded.keep_copy(&original, &copy);
+            let is_repeating = matches!(loaded.copy, CopyState::Repeating(_));
+            loaded.copy.finish();
+            is_repeating
+        };
+
+        fs::write(&store, "a file in place of the folder").unwrap();
+        assert_eq!([starts_thread(), starts_thread()], [false, true]);
+
+        fs::remove_file(&store).unwrap();
+        assert_eq!([starts_thread(), starts_thread()], [true, false]);
+        assert_eq!(fs::read(copy.path()).unwrap(), b"database");
+    }
 }
