@@ -93,7 +93,12 @@ fn stand_in_after_crash(kind: Kind, element: &Element<'_>, content: Content) -> 
     stand_in(kind, element)
 }
 
-fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kind, ObjectName)> {
+/// The kind and the name of a document, without decoding it.
+pub(crate) fn identify(
+    api_version: &str,
+    kind: &str,
+    element: &Element<'_>,
+) -> Option<(Kind, ObjectName)> {
     let kind = Kind::with_api()
         .find(|known| known.as_str() == kind && known.api_versions().contains(&api_version))?;
     let namespace = match element.text_at(["metadata", "namespace"]) {

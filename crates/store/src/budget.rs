@@ -35,6 +35,8 @@ pub use self::removed::SavedRemovals;
 pub use self::routes::MAX_ROUTES;
 pub(crate) use self::version::Version;
 use crate::Store;
+use crate::annotations::AnnotationOptions;
+use crate::ingress::translate;
 use crate::objects::{Kind, Object};
 use crate::routes::RouteSet;
 use crate::routes::gateway::ObjectKey;
@@ -58,6 +60,26 @@ pub fn has_unknown_hosts(stand_in: &Object) -> bool {
 /// Whether the store decides between a stand-in of this kind and the last good version.
 pub fn is_compared_with_last_good(kind: Kind) -> bool {
     matches!(kind, Kind::Ingress | Kind::Gateway | Kind::ListenerSet) || kind.is_route()
+}
+
+/// Whether `object` alone exceeds its budget, so that a source must keep the version before it.
+///
+/// This assumes the default settings. It only decides what is kept: the store decides what is served.
+pub fn is_over_budget(object: &Object) -> bool {
+    let kind = object.kind();
+    if kind != Kind::Ingress && !kind.is_route() {
+        return false;
+    }
+
+    let _mark = mark(kind, &object.metadata().name, Blame::Full);
+    let mut version = match object {
+        Object::Ingress(ingress) => {
+            Version::Ingress(translate(ingress, &AnnotationOptions::default()).into())
+        }
+        Object::GatewayRoute(object) => Version::Route(object.route.clone().into()),
+        _ => return false,
+    };
+    version.measure().check_object().is_err()
 }
 
 /// Why the newest version of an object is not used.
@@ -191,15 +213,21 @@ impl Store {
         }
 
         // An unchanged version that already waits is not measured again.
-        if let Some((known, cost)) = waiting
-            && known == new
+        if let Some((known, cost)) = &waiting
+            && *known == new
         {
-            self.ledger.wait(known, cost);
+            self.ledger.wait(known.clone(), *cost);
             return;
         }
 
         let cost = new.measure();
         if let Err(refusal) = cost.check_object() {
+            // After a restart, the last good version is in the same batch, so it may still wait.
+            if let Some((last_good, cost)) = waiting
+                && self.ledger.check_room(&key, cost).is_ok()
+            {
+                self.admit(last_good, cost);
+            }
             self.close(&new);
             self.set_refusal(&key, Some(refusal));
         } else if self.ledger.needs_room(&key, cost) {

@@ -80,6 +80,13 @@ impl ManifestCache {
         }
     }
 
+    /// Whether [`Self::claim`] has an entry to read.
+    pub fn has_other_version(&self, path: &Path, current: &str) -> bool {
+        self.unclaimed
+            .get(&key_of(path))
+            .is_some_and(|version| *version != digest_of(current.as_bytes()))
+    }
+
     /// The text that an earlier run has stored for `path`, unless that came from `current`. Returns
     /// it only once.
     pub fn claim(&mut self, path: &Path, current: Option<&str>) -> Option<String> {
@@ -258,14 +265,19 @@ impl Writer {
     }
 }
 
-fn encode(path: &Path, text: &str) -> io::Result<Vec<u8>> {
+/// The objects of a manifest that are cached, each as a document with one line of JSON.
+pub(super) fn objects_as_lines(text: &str) -> io::Result<Vec<u8>> {
     let mut objects = Vec::new();
     for mut document in documents(text).filter_map(|document| document.content.ok()) {
         let written = write_objects(&mut document, None, &mut objects);
         document.wipe();
         written?;
     }
+    Ok(objects)
+}
 
+fn encode(path: &Path, text: &str) -> io::Result<Vec<u8>> {
+    let objects = objects_as_lines(text)?;
     let path = serde_json::to_string(&path.to_string_lossy())?;
     let checksum = digest_of(&objects);
     let mut content = format!("{path}\n{CHECKSUM}{checksum:032x}").into_bytes();

@@ -46,6 +46,8 @@ pub struct Content {
     /// Text of a valid manifest, for the next generation. `None` if it has only Secrets:
     /// certificates in use are passed on separately.
     pub text: Option<Arc<SecretText>>,
+    /// An edit has put an object over its budget, so `text` also has its last good version.
+    pub is_over_budget: bool,
 }
 
 /// Names of the settings file that a folder of manifests may hold, where `diff` reads it.

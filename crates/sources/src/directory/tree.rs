@@ -7,6 +7,7 @@
 
 mod batches;
 mod objects;
+mod over_budget;
 mod pairing;
 mod parallel;
 mod rescan;
@@ -71,14 +72,22 @@ struct Loaded {
 struct Findings {
     /// Digest of an invalid manifest. A retry does not parse the same bytes again.
     invalid_digest: Option<u64>,
+    /// See [`Content::is_over_budget`].
+    is_over_budget: bool,
     unknown: Vec<Unknown>,
     diagnostics: Vec<Diagnostic>,
 }
 
 impl Loaded {
+    /// Whether objects are in use that the next generation cannot read from the file.
+    fn is_outdated(&self) -> bool {
+        self.digest.is_none() || self.findings().is_over_budget
+    }
+
     fn findings(&self) -> &Findings {
         static NONE: Findings = Findings {
             invalid_digest: None,
+            is_over_budget: false,
             unknown: Vec::new(),
             diagnostics: Vec::new(),
         };
@@ -540,6 +549,9 @@ impl Tree {
         }
 
         let is_valid = !content.broken && !content.empty && place.unit.is_manifest();
+        if is_valid {
+            self.keep_versions_within_budget(place, &mut content, now);
+        }
         let valid = is_valid.then(|| content.text.as_deref().map_or("", |text| &**text));
         self.restore_cached(place, valid, now);
         if is_valid && let Some(cache) = &self.cache {

@@ -41,7 +41,7 @@ pub(super) struct Delta {
     pub statuses: Vec<ObjectStatus>,
     /// Updates for the on-disk cache. `None` deletes the entry.
     pub cache_updates: Vec<(ObjectName, Option<ObjectJson>)>,
-    /// Objects that cannot be decoded.
+    /// Objects that cannot be decoded, or exceed their budget.
     pub unusable: Vec<ObjectName>,
 }
 

@@ -5,8 +5,11 @@
 //! folders have mode 0700 and files 0600.
 //!
 //! Files are not synced, so a start must prove that it has all of them. A zeroed or cut file is no
-//! JSON object, and the [`Label`] of a partition reveals a deleted one. An empty file
-//! `objects/.filled/<partition>` reveals the loss of a label or of a whole partition.
+//! JSON object, and the [`Label`] of a partition reveals a deleted one. The file
+//! `objects/.filled/<partition>` reveals the loss of a label or of a whole partition. It also names
+//! the API server, so the files of a partition without a label can still be used one by one.
+//!
+//! A newest version that cannot be used is in `<namespace>.refused/<name>`, beside the last good one.
 //!
 //! All functions block on I/O. Cached objects pass through the same decoders as responses of the
 //! API server.
@@ -14,7 +17,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use portcullis_base::clock::Timestamp;
@@ -33,10 +36,12 @@ pub(super) type ObjectJson = Zeroizing<Vec<u8>>;
 const MAX_FILE_SIZE: u64 = 4 << 20;
 /// File name of the [`Label`] in each partition.
 const LABEL: &str = ".label";
-/// The folder with an empty file for each partition that has had objects.
+/// The folder with a mark for each partition that has had objects.
 const FILLED: &str = ".filled";
 /// The folder of cluster-scoped objects.
 const NO_NAMESPACE: &str = "_";
+/// The suffix of a folder with refused versions. No namespace has a dot.
+const REFUSED: &str = ".refused";
 
 /// The cache of all targets.
 #[derive(Clone, Debug)]
@@ -63,11 +68,25 @@ pub(super) struct Label {
     /// The partition has at least this many files. Labels of earlier releases have no count.
     #[serde(default)]
     objects: usize,
+    /// The stored label is lost or withdrawn, so any object may be missing.
+    #[serde(skip)]
+    is_partial: bool,
+}
+
+impl Label {
+    /// The number of objects that count as lost if `found` have a file.
+    fn lost(&self, found: usize) -> usize {
+        if self.is_partial {
+            return 1;
+        }
+        self.objects.saturating_sub(found)
+    }
 }
 
 /// The content of a partition.
 pub(super) struct CachedObjects {
     pub label: Label,
+    /// Refused versions follow the last good ones, as the store requires.
     pub objects: Vec<ObjectJson>,
     /// The number of files that are missing or unreadable.
     pub lost: usize,
@@ -80,6 +99,17 @@ pub fn delete_cache(folder: &Path) {
     {
         tracing::warn!(folder = %folder.display(), %error, "cannot delete the on-disk cache");
     }
+}
+
+/// The name under which the refused version of an object is stored.
+pub(super) fn refused_version_of(name: &ObjectName) -> ObjectName {
+    ObjectName::new(format!("{}{REFUSED}", name.namespace).as_str(), &*name.name)
+}
+
+/// The object of which `stored` is the refused version, if it is one.
+pub(super) fn refused_object(stored: &ObjectName) -> Option<ObjectName> {
+    let namespace = stored.namespace.strip_suffix(REFUSED)?;
+    Some(ObjectName::new(namespace, &*stored.name))
 }
 
 /// Serializes an object for the cache.
@@ -102,11 +132,46 @@ impl ObjectCache {
 
     /// The label is absent if the partition has never had objects, or those of another API server.
     pub fn label(&self, partition: &Partition) -> Loaded<Label> {
-        match partition.label() {
+        let stored = partition.label();
+        if !matches!(stored, Loaded::Whole(_))
+            && let Some(partial) = self.partial_label(partition)
+        {
+            return Loaded::Whole(partial);
+        }
+
+        match stored {
             Loaded::Whole(label) if label.server != self.server => Loaded::Absent,
             Loaded::Absent if partition.was_filled() => Loaded::Damaged(Damage::Invalid),
             label => label,
         }
+    }
+
+    /// Replaces a missing label, if the mark shows that the files are from this API server.
+    fn partial_label(&self, partition: &Partition) -> Option<Label> {
+        let mark = partition.filled_mark();
+        if *mark.read().whole()? != self.server.as_bytes() {
+            return None;
+        }
+
+        Some(Label {
+            server: self.server.clone(),
+            version: String::new(),
+            // The objects are at least as recent as the mark.
+            confirmed: Timestamp::from_unix(mark.path().metadata().ok()?.mtime()),
+            objects: 0,
+            is_partial: true,
+        })
+    }
+
+    /// Records that the partition lacks objects. The files report their failures.
+    pub fn mark_partial(&self, partition: &Partition) {
+        // Without the mark, a partition without files would count as a kind that does not exist.
+        // A full disk still takes an empty one.
+        let mark = partition.filled_mark();
+        if mark.ensure(self.server.as_bytes()).is_err() {
+            let _ = mark.ensure(b"");
+        }
+        let _ = partition.file(LABEL).remove();
     }
 
     pub fn is_of_another_server(&self, partition: &Partition) -> bool {
@@ -122,14 +187,15 @@ impl ObjectCache {
         // Without a label, the objects can be those of another API server.
         let Loaded::Whole(label) = self.label(partition) else {
             delete_cache(&partition.path());
+            partition.forget_server();
             return (None, partition.names().collect());
         };
         partition.remove_abandoned_drafts();
 
         // New files would make up the number, and so hide the loss.
         let names: BTreeSet<_> = partition.names().collect();
-        if names.len() < label.objects {
-            partition.remove_label();
+        if label.lost(names.len()) > 0 {
+            self.mark_partial(partition);
             return (None, names);
         }
         (Some(label), names)
@@ -144,7 +210,7 @@ impl ObjectCache {
         objects: usize,
     ) -> io::Result<()> {
         if objects > 0 {
-            partition.filled_mark().ensure(b"")?;
+            partition.filled_mark().ensure(self.server.as_bytes())?;
         }
 
         let label = Label {
@@ -152,6 +218,7 @@ impl ObjectCache {
             version: version.to_owned(),
             confirmed,
             objects,
+            is_partial: false,
         };
         partition.file(LABEL).ensure(&serde_json::to_vec(&label)?)
     }
@@ -159,7 +226,9 @@ impl ObjectCache {
     /// Reads all objects. The partition is whole if its label is, even if objects are lost.
     pub fn load(&self, partition: &Partition) -> Loaded<CachedObjects> {
         self.load_with(partition, |cached| {
-            for name in partition.names() {
+            let mut names: Vec<_> = partition.names().collect();
+            names.sort_by_key(|name| name.namespace.ends_with(REFUSED));
+            for name in names {
                 match partition.object(&name).read() {
                     Loaded::Whole(text) => cached.objects.push(text),
                     Loaded::Damaged(_) => cached.lost += 1,
@@ -167,7 +236,7 @@ impl ObjectCache {
                 }
             }
             let found = cached.objects.len() + cached.lost;
-            cached.lost += cached.label.objects.saturating_sub(found);
+            cached.lost += cached.label.lost(found);
         })
     }
 
@@ -179,7 +248,7 @@ impl ObjectCache {
             // The label does not say which file is missing, so it can be this one.
             Loaded::Absent => {
                 let found = partition.names().count();
-                cached.lost = cached.label.objects.saturating_sub(found);
+                cached.lost = cached.label.lost(found);
             }
         })
     }
@@ -211,15 +280,24 @@ impl Partition {
         self.object(name).ensure(text)
     }
 
+    /// Also removes the folder of the namespace with its last object.
     pub fn remove(&self, name: &ObjectName) -> io::Result<()> {
-        self.object(name).remove()
+        let file = self.object(name);
+        file.remove()?;
+
+        if let Some(folder) = file.path().parent() {
+            // This fails while the folder has other files.
+            let _ = fs::remove_dir(folder);
+        }
+        Ok(())
     }
 
-    /// Keeps a start from using the partition. A failure is reported by the file.
-    pub fn remove_label(&self) {
-        // Without the mark, a partition without files would count as a kind that does not exist.
-        let _ = self.filled_mark().ensure(b"");
-        let _ = self.file(LABEL).remove();
+    /// Keeps a start from using any file while the partition has no label.
+    pub fn forget_server(&self) {
+        let mark = self.filled_mark();
+        if mark.path().exists() {
+            let _ = mark.ensure(b"");
+        }
     }
 
     /// Whether the file of an object exists, and is neither zeroed nor cut.
@@ -323,13 +401,14 @@ struct Metadata<'a>(&'a Entries<'a>);
 
 impl Serialize for Metadata<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        const READ: [&str; 8] = [
+        const READ: [&str; 9] = [
             "name",
             "namespace",
             "uid",
             "resourceVersion",
             "generation",
             "creationTimestamp",
+            "deletionTimestamp",
             "labels",
             "annotations",
         ];

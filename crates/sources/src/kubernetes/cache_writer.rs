@@ -9,13 +9,15 @@ use std::io;
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_store::objects::ObjectName;
 
-use super::cache::{ObjectCache, ObjectJson, Partition};
+use super::cache::{ObjectCache, ObjectJson, Partition, refused_object, refused_version_of};
 
 /// The files that one check reads. A larger partition takes several checks.
 const CHECKED_AT_ONCE: usize = 256;
 
+type Updates = BTreeMap<ObjectName, Option<ObjectJson>>;
+
 pub(super) enum CacheUpdate {
-    /// The current version of an object, or `None` if it was deleted.
+    /// The current version of an object, or `None` if it was deleted. Both end a refused version.
     Object(ObjectName, Option<ObjectJson>),
     /// Removes all other objects.
     Only(HashSet<ObjectName>),
@@ -29,15 +31,16 @@ pub(super) struct PartitionWriter {
     partition: Partition,
     /// The objects that should have a file. The folder cannot tell, as it may have lost some.
     stored: BTreeSet<ObjectName>,
-    /// Updates that are new, or whose write has failed.
-    pending: BTreeMap<ObjectName, Option<ObjectJson>>,
+    /// Updates that are new.
+    pending: Updates,
+    /// Updates that the next repair tries again.
+    failed: Updates,
     /// The resource version and the time at which the partition was last complete.
     confirmed: Option<(String, Timestamp)>,
     /// Objects whose file was found lost, and has not been written since.
     lost: BTreeSet<ObjectName>,
     /// The position in `stored` at which the next check starts.
     next_checked: usize,
-    has_failed: bool,
 }
 
 impl PartitionWriter {
@@ -49,73 +52,116 @@ impl PartitionWriter {
             cache: cache.clone(),
             partition,
             stored,
-            pending: BTreeMap::new(),
+            pending: Updates::new(),
+            failed: Updates::new(),
             confirmed: label.map(|label| (label.version, label.confirmed)),
             lost: BTreeSet::new(),
             next_checked: 0,
-            has_failed: false,
         }
     }
 
     /// Notes an update for the next [`Self::flush`]. The last one of an object wins.
     pub fn queue(&mut self, update: CacheUpdate) {
         match update {
-            CacheUpdate::Object(name, text) => _ = self.pending.insert(name, text),
+            CacheUpdate::Object(name, text) => {
+                let refused = refused_version_of(&name);
+                if self.has(&refused) {
+                    self.set(refused, None);
+                }
+                self.set(name, text);
+            }
             CacheUpdate::Only(names) => {
-                self.pending
-                    .retain(|name, text| text.is_none() || names.contains(name));
-                for name in self.stored.iter().filter(|name| !names.contains(name)) {
-                    self.pending.insert(name.clone(), None);
+                let is_deleted = |name: &&ObjectName| {
+                    !names.contains(refused_object(name).as_ref().unwrap_or(name))
+                };
+                let all = self
+                    .stored
+                    .iter()
+                    .chain(self.pending.keys())
+                    .chain(self.failed.keys());
+                let deleted: Vec<_> = all.filter(is_deleted).cloned().collect();
+                for name in deleted {
+                    self.set(name, None);
                 }
             }
             CacheUpdate::Confirmed(version) => self.confirmed = Some((version, now())),
         }
     }
 
-    /// Writes the pending updates. Those that fail stay pending.
-    pub fn flush(&mut self) {
-        if self.write_objects().is_ok() {
-            self.has_failed = false;
-            // A failure is reported by the file, and the next repair tries again.
-            let _ = self.write_label();
-            return;
-        }
-
-        // The missing update can be a new guard, so a start must not use the partition. A removal
-        // also works on a full disk.
-        self.has_failed = true;
-        self.partition.remove_label();
+    fn has(&self, name: &ObjectName) -> bool {
+        self.stored.contains(name)
+            || self.pending.contains_key(name)
+            || self.failed.contains_key(name)
     }
 
-    fn write_objects(&mut self) -> io::Result<()> {
+    fn set(&mut self, name: ObjectName, text: Option<ObjectJson>) {
+        self.failed.remove(&name);
+        self.pending.insert(name, text);
+    }
+
+    /// Writes the pending updates. The files report their failures, and the next repair tries again.
+    pub fn flush(&mut self) {
+        let mut updates = Vec::from_iter(std::mem::take(&mut self.pending));
+
         let before = self.stored.len();
-        for (name, text) in &self.pending {
+        for (name, text) in &updates {
             if text.is_none() {
                 self.stored.remove(name);
             }
         }
-        if self.stored.len() < before && !self.has_failed {
-            self.write_label()?;
+        if self.stored.len() < before && self.write_label().is_err() {
+            self.cache.mark_partial(&self.partition);
         }
 
-        // Deletions come first, because they can make the room that the other updates lack.
-        for (name, text) in &self.pending {
-            if text.is_none() {
-                self.partition.remove(name)?;
+        // Deletions come first, because they can make the room that the other updates lack. But a
+        // refused version closes paths of the last good one, so it stays until that is replaced.
+        updates.sort_by_cached_key(|(name, text)| (refused_object(name).is_some(), text.is_some()));
+        for (name, text) in updates {
+            self.lost.remove(&name);
+            if self.write_object(&name, text.as_ref()).is_err() {
+                self.failed.insert(name, text);
             }
         }
-        while let Some(entry) = self.pending.first_entry() {
-            if let Some(text) = entry.get() {
-                self.partition.put(entry.key(), text)?;
-                self.stored.insert(entry.key().clone());
+        let _ = self.write_label();
+    }
+
+    /// Writes or deletes one file. A failure leaves the partition partial, without that file.
+    fn write_object(&mut self, name: &ObjectName, text: Option<&ObjectJson>) -> io::Result<()> {
+        let write = || match text {
+            Some(text) => self.partition.put(name, text),
+            None => self.partition.remove(name),
+        };
+
+        if let Err(error) = write() {
+            // The missing update can be a new guard.
+            if self.failed.is_empty() {
+                self.cache.mark_partial(&self.partition);
             }
-            self.lost.remove(entry.key());
-            entry.remove();
+            if text.is_some() && !self.stored.contains(name) {
+                return Err(error);
+            }
+
+            // The outdated file can have a password that no longer applies. A removal also works
+            // on a full disk, and may make enough room.
+            if self.partition.remove(name).is_err() {
+                self.partition.forget_server();
+                return Err(error);
+            }
+            self.stored.remove(name);
+            write()?;
+        }
+
+        if text.is_some() {
+            self.stored.insert(name.clone());
         }
         Ok(())
     }
 
+    /// Does nothing while the partition lacks an update.
     fn write_label(&self) -> io::Result<()> {
+        if !self.failed.is_empty() {
+            return Ok(());
+        }
         let Some((version, time)) = &self.confirmed else {
             return Ok(());
         };
@@ -130,6 +176,7 @@ impl PartitionWriter {
         if self.cache.is_of_another_server(&self.partition) {
             return false;
         }
+        self.pending.append(&mut self.failed);
         self.flush();
 
         if self.next_checked >= self.stored.len() {
@@ -241,6 +288,81 @@ mod tests {
         fs::remove_file(obstacle).unwrap();
         assert!(!writer.repair());
         assert_eq!(content(&writer).unwrap(), "1 2 at 8");
+    }
+
+    fn is_usable(writer: &PartitionWriter, name: &str) -> bool {
+        let loaded = writer
+            .cache
+            .load_one(&writer.partition, &ObjectName::new("shop", name));
+        loaded
+            .whole()
+            .is_some_and(|cached| cached.objects.len() == 1)
+    }
+
+    #[test]
+    fn a_failed_write_leaves_the_other_objects_to_the_next_generation() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut writer = open(&folder);
+        write(&mut writer, [object("shop/a", Some("1")), confirmed("7")]);
+
+        fs::write(folder.path().join("objects/services/blog"), "").unwrap();
+        write(
+            &mut writer,
+            [object("blog/b", Some("2")), object("shop/c", Some("3"))],
+        );
+
+        let next = open(&folder);
+        assert!(is_usable(&next, "a") && is_usable(&next, "c"));
+        assert_eq!(content(&next), None);
+    }
+
+    #[test]
+    fn a_lost_file_costs_no_other_object() {
+        for lost in ["shop/a", ".label"] {
+            let folder = tempfile::tempdir().unwrap();
+            let batch = [
+                object("shop/a", Some("1")),
+                object("shop/b", Some("2")),
+                confirmed("7"),
+            ];
+            write(&mut open(&folder), batch);
+            fs::remove_file(folder.path().join("objects/services").join(lost)).unwrap();
+
+            for _start in 0..2 {
+                let writer = open(&folder);
+                assert!(is_usable(&writer, "b"), "{lost}");
+                assert_eq!(content(&writer), None, "{lost}");
+            }
+
+            let other = ObjectCache::new(folder.path().join("objects"), "other.test".into());
+            assert!(!is_usable(&PartitionWriter::open(&other, "services"), "b"));
+        }
+    }
+
+    #[test]
+    fn a_refused_version_ends_with_a_good_one_or_with_its_object() {
+        let cases = [
+            (
+                CacheUpdate::Only([ObjectName::new("shop", "a")].into()),
+                "1 2 at 7",
+            ),
+            (object("shop/a", Some("3")), "3 at 7"),
+            (object("shop/a", None), " at 7"),
+            (CacheUpdate::Only(HashSet::new()), " at 7"),
+        ];
+        for (update, expected) in cases {
+            let folder = tempfile::tempdir().unwrap();
+            let batch = [
+                object("shop/a", Some("1")),
+                object("shop.refused/a", Some("2")),
+                confirmed("7"),
+            ];
+            write(&mut open(&folder), batch);
+
+            let mut writer = open(&folder);
+            write(&mut writer, [update]);
+            assert_eq!(content(&writer).unwrap(), expected);
+        }
     }
 
     #[test]

@@ -6,10 +6,11 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_kube::ApiObject;
 use portcullis_store::Event;
-use portcullis_store::objects::{Decoded, Diagnostics, Kind, ObjectName};
+use portcullis_store::budget::is_over_budget;
+use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
 
 use super::aggregator::Delta;
-use super::cache::to_cached_json;
+use super::cache::{refused_version_of, to_cached_json};
 use super::references::MAX_WATCHED;
 use super::statuses::object_status;
 use crate::ObjectDiagnostics;
@@ -48,7 +49,11 @@ impl Decoder {
             Ok(Decoded::Object(decoded)) => {
                 // This name shares its allocation with the object.
                 let name = decoded.metadata().name.clone();
-                if self.is_cached {
+                if self.is_cached && is_over_budget(&decoded) {
+                    // The store refuses this version, so it must not replace the last good one.
+                    self.cache_refused(delta, &name, object);
+                    delta.unusable.push(name.clone());
+                } else if self.is_cached {
                     delta
                         .cache_updates
                         .push((name.clone(), Some(to_cached_json(&object.document))));
@@ -67,7 +72,9 @@ impl Decoder {
                     self.retries.insert(object.name.clone(), at);
                 }
                 diagnostics.extend(vec![refused.diagnostic]);
-                delta.events.extend(refused.stand_in.map(Event::Close));
+                if let Some(stand_in) = refused.stand_in {
+                    self.close(delta, stand_in, object);
+                }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
@@ -93,8 +100,24 @@ impl Decoder {
                 && stand_in.kind() == self.kind
                 && stand_in.metadata().name == object.name
             {
-                delta.events.push(Event::Close(stand_in));
+                self.close(delta, stand_in, object);
             }
+        }
+    }
+
+    fn close(&self, delta: &mut Delta, stand_in: Object, object: &ApiObject<'_>) {
+        // Unlike the name of `object`, that of the stand-in was checked, and is safe in a path.
+        self.cache_refused(delta, &stand_in.metadata().name, object);
+        delta.events.push(Event::Close(stand_in));
+    }
+
+    /// Stores a version that is not served, so that a start from the cache closes the same paths.
+    fn cache_refused(&self, delta: &mut Delta, name: &ObjectName, object: &ApiObject<'_>) {
+        if self.is_cached {
+            let text = to_cached_json(&object.document);
+            delta
+                .cache_updates
+                .push((refused_version_of(name), Some(text)));
         }
     }
 

@@ -88,7 +88,7 @@ impl Tree {
         let known = self
             .units
             .get(&place)
-            .filter(|known| known.digest.is_some())?;
+            .filter(|known| !known.is_outdated())?;
         let text = known.text.clone()?;
 
         let may_be_refused = path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64;
@@ -217,7 +217,7 @@ impl Tree {
 
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         let outdated = self.units.iter().filter(|(place, known)| {
-            known.digest.is_none()
+            known.is_outdated()
                 || unreadable
                     .iter()
                     .any(|folder| place.unit.path.starts_with(folder))

@@ -34,7 +34,9 @@ impl Tree {
     ) {
         let known = self.units.get(place);
         let before = known.map(|known| known.objects.clone()).unwrap_or_default();
-        let is_or_was_invalid = content.broken || known.is_some_and(|known| known.digest.is_none());
+        let is_or_was_invalid = content.broken
+            || content.is_over_budget
+            || known.is_some_and(|known| known.is_outdated());
         // The next generation gets the last good texts of invalid manifests, so that list changes.
         self.outdated |= is_or_was_invalid && place.unit.is_manifest();
 
@@ -136,6 +138,7 @@ impl Tree {
         };
         let findings = Findings {
             invalid_digest: (content.broken && place.unit.is_manifest()).then_some(digest),
+            is_over_budget: content.is_over_budget,
             unknown: content.unknown,
             diagnostics: content.diagnostics,
         };
@@ -144,7 +147,8 @@ impl Tree {
             digest: (!content.broken).then_some(digest),
             text,
             objects: objects.into(),
-            findings: (content.broken || findings.has_reports()).then(|| findings.into()),
+            findings: (content.broken || content.is_over_budget || findings.has_reports())
+                .then(|| findings.into()),
         };
 
         let was_reported = place.unit.files().any(|file| self.reported.contains(file));
@@ -336,7 +340,7 @@ impl Tree {
         self.note_unknown(place, &[]);
 
         if let Some(known) = self.units.remove(place) {
-            self.outdated |= known.digest.is_none();
+            self.outdated |= known.is_outdated();
             if let Some(cache) = &self.cache {
                 cache.set(&place.unit.path, None);
             }

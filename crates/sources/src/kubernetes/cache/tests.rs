@@ -78,6 +78,22 @@ fn stored_objects_are_loaded_until_they_are_removed() {
 }
 
 #[test]
+fn the_folder_of_a_namespace_is_removed_with_its_last_object() {
+    let folder = tempfile::tempdir().unwrap();
+    let partition = cache(folder.path()).partition("secrets");
+    partition.put(&name("shop", "one"), b"1").unwrap();
+    partition.put(&name("shop", "two"), b"2").unwrap();
+
+    partition.remove(&name("shop", "one")).unwrap();
+    assert!(partition.is_intact(&name("shop", "two")));
+    partition.remove(&name("shop", "two")).unwrap();
+    assert!(!partition.path().join("shop").exists());
+
+    partition.put(&name("shop", "one"), b"3").unwrap();
+    assert!(partition.is_intact(&name("shop", "one")));
+}
+
+#[test]
 fn only_the_owner_can_read_the_cache() {
     let folder = tempfile::tempdir().unwrap();
     let cache = cache(folder.path());
