@@ -356,6 +356,21 @@ fn secrets_are_created_and_deleted_with_their_accounts() {
         account["metadata"]["uid"]
     );
 
+    // A renewal keeps the owners that others have added.
+    let map = cluster.expect("accounts", "configmap", "istio-ca-root-cert", |_| true);
+    let other = serde_json::json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "name": "istio-ca-root-cert", "uid": map["metadata"]["uid"],
+    });
+    let owners = serde_json::json!([first["metadata"]["ownerReferences"][0], other]);
+    let patch =
+        serde_json::json!({"metadata": {"ownerReferences": owners}, "data": {"key.pem": null}});
+    cluster
+        .plane
+        .patch("accounts", "secret", "istio.web", &patch.to_string());
+    let has_key = |secret: &Value| secret["data"]["key.pem"].is_string();
+    let renewed = cluster.expect("accounts", "secret", "istio.web", has_key);
+    assert_eq!(renewed["metadata"]["ownerReferences"], owners);
+
     cluster.plane.delete("accounts", "secret", "istio.web");
     let again = |secret: &Value| secret["metadata"]["uid"] != first["metadata"]["uid"];
     cluster.expect("accounts", "secret", "istio.web", again);

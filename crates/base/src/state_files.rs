@@ -20,7 +20,7 @@ use tempfile::{NamedTempFile, TempPath};
 
 pub use self::draft::remove_abandoned_drafts;
 pub use self::failures::{FailedWrite, REPAIR_INTERVAL, failed_writes};
-pub use self::file::{Content, Damage, Loaded, StateFile};
+pub use self::file::{Content, Damage, Loaded, StateFile, create_store};
 
 /// Neither the settings nor the environment name a folder for state.
 #[derive(Debug, thiserror::Error)]
@@ -73,15 +73,8 @@ pub fn stage_in(folder: &Path, prefix: &str, content: &[u8]) -> io::Result<Named
     Ok(file)
 }
 
-/// Writes and syncs a file at `path`, for callers that recognize the leftovers of a crash by name.
-/// Fails if `path` exists. The umask applies to `mode`.
-pub fn stage_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<NamedTempFile> {
-    let file = stage_unsynced_at(path, mode, content)?;
-    file.as_file().sync_all()?;
-    Ok(file)
-}
-
-/// Like [`stage_at`], for content that may be lost in a power failure.
+/// Writes a file at `path` that may be lost in a power failure. Fails if `path` exists. The umask
+/// applies to `mode`.
 pub fn stage_unsynced_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<NamedTempFile> {
     let file = OpenOptions::new()
         .create_new(true)
@@ -106,7 +99,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (draft, target) = (folder.path().join("draft"), folder.path().join("target"));
         fs::write(&target, "old").unwrap();
-        stage_at(&draft, 0o600, b"new")
+        stage_unsynced_at(&draft, 0o600, b"new")
             .unwrap()
             .persist(&target)
             .unwrap();
@@ -122,9 +115,11 @@ mod tests {
     fn staging_neither_overwrites_nor_deletes_another_file() {
         let folder = tempfile::tempdir().unwrap();
         let draft = folder.path().join("draft");
-        let first = stage_at(&draft, 0o600, b"first").unwrap();
+        let first = stage_unsynced_at(&draft, 0o600, b"first").unwrap();
         assert_eq!(
-            stage_at(&draft, 0o600, b"second").unwrap_err().kind(),
+            stage_unsynced_at(&draft, 0o600, b"second")
+                .unwrap_err()
+                .kind(),
             io::ErrorKind::AlreadyExists
         );
         assert_eq!(fs::read(&draft).unwrap(), b"first");

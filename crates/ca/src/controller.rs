@@ -327,7 +327,11 @@ impl<S: CaStore> Controller<S> {
         } else {
             Ok(())
         };
-        let updated = self.signing_ca.update(&self.store, is_leader, now).await;
+        let proven = self.clock.proven(now);
+        let updated = self
+            .signing_ca
+            .update(&self.store, is_leader, now, proven)
+            .await;
 
         let error = read.and(updated).err().map(|error| error.to_string());
         if error != self.root_error

@@ -2,6 +2,7 @@
 
 use super::authority::IssueError;
 use super::certificate::{ParsedCertificate, RootFingerprint};
+use super::store::StoreError;
 
 /// Why a signer would break the trust between running workloads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,6 +13,12 @@ pub enum Discontinuity {
         how_to_start_over(root)
     )]
     NoSigner { root: PublishedRoot },
+    #[error(
+        "there is no signing certificate, and the published roots are unknown ({0}): restore the \
+         Secret or the files of the CA. To start over, after which no running workload is trusted, \
+         delete the damaged file"
+    )]
+    UnknownRoot(StoreError),
     #[error(
         "the signing certificate {signer} does not lead to the published root {root}, so running \
          workloads would reject its certificates: restore the previous CA, and give it the new \

@@ -13,6 +13,8 @@ use super::store::directory::DirectoryStore;
 
 const LEASE: &str = "portcullis-ca-leader";
 const LOCK_RETRY: Duration = Duration::from_millis(250);
+/// How often the leader checks that its lock file is still in place.
+const LOCK_CHECK: Duration = Duration::from_secs(2);
 
 /// This process's part in the leader election.
 pub struct Leadership {
@@ -68,7 +70,7 @@ impl Leadership {
     }
 }
 
-/// Polls for the lock in the state directory, and leads from then on until `stop` is true.
+/// Polls for the lock in the state directory, and leads while it has it, until `stop` is true.
 async fn hold_lock(
     store: DirectoryStore,
     is_leader: watch::Sender<bool>,
@@ -83,10 +85,12 @@ async fn hold_lock(
                 error.send_replace(failure);
             }
 
-            if let Ok(Some(_lock)) = attempt {
+            if let Ok(Some(lock)) = attempt {
                 is_leader.send_replace(true);
-                // The lock is held until `stop` drops this future.
-                std::future::pending::<()>().await;
+                while store.holds_leadership(&lock) {
+                    tokio::time::sleep(LOCK_CHECK).await;
+                }
+                is_leader.send_replace(false);
             }
             tokio::time::sleep(LOCK_RETRY).await;
         }

@@ -32,13 +32,24 @@ pub struct Published {
     history: Vec<Edition>,
     /// The self-signed root, while it exists and no other set has been published in full.
     predecessor: Option<ParsedCertificate>,
+    /// The error of a damaged ConfigMap, which shows that something was published.
+    damage: Option<StoreError>,
 }
 
 impl Published {
     pub async fn read<S: CaStore>(store: &S, storage_namespace: &str) -> Result<Self, StoreError> {
-        let root_map = read_own_map(store, storage_namespace, ROOT_MAP).await?;
-        let legacy_map = read_own_map(store, storage_namespace, LEGACY_MAP).await?;
-        let crl_map = read_own_map(store, storage_namespace, CRL_MAP).await?;
+        let mut damage = None;
+        let mut unless_damaged = |found: Result<Option<RawConfigMap>, StoreError>| match found {
+            // A CA that has its signer continues, and writes the ConfigMap again.
+            Err(error @ StoreError::Malformed { .. }) => {
+                damage = Some(error);
+                Ok(None)
+            }
+            other => other,
+        };
+        let root_map = unless_damaged(read_own_map(store, storage_namespace, ROOT_MAP).await)?;
+        let legacy_map = unless_damaged(read_own_map(store, storage_namespace, LEGACY_MAP).await)?;
+        let crl_map = unless_damaged(read_own_map(store, storage_namespace, CRL_MAP).await)?;
         let self_signed = read_self_signed(store, storage_namespace).await?;
 
         // A ConfigMap without the writer's label may be left over from another CA, so it comes
@@ -59,6 +70,7 @@ impl Published {
             lists: lists.unwrap_or_default(),
             history,
             predecessor,
+            damage,
         })
     }
 
@@ -91,20 +103,22 @@ impl Published {
             .is_some_and(|named| self.roots.iter().any(|root| root.fingerprint() == *named))
     }
 
-    /// The roots that running workloads can depend on.
-    fn roots_in_use(&self, options: &RootOptions, now: OffsetDateTime) -> RootBundle {
+    /// The roots that running workloads can depend on. Expired ones count: the clock may be wrong,
+    /// and the ConfigMaps can have their only copy.
+    fn roots_in_use(&self, options: &RootOptions) -> RootBundle {
         if self.is_replaced(options) {
             RootBundle::default()
         } else {
-            self.roots.clone().without_expired(now)
+            self.roots.clone()
         }
     }
 
     /// Fails if a new root would take the place of published ones. Expired roots count, because the
     /// clock may be wrong.
     pub fn admit_new_root(&self, options: &RootOptions) -> Result<(), Discontinuity> {
-        match self.roots.iter().next() {
-            Some(root) if !self.is_replaced(options) => {
+        match (self.roots.iter().next(), &self.damage) {
+            (None, Some(damage)) => Err(Discontinuity::UnknownRoot(damage.clone())),
+            (Some(root), _) if !self.is_replaced(options) => {
                 Err(Discontinuity::NoSigner { root: root.into() })
             }
             _ => Ok(()),
@@ -143,7 +157,7 @@ impl Published {
 
         // Before the change, workloads have only the published roots. Without any, nothing can
         // break.
-        let roots_in_use = self.roots_in_use(options, now);
+        let roots_in_use = self.roots_in_use(options).without_expired(now);
         let Some(first_root) = roots_in_use.iter().next() else {
             return Ok(());
         };
@@ -181,14 +195,13 @@ impl Published {
         edition: Edition,
         own: &RootBundle,
         options: &RootOptions,
-        now: OffsetDateTime,
     ) -> RootBundle {
         let is_backup = self
             .history
             .split_last()
             .is_some_and(|(_, earlier)| earlier.contains(&edition));
         if is_backup {
-            self.roots_in_use(options, now).without(own)
+            self.roots_in_use(options).without(own)
         } else {
             RootBundle::default()
         }
@@ -202,7 +215,6 @@ impl Published {
         store: &S,
         options: &RootOptions,
         current: Option<&SelfSignedRoot>,
-        now: OffsetDateTime,
     ) -> Result<(), RootError> {
         let mut material = match roots::read(store, options).await {
             Err(RootError::Missing(_)) => return Ok(()),
@@ -225,7 +237,7 @@ impl Published {
 
         // Configured roots are added at each load. In the Secret, they would outlive their option.
         let missing = self
-            .roots_missing_from_backup(material.edition(), &material.roots, options, now)
+            .roots_missing_from_backup(material.edition(), &material.roots, options)
             .without(&options.extra_roots);
         if missing.is_empty() {
             return Ok(());
@@ -239,26 +251,27 @@ impl Published {
 
     /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on,
     /// or unchanged if they do not form a valid authority. The roots that the operator `removed`
-    /// stay out.
+    /// stay out. `proven` is a time that has come even if the clock is ahead.
     pub fn with_inherited(
         &self,
         stored: &Arc<Authority>,
         removed: &RootBundle,
         options: &RootOptions,
         now: OffsetDateTime,
+        proven: OffsetDateTime,
     ) -> Arc<Authority> {
         // cert-manager puts only its own root into the set that follows a self-signed one.
         let follows_self_signed = self.predecessor.as_ref().is_some_and(|predecessor| {
             predecessor.public_key_info != stored.signer().public_key_info
         });
         let roots = if follows_self_signed {
-            self.roots_in_use(options, now).without(stored.roots())
+            self.roots_in_use(options).without(stored.roots())
         } else {
-            self.roots_missing_from_backup(stored.edition(), stored.roots(), options, now)
+            self.roots_missing_from_backup(stored.edition(), stored.roots(), options)
         };
         let roots = roots.without(removed);
 
-        let lists = self.lists_to_keep(stored, options, now);
+        let lists = self.lists_to_keep(stored, options, proven);
         if roots.is_empty() && lists.is_empty() {
             return Arc::clone(stored);
         }
@@ -280,6 +293,7 @@ impl Published {
         let configured_ttl = options.max_workload_ttl.unwrap_or_default();
         let longest_ttl = configured_ttl.max(TtlPolicy::default().max);
         let now = Timestamp::from(now);
+        let signer_end = Timestamp::from(stored.expires_at());
 
         let mut kept = Vec::new();
         for der in &self.lists {
@@ -290,8 +304,10 @@ impl Published {
                 continue;
             };
 
-            let can_revoke =
-                !list.is_empty() && list.has_started(now) && now < list.this_update + longest_ttl;
+            // The ConfigMaps have the only copy of such a list. So it survives a clock that is
+            // before its start, or so far ahead that the CA cannot work.
+            let has_ended = list.this_update + longest_ttl <= now && now < signer_end;
+            let can_revoke = !list.is_empty() && list.has_started(signer_end) && !has_ended;
             let is_relevant = stored.has_issuer_of(&list) || can_revoke;
             if !is_relevant || is_superseded(&list, stored) {
                 continue;

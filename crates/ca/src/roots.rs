@@ -105,6 +105,8 @@ pub enum RootError {
         secret: ObjectName,
         reason: StoreError,
     },
+    #[error("{0}; before the CA restarts, restore it, or delete it so that the CA writes it back")]
+    Damaged(StoreError),
     #[error("the clock shows {0}, which is before the start of the root: correct the clock first")]
     ClockBehind(OffsetDateTime),
     #[error("Secret {0} now contains a plugged-in CA")]
@@ -174,7 +176,9 @@ pub async fn locate<S: CaStore>(
 pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
     let secret = RawSecret {
         version: None,
+        // The garbage collector would delete the Secret again if its owners are gone.
         owner: None,
+        other_owners: Vec::new(),
         ..root.material.secret.clone()
     };
     match store.write_secret(&secret).await {
@@ -199,9 +203,11 @@ pub async fn load_or_create<S: CaStore>(
     }
 
     match store.write_secret(&create(options, now)?).await {
-        Ok(()) | Err(StoreError::AlreadyExists(_)) => load(store, options, now).await,
-        Err(error) => Err(error.into()),
+        Ok(()) => tracing::info!(secret = %options.secret_name(), "created a root with a new key"),
+        Err(StoreError::AlreadyExists(_)) => {}
+        Err(error) => return Err(error.into()),
     }
+    load(store, options, now).await
 }
 
 /// Renews a root first that cannot sign now.

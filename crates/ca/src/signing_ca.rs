@@ -18,7 +18,8 @@ use super::store::{CaStore, StoreError};
 /// Limit for retries at startup.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Short enough that a failed write stays reported between two attempts.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Why no signer could be loaded, or a changed one was not used.
 #[derive(Debug, thiserror::Error)]
@@ -184,7 +185,8 @@ impl SigningCa {
             removed: RootBundle::default(),
             published,
         };
-        this.inherit(now);
+        // At a start, nothing is known about the clock.
+        this.inherit(now, OffsetDateTime::UNIX_EPOCH);
         this.warn_of_ignored();
         Ok(this)
     }
@@ -227,17 +229,19 @@ impl SigningCa {
     }
 
     /// Follows changes of the Secret or files; the leader also renews a self-signed root.
-    /// After an error, [`Self::authority`] still has a working signer.
+    /// After an error, [`Self::authority`] still has a working signer. `proven` is a time that has
+    /// come even if the clock is ahead.
     pub async fn update<S: CaStore>(
         &mut self,
         store: &S,
         is_leader: bool,
         now: OffsetDateTime,
+        proven: OffsetDateTime,
     ) -> Result<(), SigningCaError> {
         // All steps run in any case: a refused `cacerts` must not stop the renewal of the root.
         let switched = self.switch_to_plugged(store, now).await;
         let reloaded = self.reload(store, is_leader, now).await;
-        self.inherit(now);
+        self.inherit(now, proven);
         switched.and(reloaded)
     }
 
@@ -290,7 +294,7 @@ impl SigningCa {
         let checked = async {
             if self.source != CaSource::ExistingRoot {
                 self.published
-                    .complete_backup(store, options, Some(root), now)
+                    .complete_backup(store, options, Some(root))
                     .await?;
             }
             roots::check(store, options, root, is_leader, now).await
@@ -309,6 +313,10 @@ impl SigningCa {
             Err(RootError::Missing(secret)) => {
                 roots::restore(store, root).await?;
                 tracing::warn!(%secret, "the Secret of the CA was deleted and is written back from memory");
+            }
+            // The file may be a restore in progress, or have a newer key.
+            Err(RootError::Store(damage @ StoreError::Malformed { .. })) => {
+                return Err(RootError::Damaged(damage).into());
             }
             Err(error) => return Err(error.into()),
         }
@@ -333,10 +341,10 @@ impl SigningCa {
 
     /// Replaces `authority` only if it changes, because that renews the certificates of this
     /// process.
-    fn inherit(&mut self, now: OffsetDateTime) {
-        let next = self
-            .published
-            .with_inherited(&self.stored, &self.removed, &self.options, now);
+    fn inherit(&mut self, now: OffsetDateTime, proven: OffsetDateTime) {
+        let next =
+            self.published
+                .with_inherited(&self.stored, &self.removed, &self.options, now, proven);
         if !next.is_same_as(&self.authority) {
             self.authority = next;
         }
@@ -381,7 +389,7 @@ pub async fn load_self_signed<S: CaStore>(
 ) -> Result<SelfSignedRoot, SigningCaError> {
     let is_read_only = *source == CaSource::ExistingRoot;
     if !is_read_only {
-        match published.complete_backup(store, options, None, now).await {
+        match published.complete_backup(store, options, None).await {
             // After a conflict, the load below reads what the other writer has stored.
             Ok(()) | Err(RootError::Store(StoreError::Conflict(_))) => {}
             Err(error) => return Err(error.into()),

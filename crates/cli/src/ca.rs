@@ -244,7 +244,9 @@ impl Context {
 
         let store = match common.source {
             Source::Directory => {
-                AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests))
+                let store = DirectoryStore::new(common.state_dir, common.manifests);
+                store.remove_abandoned_drafts();
+                AnyStore::Directory(store)
             }
             Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
                 portcullis_kube::connect(common.kubeconfig.as_deref()).await?,
@@ -275,7 +277,7 @@ impl Context {
         );
         self.published()
             .await?
-            .complete_backup(&self.store, &self.root, None, now())
+            .complete_backup(&self.store, &self.root, None)
             .await?;
         Ok(())
     }

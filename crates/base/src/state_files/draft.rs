@@ -36,6 +36,7 @@ impl Draft {
         folder: &Path,
         content: &[u8],
         owner: Owner,
+        mode: u32,
         durability: Durability,
     ) -> io::Result<Self> {
         let fill = |mut file: &File| {
@@ -54,7 +55,7 @@ impl Draft {
             durability,
         };
 
-        if let Ok(file) = unnamed::create(folder) {
+        if let Ok(file) = unnamed::create(folder, mode) {
             fill(&file)?;
             let linked = Builder::new()
                 .prefix(PREFIX)
@@ -69,7 +70,7 @@ impl Draft {
             File::options()
                 .write(true)
                 .create_new(true)
-                .mode(0o600)
+                .mode(mode)
                 .open(name)
         })?;
         let (file, name) = named.into_parts();
@@ -77,16 +78,18 @@ impl Draft {
         Ok(draft(name, file))
     }
 
-    pub fn replace(self, path: &Path) -> io::Result<()> {
+    /// Releases `lock` before the slow sync of the folder, so that other writers need not wait.
+    pub fn replace(self, path: &Path, lock: Option<File>) -> io::Result<()> {
         self.name.persist(path)?;
+        drop(lock);
         sync_name(path, self.durability)
     }
 
-    /// Keeps a file that is already at `path`.
-    pub fn create(self, path: &Path) -> io::Result<()> {
+    /// Keeps a file that is already at `path`, and then returns false.
+    pub fn create(self, path: &Path) -> io::Result<bool> {
         match self.name.persist_noclobber(path) {
-            Ok(()) => sync_name(path, self.durability),
-            Err(failed) if failed.error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            Ok(()) => sync_name(path, self.durability).map(|()| true),
+            Err(failed) if failed.error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
             Err(failed) => Err(failed.error),
         }
     }
@@ -131,9 +134,9 @@ mod unnamed {
 
     use rustix::fs::{AtFlags, CWD, Mode, OFlags};
 
-    pub(super) fn create(folder: &Path) -> io::Result<File> {
+    pub(super) fn create(folder: &Path, mode: u32) -> io::Result<File> {
         let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-        Ok(rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR)?.into())
+        Ok(rustix::fs::open(folder, flags, Mode::from_raw_mode(mode))?.into())
     }
 
     /// Unlike `AT_EMPTY_PATH`, the way through `/proc` requires no capability. See open(2).
@@ -150,7 +153,7 @@ mod unnamed {
     use std::io;
     use std::path::Path;
 
-    pub(super) fn create(_: &Path) -> io::Result<File> {
+    pub(super) fn create(_: &Path, _: u32) -> io::Result<File> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -171,12 +174,13 @@ mod tests {
             fs::write(path(name), "key").unwrap();
         }
         let owner = Owner::of(folder.path()).unwrap();
-        let in_progress = Draft::write(folder.path(), b"new", owner, Durability::Synced).unwrap();
+        let in_progress =
+            Draft::write(folder.path(), b"new", owner, 0o600, Durability::Synced).unwrap();
 
         remove_abandoned_drafts(folder.path(), |name| name == "old.new");
         assert_eq!(fs::read(path("state")).unwrap(), b"key");
 
-        in_progress.replace(&path("state")).unwrap();
+        in_progress.replace(&path("state"), None).unwrap();
         assert_eq!(fs::read(path("state")).unwrap(), b"new");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }

@@ -53,6 +53,7 @@ pub struct StateFile {
     path: PathBuf,
     durability: Durability,
     max_size: u64,
+    mode: u32,
 }
 
 impl StateFile {
@@ -63,6 +64,7 @@ impl StateFile {
             path,
             durability: Durability::Synced,
             max_size: u64::MAX,
+            mode: 0o600,
         }
     }
 
@@ -88,6 +90,15 @@ impl StateFile {
     pub fn at_most(self, bytes: u64) -> Self {
         Self {
             max_size: bytes,
+            ..self
+        }
+    }
+
+    /// For a file without secrets, which all users can read if the umask allows it.
+    #[must_use]
+    pub fn public(self) -> Self {
+        Self {
+            mode: 0o644,
             ..self
         }
     }
@@ -131,7 +142,26 @@ impl StateFile {
     pub fn write(&self, content: &[u8]) -> io::Result<()> {
         let written = self
             .draft(content)
-            .and_then(|draft| draft.replace(&self.path));
+            .and_then(|draft| draft.replace(&self.path, None));
+        self.record(written)
+    }
+
+    /// Like [`Self::write`], for a file that several processes change. Returns whether it wrote.
+    ///
+    /// `lock_if_unchanged` runs when the content is on disk. It returns a lock that excludes other
+    /// writers until the rename, or `None` to keep the file.
+    pub fn write_if(
+        &self,
+        content: &[u8],
+        lock_if_unchanged: impl FnOnce() -> io::Result<Option<File>>,
+    ) -> io::Result<bool> {
+        let written = self.draft(content).and_then(|draft| {
+            let Some(lock) = lock_if_unchanged()? else {
+                return Ok(false);
+            };
+            draft.replace(&self.path, Some(lock))?;
+            Ok(true)
+        });
         self.record(written)
     }
 
@@ -146,8 +176,13 @@ impl StateFile {
     /// Like [`Self::write`], but keeps a file that exists, even if another process is just
     /// creating it.
     pub fn create(&self, content: &[u8]) -> io::Result<()> {
+        self.try_create(content).map(drop)
+    }
+
+    /// Like [`Self::create`], and returns whether this call has created the file.
+    pub fn try_create(&self, content: &[u8]) -> io::Result<bool> {
         if self.path.exists() {
-            return self.record(Ok(()));
+            return self.record(Ok(false));
         }
 
         let created = self
@@ -172,15 +207,21 @@ impl StateFile {
     }
 
     fn draft(&self, content: &[u8]) -> io::Result<Draft> {
+        let folder = folder_of(&self.path);
+        let owner = self.prepare_folder(folder)?;
+        Draft::write(folder, content, owner, self.mode, self.durability)
+    }
+
+    /// Creates the state directory and `folder` in it. Returns the owner for new files.
+    fn prepare_folder(&self, folder: &Path) -> io::Result<Owner> {
         let state_dir = folder_of(&self.store);
         if !state_dir.is_dir() {
             create_folder(state_dir)?;
         }
 
         let owner = Owner::of(state_dir)?;
-        let folder = folder_of(&self.path);
         self.create_folders(folder, owner)?;
-        Draft::write(folder, content, owner, self.durability)
+        Ok(owner)
     }
 
     /// Creates `folder`, and those between it and the state directory.
@@ -203,10 +244,17 @@ impl StateFile {
         Ok(())
     }
 
-    fn record(&self, outcome: io::Result<()>) -> io::Result<()> {
+    fn record<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
         failures::record(&self.store, &self.path, outcome.as_ref().err());
         outcome
     }
+}
+
+/// Creates the folder `store` directly in the state directory, as the first write to it would.
+pub fn create_store(store: &Path) -> io::Result<()> {
+    StateFile::new(store.to_owned())
+        .prepare_folder(store)
+        .map(drop)
 }
 
 fn is_absence(error: &io::Error) -> bool {

@@ -27,6 +27,8 @@ const UNKNOWN_KEY: &str = "valid-until.unknown";
 const KUBELET_CACHE: Duration = Duration::from_secs(5 * 60);
 /// Added to each extension, so that a steady stream of certificates costs one write in this time.
 const HEADROOM: time::Duration = time::Duration::HOUR;
+/// How many entries stay after their time, because the clock may be ahead.
+const MAX_PASSED_ENTRIES: usize = 32;
 
 /// The data of the ConfigMap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +60,7 @@ impl Ledger {
         );
     }
 
-    /// The later time for each key, without those that have passed.
+    /// The later time for each key, without the oldest of those that have passed.
     pub fn merged(&self, stored: &Self, signer: &SignerName, now: OffsetDateTime) -> Self {
         let mut data = stored.0.clone();
         for (key, text) in &self.0 {
@@ -66,7 +68,17 @@ impl Ledger {
                 data.insert(key.clone(), text.clone());
             }
         }
-        data.retain(|_, text| parse(text).is_none_or(|until| now <= until));
+
+        let mut passed: Vec<_> = data
+            .iter()
+            .filter_map(|(key, text)| Some((parse(text)?, key.clone())))
+            .filter(|(until, _)| *until < now)
+            .collect();
+        passed.sort_unstable();
+        for (_, key) in passed.iter().rev().skip(MAX_PASSED_ENTRIES) {
+            data.remove(key);
+        }
+
         data.insert(SIGNER.to_owned(), signer.to_string());
         Self(data)
     }

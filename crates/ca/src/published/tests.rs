@@ -3,6 +3,7 @@ use portcullis_base::pem::encode;
 use super::*;
 use crate::accounts::AccountOptions;
 use crate::authority::TrustWarning;
+use crate::clock::{JUMP_GRACE, Reading};
 use crate::controller::{Controller, ControllerOptions};
 use crate::distribution::RootConfigMaps;
 use crate::fixtures::{
@@ -15,6 +16,7 @@ use crate::store::memory::MemoryStore;
 use crate::store::{RawConfigMap, RawSecret, ResourceVersion};
 
 const STORAGE: &str = "istio-system";
+const ELEVEN_YEARS: time::Duration = time::Duration::days(11 * 365);
 
 struct Mesh {
     store: MemoryStore,
@@ -79,6 +81,13 @@ impl Mesh {
     }
 
     async fn start(&self) -> Result<Controller<MemoryStore>, SigningCaError> {
+        self.start_at(NOW).await
+    }
+
+    async fn start_at(
+        &self,
+        now: OffsetDateTime,
+    ) -> Result<Controller<MemoryStore>, SigningCaError> {
         let accounts = Some(AccountOptions::default());
         let options = ControllerOptions {
             root: self.root.clone(),
@@ -91,10 +100,10 @@ impl Mesh {
             options,
             &CaSource::Store,
             Metrics::default(),
-            || NOW,
+            || now,
         )
         .await?;
-        ca.reconcile(NOW).await;
+        ca.reconcile(now).await;
         Ok(ca)
     }
 
@@ -313,7 +322,27 @@ async fn the_list_of_a_former_signer_stays_while_its_certificates_can_be_valid()
     mesh.plug(&next, &[&root], &(of_root + &list(&next, &[], NOW)));
     ca.reconcile(NOW).await;
     assert!(mesh.lists().contains(&of_former) && ca.warnings(NOW).is_empty());
-    ca.reconcile(NOW + time::Duration::days(91)).await;
+
+    for error in [time::Duration::minutes(-50), ELEVEN_YEARS] {
+        ca.reconcile(NOW + error).await;
+        ca.reconcile(NOW).await;
+        assert!(mesh.lists().contains(&of_former), "{error}");
+    }
+
+    let wall = NOW + time::Duration::days(91);
+    let booted = std::time::Instant::now();
+    let time = ca.time(Reading {
+        wall,
+        monotonic: booted,
+    });
+    ca.reconcile(time).await;
+    assert!(mesh.lists().contains(&of_former), "the time is not proven");
+
+    let time = ca.time(Reading {
+        wall: wall + JUMP_GRACE,
+        monotonic: booted + JUMP_GRACE,
+    });
+    ca.reconcile(time).await;
     assert!(!mesh.lists().contains(&of_former));
 }
 
@@ -419,6 +448,11 @@ async fn a_self_signed_ca_hands_over_to_cacerts_once_its_root_is_published() {
         mesh.trusts(first.signer()),
         "cacerts lacks it, as that of cert-manager does"
     );
+
+    ca.reconcile(NOW + ELEVEN_YEARS).await;
+    ca.reconcile(NOW).await;
+    assert!(mesh.trusts(first.signer()), "after a jump of the clock");
+
     mesh.store
         .contents()
         .secrets
@@ -444,4 +478,23 @@ async fn a_signer_with_p_521_and_without_key_identifiers_keeps_its_secrets() {
     let (mut ca, leaf) = (mesh.start().await.unwrap(), mesh.leaf());
     ca.reconcile(NOW).await;
     assert_eq!((&mesh.leaf(), &leaf.authority_key_id), (&leaf, &None));
+}
+
+#[tokio::test]
+async fn a_backup_that_starts_with_a_clock_ahead_keeps_the_later_roots() {
+    let mesh = Mesh::new();
+    mesh.start().await.unwrap();
+    let backup = mesh.store.contents().secrets[&mesh.root.secret_name()].clone();
+
+    let (later, _) = company();
+    let change = (&later.root_bundle(), &RootBundle::default());
+    roots::change_trusted(&mesh.store, &mesh.root, change, NOW)
+        .await
+        .unwrap();
+    mesh.start().await.unwrap();
+
+    mesh.put(backup);
+    mesh.start_at(NOW + ELEVEN_YEARS).await.unwrap();
+    mesh.start().await.unwrap();
+    assert!(mesh.trusts(later.signer()));
 }

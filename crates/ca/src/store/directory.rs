@@ -19,16 +19,15 @@ mod watches;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 use data_encoding::HEXLOWER;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::{state_files, text};
+use portcullis_base::state_files::{self, StateFile};
+use portcullis_base::text;
 use portcullis_store::manifest::files::is_hidden;
 use zeroize::Zeroizing;
 
@@ -44,8 +43,8 @@ use crate::{accounts, hosts};
 /// In bytes; somewhat more than the API server accepts for one object.
 const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
 
-/// Older temporary files were left by a process that died.
-const MAX_TEMPORARY_FILE_AGE: Duration = Duration::from_secs(3600);
+/// The process that has locked this file in the state directory is the leader.
+const LEADER_FILE: &str = ".leader";
 
 /// A [`CaStore`] with one file for each object.
 #[derive(Clone)]
@@ -78,6 +77,7 @@ impl DirectoryStore {
     /// files.
     pub fn follow(mut self, storage_namespace: &str) -> Self {
         self.storage_namespace = Some(storage_namespace.to_owned());
+        self.remove_abandoned_drafts();
         let own = self.create_state_directories();
         match Watches::new(&own, self.manifests.folders()) {
             Ok(watches) => self.watches = Some(Arc::new(watches)),
@@ -88,34 +88,54 @@ impl DirectoryStore {
         self
     }
 
-    /// Creates and returns the directories that the CA writes to. Deletes old temporary files,
-    /// which may contain private keys.
+    /// Creates and returns the directories that the CA writes to.
     pub fn create_state_directories(&self) -> [PathBuf; 2] {
-        let own = [Kind::Secret, Kind::ConfigMap].map(|kind| self.state.join(kind.folder()));
+        let own = self.own_folders();
         for folder in &own {
-            if let Err(error) = state_files::create_folder(folder) {
+            if let Err(error) = state_files::create_store(folder) {
                 tracing::warn!(folder = %folder.display(), %error, "cannot create the directory");
-            }
-
-            for namespace in list(folder).unwrap_or_default() {
-                for path in list(&namespace).unwrap_or_default() {
-                    if is_abandoned(&path) {
-                        let _ = fs::remove_file(path);
-                    }
-                }
             }
         }
         own
     }
 
-    fn path(&self, kind: Kind, name: &ObjectName) -> Result<PathBuf, StoreError> {
+    /// Deletes the temporary files of killed processes, which may contain private keys.
+    pub fn remove_abandoned_drafts(&self) {
+        for folder in self.own_folders() {
+            for namespace in list(&folder).unwrap_or_default() {
+                state_files::remove_abandoned_drafts(&namespace, |_| false);
+            }
+        }
+    }
+
+    fn own_folders(&self) -> [PathBuf; 2] {
+        [Kind::Secret, Kind::ConfigMap].map(|kind| self.state.join(kind.folder()))
+    }
+
+    fn file(&self, kind: Kind, name: &ObjectName) -> Result<StateFile, StoreError> {
         let namespace = file_name(&name.namespace)?;
         let name = file_name(&name.name)?;
-        Ok(self
-            .state
-            .join(kind.folder())
-            .join(namespace)
-            .join(format!("{name}.json")))
+        let store = self.state.join(kind.folder());
+        Ok(StateFile::in_store(
+            &store,
+            format!("{namespace}/{name}.json"),
+        ))
+    }
+
+    /// `None` only if the file does not exist: damaged is not absent.
+    fn read_one<T>(
+        &self,
+        kind: Kind,
+        name: &ObjectName,
+        parse: impl Fn(&[u8], ObjectName) -> Result<T, String>,
+    ) -> Result<Option<T>, StoreError> {
+        let file = self.file(kind, name)?;
+        let Some(bytes) = read(file.path())? else {
+            return Ok(None);
+        };
+        parse(&bytes, name.clone())
+            .map(Some)
+            .map_err(|reason| malformed(file.path(), reason))
     }
 
     /// Reads all objects of one kind.
@@ -189,8 +209,7 @@ impl DirectoryStore {
             .await
     }
 
-    /// Creates the file (`version` is `None`) or replaces exactly that version, by renaming a
-    /// draft.
+    /// Creates the file (`version` is `None`) or replaces exactly that version.
     fn write(
         &self,
         kind: Kind,
@@ -198,40 +217,32 @@ impl DirectoryStore {
         version: Option<&ResourceVersion>,
         content: &[u8],
     ) -> Result<(), StoreError> {
-        let path = self.path(kind, name)?;
-        let folder = path.parent().unwrap_or(&self.state);
-        state_files::create_folder(folder).map_err(|error| failed(folder, &error))?;
+        let file = self.file(kind, name)?;
+        let Some(version) = version else {
+            return match file.try_create(content) {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(StoreError::AlreadyExists(name.clone())),
+                Err(error) => Err(failed(file.path(), &error)),
+            };
+        };
 
-        let draft = draft_path(folder);
-        // A file with this name was left by a process that died.
-        let _ = fs::remove_file(&draft);
-        let draft = state_files::stage_at(&draft, 0o600, content)
-            .map_err(|error| failed(folder, &error))?;
-
-        match version {
-            None => {
-                if let Err(error) = draft.persist_noclobber(&path).map_err(io::Error::from) {
-                    return Err(match error.kind() {
-                        io::ErrorKind::AlreadyExists => StoreError::AlreadyExists(name.clone()),
-                        _ => failed(&path, &error),
-                    });
-                }
-            }
-            Some(version) => {
-                // The lock makes comparing and renaming atomic.
-                let _lock = self.lock()?;
-                if read(&path)?.is_none_or(|current| version_of(&current) != *version) {
-                    return Err(StoreError::Conflict(name.clone()));
-                }
-                draft
-                    .persist(&path)
-                    .map_err(|error| failed(&path, &error.error))?;
-            }
+        let lock_if_unchanged = || {
+            let lock = self.lock().map_err(io::Error::other)?;
+            let current = read_limited(file.path(), MAX_FILE_BYTES)?.map(Zeroizing::new);
+            let is_unchanged = current.is_some_and(|current| version_of(&current) == *version);
+            Ok(is_unchanged.then_some(lock))
+        };
+        match file.write_if(content, lock_if_unchanged) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(StoreError::Conflict(name.clone())),
+            // An error of the lock already names its own file.
+            Err(error) => Err(error
+                .downcast::<StoreError>()
+                .unwrap_or_else(|error| failed(file.path(), &error))),
         }
-
-        state_files::sync_folder(folder).map_err(|error| failed(folder, &error))
     }
 
+    /// Makes comparing a file and replacing or deleting it atomic among processes.
     fn lock(&self) -> Result<File, StoreError> {
         let path = self.state.join(".lock");
         open_lock(&path)
@@ -241,7 +252,7 @@ impl DirectoryStore {
 
     /// `None` if another process is the leader. Closing the file releases the lock.
     pub fn try_lock_leadership(&self) -> Result<Option<File>, StoreError> {
-        let path = self.state.join(".leader");
+        let path = self.state.join(LEADER_FILE);
         let file = open_lock(&path).map_err(|error| failed(&path, &error))?;
         match file.try_lock() {
             Ok(()) => Ok(Some(file)),
@@ -250,11 +261,21 @@ impl DirectoryStore {
         }
     }
 
+    /// False once the file of `lock` is deleted or replaced, because others can lock the new one.
+    pub fn holds_leadership(&self, lock: &File) -> bool {
+        match (lock.metadata(), self.state.join(LEADER_FILE).metadata()) {
+            (Ok(locked), Ok(current)) => {
+                locked.dev() == current.dev() && locked.ino() == current.ino()
+            }
+            _ => false,
+        }
+    }
+
     /// Hashes path, inode, size and times of all files. Each write of the CA creates a new inode.
     fn scan(&self) -> Result<ChangeToken, StoreError> {
         let mut hash = Context::new(&SHA256);
-        for kind in [Kind::Secret, Kind::ConfigMap] {
-            for namespace in list(&self.state.join(kind.folder()))? {
+        for folder in self.own_folders() {
+            for namespace in list(&folder)? {
                 for path in object_files(&namespace)? {
                     hash_metadata(&path, &mut hash);
                 }
@@ -268,11 +289,9 @@ impl DirectoryStore {
 }
 
 fn open_lock(path: &Path) -> io::Result<File> {
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .mode(0o600)
-        .open(path)
+    // A lock file that belonged to root would exclude the owner of the state directory for good.
+    StateFile::new(path.to_owned()).unsynced().create(b"")?;
+    OpenOptions::new().append(true).open(path)
 }
 
 impl CaStore for DirectoryStore {
@@ -291,13 +310,7 @@ impl CaStore for DirectoryStore {
     }
 
     async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
-        let path = self.path(Kind::Secret, name)?;
-        let Some(bytes) = read(&path)? else {
-            return Ok(None);
-        };
-        parse_secret(&bytes, name.clone())
-            .map(Some)
-            .map_err(|reason| malformed(&path, reason))
+        self.read_one(Kind::Secret, name, parse_secret)
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
@@ -323,14 +336,15 @@ impl CaStore for DirectoryStore {
     }
 
     async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
-        let path = self.path(Kind::Secret, &secret.name)?;
+        // A deletion that a power failure undoes is repeated by the next reconciliation.
+        let file = self.file(Kind::Secret, &secret.name)?.unsynced();
         let _lock = self.lock()?;
-        match read(&path)? {
+        match read(file.path())? {
             None => Ok(()),
             Some(current) if secret.version.as_ref() != Some(&version_of(&current)) => {
                 Err(StoreError::Conflict(secret.name.clone()))
             }
-            Some(_) => fs::remove_file(&path).map_err(|error| failed(&path, &error)),
+            Some(_) => file.remove().map_err(|error| failed(file.path(), &error)),
         }
     }
 
@@ -354,8 +368,7 @@ impl CaStore for DirectoryStore {
     }
 
     async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
-        let bytes = read(&self.path(Kind::ConfigMap, name)?)?;
-        Ok(bytes.and_then(|bytes| parse_config_map(&bytes, name.clone()).ok()))
+        self.read_one(Kind::ConfigMap, name, parse_config_map)
     }
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
@@ -426,13 +439,6 @@ impl Kind {
     }
 }
 
-/// A new name for a temporary file in `folder`.
-fn draft_path(folder: &Path) -> PathBuf {
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    folder.join(format!(".draft-{}-{number}", std::process::id()))
-}
-
 /// Prevents path traversal: accepts only characters that Kubernetes allows in names.
 fn file_name(name: &str) -> Result<&str, StoreError> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
@@ -452,18 +458,6 @@ fn file_name(name: &str) -> Result<&str, StoreError> {
 fn name_of(path: &Path) -> Option<ObjectName> {
     let namespace = path.parent()?.file_name()?.to_str()?;
     Some(ObjectName::new(namespace, path.file_stem()?.to_str()?))
-}
-
-fn is_abandoned(path: &Path) -> bool {
-    let is_draft = path
-        .file_name()
-        .is_some_and(|name| name.as_encoded_bytes().starts_with(b".draft-"));
-    is_draft && age_of(path).is_some_and(|age| age >= MAX_TEMPORARY_FILE_AGE)
-}
-
-fn age_of(path: &Path) -> Option<Duration> {
-    let modified = fs::symlink_metadata(path).ok()?.modified().ok()?;
-    modified.elapsed().ok()
 }
 
 fn object_files(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {

@@ -18,8 +18,9 @@ use super::{Account, IngressHosts, Namespace, RawConfigMap, RawSecret, SecretByt
 
 pub fn encode_secret(secret: &RawSecret) -> Zeroizing<String> {
     let mut metadata = metadata(&secret.name, &secret.labels, &secret.annotations);
-    if let Some(owner) = &secret.owner {
-        metadata["ownerReferences"] = json!([owner_reference(owner)]);
+    let owners = owner_references(secret);
+    if !owners.is_empty() {
+        metadata["ownerReferences"] = owners.into();
     }
     let data = data_of(secret);
     encode(&json!({
@@ -36,7 +37,13 @@ pub fn data_of(secret: &RawSecret) -> Map<String, Value> {
         .collect()
 }
 
-pub fn owner_reference(owner: &Account) -> Value {
+/// The account comes first, where the next read expects it.
+pub fn owner_references(secret: &RawSecret) -> Vec<Value> {
+    let account = secret.owner.iter().map(owner_reference);
+    account.chain(secret.other_owners.iter().cloned()).collect()
+}
+
+fn owner_reference(owner: &Account) -> Value {
     json!({ "apiVersion": "v1", "kind": "ServiceAccount", "name": &*owner.name.name, "uid": owner.uid })
 }
 

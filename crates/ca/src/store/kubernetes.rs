@@ -265,10 +265,10 @@ impl CaStore for KubernetesStore {
                     ("/metadata/labels", json!(secret.labels)),
                     ("/metadata/annotations", json!(secret.annotations)),
                 ];
-                if let Some(owner) = &secret.owner {
+                if secret.owner.is_some() {
                     parts.push((
                         "/metadata/ownerReferences",
-                        json!([documents::owner_reference(owner)]),
+                        documents::owner_references(secret).into(),
                     ));
                 }
                 Content::Patch(patch(version, parts))

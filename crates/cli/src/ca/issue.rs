@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::Context as _;
 use clap::Args;
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, StateFile};
 use portcullis_ca::authority::TtlPolicy;
 use portcullis_ca::certificate::ParsedCertificate;
 use portcullis_ca::csr::PublicKey;
@@ -18,6 +19,9 @@ use serde::Serialize;
 use super::output::{CertificateView, Printer};
 use super::{Context, duration, now};
 use crate::output::Text;
+
+/// The folder in `--out` that has the new files until all of them are written.
+const STAGING: &str = ".portcullis-next";
 
 #[derive(Args)]
 pub struct IssueArgs {
@@ -94,15 +98,16 @@ pub fn write_bundle(
         });
     };
 
-    std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    write(&folder.join("cert-chain.pem"), &bundle.cert_chain, 0o644)?;
     // The key is taken out of the bundle, so that JSON output does not print it.
-    if let Some(key) = bundle.key.take() {
-        write(&folder.join("key.pem"), &key, 0o600)?;
-    }
-    write(&folder.join("root-cert.pem"), &bundle.root_cert, 0o644)?;
-
+    let key = bundle.key.take();
     let place = folder.display().to_string();
+
+    // Neither a killed command nor a failure of this one may leave a key behind.
+    let _ = fs::remove_dir_all(folder.join(STAGING));
+    let replaced = replace_files(folder, &bundle, key.as_deref());
+    let _ = fs::remove_dir_all(folder.join(STAGING));
+    replaced.with_context(|| format!("cannot write to {place}"))?;
+
     output.print(&bundle, |bundle| {
         Text::from_iter([
             bundle.certificate.line(),
@@ -111,14 +116,22 @@ pub fn write_bundle(
     })
 }
 
-fn write(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
-    let draft = path.with_extension("draft");
-    let _ = std::fs::remove_file(&draft);
-    let place = || path.display().to_string();
-    let staged = state_files::stage_at(&draft, mode, text.as_bytes()).with_context(place)?;
-    staged
-        .persist(path)
-        .map_err(|failed| failed.error)
-        .with_context(place)?;
-    Ok(())
+/// Writes all files before it replaces one, so that a full disk leaves the previous key with its
+/// certificate.
+fn replace_files(folder: &Path, bundle: &IssuedBundle, key: Option<&str>) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+
+    let staged = |name: &str| StateFile::in_store(&folder.join(STAGING), name);
+    let mut files = vec![(staged("cert-chain.pem").public(), &*bundle.cert_chain)];
+    files.extend(key.map(|key| (staged("key.pem"), key)));
+    files.push((staged("root-cert.pem").public(), &*bundle.root_cert));
+    for (file, text) in &files {
+        file.write(text.as_bytes())?;
+    }
+
+    for (file, _) in &files {
+        let name = file.path().file_name().unwrap_or_default();
+        fs::rename(file.path(), folder.join(name))?;
+    }
+    state_files::sync_folder(folder)
 }

@@ -144,6 +144,7 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
             &RootBundle::default(),
             &context.root,
             now(),
+            now(),
         );
         return print(context, output, &authority, None, found);
     }

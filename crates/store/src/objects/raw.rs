@@ -67,10 +67,11 @@ pub struct RawSecret {
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub data: BTreeMap<String, SecretBytes>,
-    /// The ServiceAccount among the owner references, for garbage collection by the API server. If
-    /// it is set, a write replaces all owner references with it. Otherwise the API server keeps
-    /// them.
+    /// The first ServiceAccount among the owner references, for garbage collection by the API
+    /// server.
     pub owner: Option<Account>,
+    /// The remaining owner references, as they were read.
+    pub other_owners: Vec<serde_json::Value>,
     /// `None` if the Secret does not exist yet.
     pub version: Option<ResourceVersion>,
 }
@@ -84,6 +85,7 @@ impl RawSecret {
             annotations: BTreeMap::new(),
             data: BTreeMap::new(),
             owner: None,
+            other_owners: Vec::new(),
             version: None,
         }
     }
@@ -110,16 +112,21 @@ impl RawSecret {
 
         // The CA makes a ServiceAccount the owner of its Secret, and recognizes by the UID that the
         // account was re-created. Owners of other kinds mean nothing to it.
-        let owners = document.items_at(["metadata", "ownerReferences"]).iter();
-        let owner = owners
-            .filter(|owner| owner.get_str("kind") == Some("ServiceAccount"))
-            .find_map(|owner| {
-                let uid = owner.get_str("uid").unwrap_or_default().to_owned();
-                Some(Account {
-                    name: ObjectName::new(name.namespace.clone(), owner.get_str("name")?),
-                    uid,
-                })
-            });
+        let mut owner = None;
+        let mut other_owners = Vec::new();
+        for reference in document.items_at(["metadata", "ownerReferences"]) {
+            if owner.is_none()
+                && reference.get_str("kind") == Some("ServiceAccount")
+                && let Some(account) = reference.get_str("name")
+            {
+                owner = Some(Account {
+                    name: ObjectName::new(name.namespace.clone(), account),
+                    uid: reference.get_str("uid").unwrap_or_default().to_owned(),
+                });
+            } else if let Ok(reference) = serde_json::to_value(reference) {
+                other_owners.push(reference);
+            }
+        }
 
         Ok(Self {
             name,
@@ -128,6 +135,7 @@ impl RawSecret {
             annotations: metadata_map(document, "annotations"),
             data,
             owner,
+            other_owners,
             version: Some(version),
         })
     }

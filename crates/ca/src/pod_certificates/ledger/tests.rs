@@ -32,7 +32,7 @@ fn publish(store: &MemoryStore, roots: &RootBundle, now: OffsetDateTime) {
 }
 
 #[test]
-fn a_record_only_grows_until_its_time_has_passed() {
+fn a_record_only_grows_and_survives_a_clock_that_is_ahead() {
     let [one, other] = ["one", "other"].map(|name| TestCa::root(ca_params(name)).signer().clone());
     let (mut long, mut short) = (Ledger::default(), Ledger::default());
     long.extend(&one, NOW + hours(48));
@@ -45,11 +45,24 @@ fn a_record_only_grows_until_its_time_has_passed() {
         assert!(merged.covers(&one, NOW + hours(49)) && !merged.covers(&one, NOW + hours(50)));
         assert!(!merged.covers(&other, NOW));
     }
-    assert!(
-        !long
-            .merged(&short, &signer(), NOW + hours(50))
-            .covers(&one, NOW)
-    );
+
+    let after_jump = long.merged(&short, &signer(), NOW + time::Duration::days(11 * 365));
+    assert!(after_jump.covers(&one, NOW + hours(49)));
+}
+
+#[test]
+fn only_the_oldest_passed_entries_are_removed() {
+    let entry = |hour: i64| {
+        (
+            format!("{VALID_UNTIL}{hour}"),
+            timestamp(NOW + time::Duration::hours(hour)),
+        )
+    };
+    let stored = Ledger((-100..100).map(entry).collect());
+
+    let mut merged = Ledger::default().merged(&stored, &signer(), NOW);
+    merged.0.remove(SIGNER);
+    assert_eq!(merged, Ledger((-32..100).map(entry).collect()));
 }
 
 #[tokio::test]

@@ -2,12 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::{DirectoryStore, Kind, failed, list, name_of, object_files, parse_config_map, read};
 use crate::ownership::writer_of;
 use crate::store::documents::Documents;
 use crate::store::{Namespace, StoreError};
+
+/// How many empty folders of deleted namespaces stay, each in `secrets` and in `configmaps`.
+///
+/// A namespace can return, as when its manifest is missing for a moment. A container that has
+/// mounted its folder would not see a replacement.
+pub const MAX_EMPTY_FOLDERS: usize = 128;
 
 /// Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the CA.
 pub fn existing(
@@ -34,8 +41,7 @@ pub fn existing(
         .collect())
 }
 
-/// Deletes the CA's ConfigMaps in namespaces that no longer exist. Their folders stay, because
-/// a container that has mounted one would not see its replacement.
+/// Deletes the CA's ConfigMaps in namespaces that no longer exist, and the oldest of their folders.
 pub fn forget_deleted(store: &DirectoryStore, storage_namespace: &str) -> Result<(), StoreError> {
     // A manifest that cannot be read may declare any namespace.
     let (documents, None) = store.manifests.read() else {
@@ -43,14 +49,48 @@ pub fn forget_deleted(store: &DirectoryStore, storage_namespace: &str) -> Result
     };
     let existing = existing(store, documents)?;
 
-    for folder in list(&store.state.join(Kind::ConfigMap.folder()))? {
-        let is_deleted = namespace_of(&folder)
-            .is_some_and(|name| name != storage_namespace && !existing.contains_key(name));
-        if is_deleted {
-            delete_config_maps(&folder, storage_namespace)?;
-        }
+    let folders_of_deleted = |kind: Kind| -> Result<Vec<PathBuf>, StoreError> {
+        let mut folders = list(&store.state.join(kind.folder()))?;
+        folders.retain(|folder| {
+            namespace_of(folder)
+                .is_some_and(|name| name != storage_namespace && !existing.contains_key(name))
+        });
+        Ok(folders)
+    };
+
+    let map_folders = folders_of_deleted(Kind::ConfigMap)?;
+    for folder in &map_folders {
+        delete_config_maps(folder, storage_namespace)?;
     }
+    remove_oldest_empty(&map_folders);
+    remove_oldest_empty(&folders_of_deleted(Kind::Secret)?);
     Ok(())
+}
+
+/// Leaves [`MAX_EMPTY_FOLDERS`] empty ones, and all folders with any content.
+fn remove_oldest_empty(folders: &[PathBuf]) {
+    if folders.len() <= MAX_EMPTY_FOLDERS {
+        return;
+    }
+
+    let mut empty: Vec<_> = folders
+        .iter()
+        .filter_map(|folder| Some((empty_since(folder)?, folder)))
+        .collect();
+    empty.sort_unstable();
+
+    for (_, folder) in empty.into_iter().rev().skip(MAX_EMPTY_FOLDERS) {
+        // This fails for a mount point, and for a folder that has just got a file. Both must stay.
+        let _ = fs::remove_dir(folder);
+    }
+}
+
+/// `None` unless `folder` is an empty folder.
+fn empty_since(folder: &Path) -> Option<SystemTime> {
+    if fs::read_dir(folder).ok()?.next().is_some() {
+        return None;
+    }
+    folder.metadata().ok()?.modified().ok()
 }
 
 fn delete_config_maps(folder: &Path, storage_namespace: &str) -> Result<(), StoreError> {

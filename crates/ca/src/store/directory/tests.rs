@@ -242,19 +242,14 @@ async fn an_object_has_the_name_of_its_file() {
 }
 
 #[tokio::test]
-async fn old_temporary_files_are_deleted() {
+async fn temporary_files_without_a_writer_are_deleted() {
     let (folder, store) = store();
     store.write_secret(&secret("one")).await.unwrap();
     let place = folder.path().join("state/secrets/shop");
-    for (name, age) in [
-        (".draft-1-0", 2 * MAX_TEMPORARY_FILE_AGE),
-        (".draft-2-0", Duration::ZERO),
-    ] {
-        let draft = File::create(place.join(name)).unwrap();
-        draft
-            .set_modified(std::time::SystemTime::now() - age)
-            .unwrap();
-    }
+    File::create(place.join(".draft-1-0")).unwrap();
+    let in_progress = File::create(place.join(".draft-2-0")).unwrap();
+    in_progress.lock().unwrap();
+
     let _followed = store.follow("istio-system");
     let left: Vec<_> = list(&place).unwrap();
     assert_eq!(
@@ -478,4 +473,78 @@ async fn the_change_token_changes_only_with_the_content() {
     expect_change().await;
     store.delete_secret(&read).await.unwrap();
     expect_change().await;
+}
+
+#[tokio::test]
+async fn only_the_most_recent_empty_folders_of_deleted_namespaces_stay() {
+    let (folder, store) = store();
+    let manifest = "kind: Namespace\nmetadata: {name: declared}\n";
+    fs::write(folder.path().join("manifests/a.yaml"), manifest).unwrap();
+
+    let mut oldest_first = ["declared", "foreign", "old", "older"]
+        .map(String::from)
+        .to_vec();
+    oldest_first.extend((0..namespaces::MAX_EMPTY_FOLDERS).map(|number| format!("new-{number}")));
+    for own in store.own_folders() {
+        fs::create_dir_all(own.join("foreign")).unwrap();
+        fs::write(own.join("foreign/notes.txt"), "not of the CA").unwrap();
+        for (second, name) in (0..).zip(&oldest_first) {
+            fs::create_dir_all(own.join(name)).unwrap();
+            let emptied = std::time::UNIX_EPOCH + std::time::Duration::from_secs(second);
+            File::open(own.join(name))
+                .unwrap()
+                .set_modified(emptied)
+                .unwrap();
+        }
+    }
+
+    store
+        .forget_deleted_namespaces("istio-system")
+        .await
+        .unwrap();
+
+    for own in store.own_folders() {
+        let removed: Vec<_> = oldest_first
+            .iter()
+            .filter(|name| !own.join(name).exists())
+            .collect();
+        assert_eq!(removed, ["old", "older"]);
+        assert!(own.join("foreign/notes.txt").exists());
+    }
+}
+
+#[tokio::test]
+async fn a_write_keeps_other_owners() {
+    let (_folder, store) = store();
+    let mut written = secret("one");
+    written.other_owners = vec![
+        serde_json::json!({"kind": "Deployment", "name": "web", "uid": "d", "controller": true}),
+        serde_json::json!({"kind": "ServiceAccount", "name": "other", "uid": "o"}),
+    ];
+    store.write_secret(&written).await.unwrap();
+
+    let read = store.secret(&written.name).await.unwrap().unwrap();
+    assert_eq!(read.owner, written.owner);
+    assert_eq!(read.other_owners, written.other_owners);
+}
+
+#[tokio::test]
+async fn a_replaced_state_directory_is_watched_and_needs_a_new_lock() {
+    let (folder, plain) = store();
+    let store = plain.clone().follow("istio-system");
+    let lock = store.try_lock_leadership().unwrap().unwrap();
+    assert!(store.holds_leadership(&lock));
+    let before = store.change_token().await.unwrap();
+
+    fs::rename(&store.state, folder.path().join("aside")).unwrap();
+    plain.create_state_directories();
+    let _of_another = plain.try_lock_leadership().unwrap().unwrap();
+    assert!(!store.holds_leadership(&lock));
+    let replaced = store.change_token().await.unwrap();
+    assert_ne!(replaced, before);
+
+    plain.write_secret(&secret("one")).await.unwrap();
+    tokio::time::timeout(std::time::Duration::from_secs(20), store.changed(&replaced))
+        .await
+        .unwrap();
 }

@@ -2,9 +2,10 @@
 //!
 //! Some file systems send no events, so the files are also checked once a minute.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use notify::event::{AccessKind, AccessMode, ModifyKind};
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher};
@@ -20,14 +21,38 @@ const RESCAN: Duration = Duration::from_secs(60);
 pub struct Watches {
     changes: watch::Sender<u64>,
     scanned: Mutex<Option<Scanned>>,
-    _watcher: RecommendedWatcher,
+    watched: Mutex<Watched>,
+}
+
+struct Watched {
+    watcher: RecommendedWatcher,
+    /// Each path, with the folder that was there when its watch started.
+    folders: Vec<(PathBuf, Option<FolderId>)>,
+}
+
+/// Distinguishes a folder from its replacement, which can get the same inode.
+#[derive(PartialEq)]
+struct FolderId {
+    device: u64,
+    inode: u64,
+    created: Option<SystemTime>,
+}
+
+impl FolderId {
+    fn of(path: &Path) -> Option<Self> {
+        let metadata = path.metadata().ok()?;
+        Some(Self {
+            device: metadata.dev(),
+            inode: metadata.ino(),
+            created: metadata.created().ok(),
+        })
+    }
 }
 
 /// Result of the last check.
 struct Scanned {
     at: Instant,
     hash: ChangeToken,
-    count: u64,
 }
 
 impl Watches {
@@ -44,13 +69,15 @@ impl Watches {
             }
         })?;
 
+        let mut folders = Vec::new();
         for folder in own.iter().chain(manifests) {
+            folders.push((folder.clone(), FolderId::of(folder)));
             watcher.watch(folder, RecursiveMode::Recursive)?;
         }
         Ok(Self {
             changes,
             scanned: Mutex::default(),
-            _watcher: watcher,
+            watched: Mutex::new(Watched { watcher, folders }),
         })
     }
 
@@ -60,29 +87,44 @@ impl Watches {
         &self,
         scan: impl FnOnce() -> Result<ChangeToken, StoreError>,
     ) -> Result<ChangeToken, StoreError> {
-        let mut scanned = self.scanned.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = *self.changes.borrow();
+        self.follow_replaced_folders();
 
+        let mut scanned = self.scanned.lock().unwrap_or_else(PoisonError::into_inner);
         if scanned
             .as_ref()
             .is_none_or(|scanned| scanned.at.elapsed() >= RESCAN)
         {
             let hash = scan()?;
-            // If the files differ although no event was counted, the file system sent none.
-            if scanned
-                .as_ref()
-                .is_some_and(|before| before.hash != hash && before.count == count)
-            {
+            // Events since the last check do not prove that each change has caused one.
+            if scanned.as_ref().is_some_and(|before| before.hash != hash) {
                 self.changes.send_modify(|count| *count += 1);
             }
             *scanned = Some(Scanned {
                 at: Instant::now(),
                 hash,
-                count: *self.changes.borrow(),
             });
         }
 
         Ok(ChangeToken::of(&self.changes))
+    }
+
+    /// A watch stays with its folder when that is deleted, or moved aside for a backup.
+    fn follow_replaced_folders(&self) {
+        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let Watched { watcher, folders } = &mut *watched;
+
+        for (path, known) in folders {
+            let current = FolderId::of(path);
+            if current == *known {
+                continue;
+            }
+
+            // Either folder can be missing. After other errors, the periodic check remains.
+            let _ = watcher.unwatch(path);
+            let _ = watcher.watch(path, RecursiveMode::Recursive);
+            *known = current;
+            self.changes.send_modify(|count| *count += 1);
+        }
     }
 
     pub async fn changed(&self, since: &ChangeToken) {
