@@ -163,11 +163,21 @@ impl Cache {
 
     /// Deletes expired responses and temporary files of crashed processes. Other files are kept.
     pub fn sweep(&self, now: Timestamp) {
+        self.sweep_where(|file| is_stale(file, now));
+    }
+
+    /// Like [`Self::sweep`], for a clock that may be wrong: it keeps all withdrawals.
+    pub fn sweep_staples(&self, now: Timestamp) {
+        let is_withdrawal = |file: &StateFile| file.path().extension() == Some(WITHDRAWN.as_ref());
+        self.sweep_where(|file| !is_withdrawal(file) && is_stale(file, now));
+    }
+
+    fn sweep_where(&self, is_obsolete: impl Fn(&StateFile) -> bool) {
         state_files::remove_abandoned_drafts(&self.dir, |_| false);
 
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             let file = self.file_named(entry.file_name());
-            if is_ours(file.path()) && is_stale(&file, now) {
+            if is_ours(file.path()) && is_obsolete(&file) {
                 remove(&file);
             }
         }

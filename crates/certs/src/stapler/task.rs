@@ -25,6 +25,12 @@ use crate::ocsp::status::Withdrawal;
 
 /// Maximum interval between two reads of the system clock.
 const RECHECK: Duration = Duration::from_secs(30);
+/// In seconds. Smaller corrections of the system clock change no verdict on a response.
+const MIN_JUMP: u64 = 60;
+/// How often the expired responses of certificates that are no longer served leave the disk.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long the system clock must run without a jump before it can end a stored withdrawal.
+const STEADY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates in one read of the on-disk cache. Smaller batches deliver the first staples sooner.
 const LOAD_BATCH: usize = 64;
 
@@ -53,6 +59,9 @@ pub struct OcspTask {
     /// The members of `outbox`.
     in_outbox: HashSet<Fingerprint>,
     last_ticket: u64,
+    /// Both clocks at the start, or after the last jump of the system clock.
+    steady_since: (Timestamp, Instant),
+    next_sweep: Instant,
 }
 
 /// An entry and its keys in the indexes of the task.
@@ -98,6 +107,8 @@ enum Job {
 impl OcspTask {
     pub fn new(environment: Environment, cache: Option<Cache>, settings: OcspSettings) -> Self {
         Self {
+            steady_since: (Timestamp::after_epoch((environment.now)()), Instant::now()),
+            next_sweep: Instant::now(),
             environment,
             cache,
             settings: Arc::new(settings),
@@ -120,8 +131,9 @@ impl OcspTask {
         mut updates: mpsc::UnboundedReceiver<Update>,
         events: mpsc::Sender<StapleEvent>,
     ) {
-        self.sweep_cache();
         loop {
+            self.follow_clock();
+            self.sweep_cache();
             self.drop_expired();
             self.queue_due();
             self.start_attempts();
@@ -475,6 +487,27 @@ impl OcspTask {
         self.queue_event(fingerprint);
     }
 
+    /// Repeats failed requests after a jump of the system clock. It may be the correction of a clock
+    /// that made all responses look invalid, and retries can be an hour apart by then.
+    fn follow_clock(&mut self) {
+        let now = Timestamp::after_epoch((self.environment.now)());
+        let (then, since) = self.steady_since;
+        if now.abs_diff(then + since.elapsed()) < MIN_JUMP {
+            return;
+        }
+        self.steady_since = (now, Instant::now());
+
+        let waiting: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|(_, slot)| slot.entry.is_failing() && slot.timer.is_some())
+            .map(|(fingerprint, _)| *fingerprint)
+            .collect();
+        for fingerprint in waiting {
+            self.schedule(fingerprint, Duration::ZERO);
+        }
+    }
+
     /// Drops staples that are expired by the system clock.
     fn drop_expired(&mut self) {
         let now = Timestamp::after_epoch((self.environment.now)());
@@ -530,13 +563,25 @@ impl OcspTask {
     }
 
     fn sweep_cache(&mut self) {
-        if let Some(cache) = self.cache.clone() {
-            let now = Timestamp::after_epoch((self.environment.now)());
-            self.jobs.spawn_blocking(move || {
-                cache.sweep(now);
-                Job::Done
-            });
+        if Instant::now() < self.next_sweep {
+            return;
         }
+        self.next_sweep = Instant::now() + SWEEP_INTERVAL;
+        let Some(cache) = self.cache.clone() else {
+            return;
+        };
+
+        let now = Timestamp::after_epoch((self.environment.now)());
+        let (_, since) = self.steady_since;
+        let is_steady = since.elapsed() >= STEADY;
+        self.jobs.spawn_blocking(move || {
+            if is_steady {
+                cache.sweep(now);
+            } else {
+                cache.sweep_staples(now);
+            }
+            Job::Done
+        });
     }
 }
 

@@ -363,6 +363,40 @@ async fn a_clock_change_expires_staples_and_starts_a_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_staple_is_requested_within_a_minute_of_the_correction_of_the_clock() {
+    for offset in [-7 * 24 * 3600, 11 * 365 * 24 * 3600] {
+        let pki = Pki::new();
+        let wanted = pki.wanted(URL);
+        let mut harness = Harness::start(defaults(), None, pki.responder());
+        harness.set.store(offset, Ordering::SeqCst);
+        harness.send_update(Update::Add(wanted.clone()));
+        tokio::time::sleep(Duration::from_secs(4000)).await;
+
+        harness.set.store(0, Ordering::SeqCst);
+        harness.state(&wanted, OcspState::Good).await;
+        let times = harness.fake.times();
+        assert!(matches!(times[..], [.., 4000..=4060]), "{times:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_steady_clock_deletes_a_stored_revocation() {
+    let pki = Pki::new();
+    let wanted = pki.wanted(URL);
+    let folder = tempfile::tempdir().unwrap();
+    let cache = Cache::new(folder.path());
+    let revoked = UnsignedResponse::revoked(&wanted.leaf, &pki.ca.der, NOW).sign(&pki.ca.signer());
+    cache.withdraw(&wanted.fingerprint, &revoked).unwrap();
+
+    let harness = Harness::start(defaults(), Some(cache), pki.responder());
+    harness.set.store(11 * 365 * 24 * 3600, Ordering::SeqCst);
+    for (hours, files) in [(23, 1), (3, 0)] {
+        tokio::time::sleep(Duration::from_secs(hours * 3600)).await;
+        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), files);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_older_response_does_not_replace_a_newer_staple() {
     let pki = Pki::new();
     let wanted = pki.wanted(URL);
