@@ -2,13 +2,14 @@
 //! balancers.
 //!
 //! An RSA key takes about a tenth of a second, so the first such client causes it, on a thread of
-//! its own.
+//! its own. So does the first one after the certificate has expired.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
+use portcullis_base::clock::now;
 use portcullis_certs::keys::{Algorithm, ClientKeys, KeyPair};
 use rustls::sign::CertifiedKey;
-use tokio::sync::OnceCell;
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
 pub fn is_needed(client: ClientKeys) -> bool {
@@ -16,13 +17,19 @@ pub fn is_needed(client: ClientKeys) -> bool {
 }
 
 pub async fn with_rsa() -> Option<Arc<CertifiedKey>> {
-    // The first keeps the key if its client leaves, and the second lets other clients wait without
-    // a thread.
-    static PAIR: LazyLock<Option<KeyPair>> =
-        LazyLock::new(|| KeyPair::generate_default_with_rsa().ok());
-    static READY: OnceCell<Option<&KeyPair>> = OnceCell::const_new();
-    let pair = READY
-        .get_or_init(async || spawn_blocking(|| PAIR.as_ref()).await.ok().flatten())
-        .await;
-    pair.map(|pair| pair.certified.clone())
+    static PAIR: Mutex<Option<KeyPair>> = Mutex::const_new(None);
+
+    let mut current = PAIR.lock().await;
+    if let Some(pair) = &*current
+        && pair.is_accepted_at(now())
+    {
+        return Some(pair.certified.clone());
+    }
+
+    // The thread takes the lock along, so that the key is kept if its client leaves.
+    let generated = spawn_blocking(move || {
+        let pair = KeyPair::generate_default_with_rsa().ok()?;
+        Some(current.insert(pair).certified.clone())
+    });
+    generated.await.ok().flatten()
 }
