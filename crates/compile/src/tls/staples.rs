@@ -317,7 +317,7 @@ impl LeafChange<'_> {
     /// Removes the gate's warning when its time is over or its chain is no longer in use.
     fn expire_warning(&self, renewal_warnings: &mut RenewalWarnings, now: Timestamp) {
         if let Some(warning) = renewal_warnings.get(&self.leaf)
-            && (now >= warning.until || !self.uses_chain(warning.chain))
+            && (warning.is_over(now) || !self.uses_chain(warning.chain))
         {
             renewal_warnings.remove(&self.leaf);
         }

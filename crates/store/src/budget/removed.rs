@@ -62,7 +62,9 @@ impl Store {
         self.ledger.removed_guards.retain(|key, guards| {
             let count = guards.len();
             guards.retain_mut(|guard| {
-                let since = *guard.since.get_or_insert(now);
+                // A later start is from a clock that was ahead.
+                let since = guard.since.unwrap_or(now).min(now);
+                guard.since = Some(since);
                 now - since < DURATION
             });
             if guards.len() < count {

@@ -340,7 +340,8 @@ impl<'a> ClaimResolver<'a> {
             // The successor of a revoked certificate gets its own time.
             let is_same = Arc::ptr_eq(certificate, &candidate.certificate);
             if is_same || !self.gate.store.is_revoked(&certificate.pair.fingerprint) {
-                return *since;
+                // A later start is from a clock that was ahead.
+                return self.gate.now.min(*since);
             }
         }
         self.gate.now

@@ -43,4 +43,9 @@ impl RenewalWarning {
             until,
         }
     }
+
+    /// A warning that a wrong clock has dated in the future is over too.
+    pub(crate) fn is_over(&self, now: Timestamp) -> bool {
+        now >= self.until || self.until - now > 2 * DURATION
+    }
 }

@@ -38,7 +38,10 @@ impl RenewalGate<'_> {
 
     /// Starts or continues the grace period of `binding`. Returns `None` after its end.
     pub(super) fn after_deletion(&self, mut binding: Binding) -> Option<Binding> {
-        binding.missing_since.get_or_insert(self.now);
+        // A start in the future is from a wrong clock, and would keep the key in service until then.
+        let since = binding.missing_since.unwrap_or(self.now);
+        binding.missing_since = Some(since.min(self.now));
+
         let is_over = self
             .end_of_grace(&binding)
             .is_some_and(|end| self.now >= end);
