@@ -3,6 +3,7 @@
 
 pub mod backend;
 pub mod client;
+pub mod faketime;
 pub mod fuzz;
 pub mod geoip;
 pub mod hbone;

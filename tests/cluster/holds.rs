@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
 use portcullis_base::pem;
 use serde_json::{Value, json};
@@ -459,4 +459,37 @@ fn a_thousand_holds_at_once_outlast_all_replicas() {
     for (host, pair) in hosts.iter().zip(&good) {
         assert!(serves(&second, host, pair), "{host}");
     }
+}
+
+#[test]
+#[ignore = "requires a control plane and faketime: cargo xtask test cluster"]
+fn a_replica_with_a_wrong_clock_deletes_no_key_and_holds_after_the_correction() {
+    let mut site = Site::new("hold-clock");
+    site.good = site
+        .issuer
+        .leaf(&[HOST])
+        .valid(now() - DAY, now() + 3600)
+        .issue();
+    site.renew(&site.good);
+    site.holding().end();
+
+    // For this replica, the held certificate has expired.
+    let folder = tempfile::tempdir().unwrap();
+    let clock = folder.path().join("clock");
+    faketime::set(&clock, 5 * 3600);
+    let faked = faketime::variables(&clock);
+    let mut variables = vec![("POD_NAMESPACE", site.namespace)];
+    variables.extend(faked.iter().map(|(name, value)| (*name, &**value)));
+    let flags = ["--watch-namespace", site.namespace];
+    let replica = Gateway::start_with_variables(&site.plane.kubeconfig(), &variables, &flags);
+    let problems = || format!("{:?}", replica.general_diagnostics());
+    assert!(problems().contains("300 minutes ahead"), "{}", problems());
+
+    // With a right clock, a replica removes a key that it does not serve after 10 s.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert!(stored(site.plane, site.namespace).contains("PRIVATE KEY"));
+
+    faketime::set(&clock, 0);
+    eventually("the hold", || serves(&replica, HOST, &site.good));
+    eventually("the problem ends", || !problems().contains("ClockWrong"));
 }

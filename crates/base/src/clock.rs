@@ -57,6 +57,13 @@ impl Timestamp {
         self.duration_since(Self::EPOCH)
     }
 
+    /// Whether a clock that shows this can be right. A machine that has lost its time starts in the
+    /// past.
+    pub const fn is_plausible(self) -> bool {
+        const START_OF_2026: i64 = 1_767_225_600;
+        self.0 >= START_OF_2026
+    }
+
     /// The date and time in UTC, or `None` if the year has more than four digits.
     pub fn to_date_time(self) -> Option<OffsetDateTime> {
         OffsetDateTime::from_unix_timestamp(self.0).ok()

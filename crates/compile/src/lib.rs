@@ -182,11 +182,14 @@ impl Compiled {
         &self.mesh.waypoints.assessments.merged
     }
 
+    /// What hosts and listeners serve or await, one per leaf and without the generated certificate.
+    pub fn certificates_in_use(&self) -> impl Iterator<Item = &Arc<ServedCertificate>> {
+        self.certificates.leaves.wanted()
+    }
+
     /// The certificates that need a staple, one per leaf.
     pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<ServedCertificate>> {
-        self.certificates
-            .leaves
-            .wanted()
+        self.certificates_in_use()
             .filter(|certificate| certificate.pair.ocsp_responder.is_some())
     }
 

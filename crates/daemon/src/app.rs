@@ -22,6 +22,7 @@ mod session_tickets;
 mod startup;
 mod suspects;
 mod timer;
+mod wall_clock;
 mod watchdog;
 mod workers;
 
@@ -230,6 +231,7 @@ impl Control {
         // Until this generation serves, the files belong to its predecessor.
         if self.handover.serving {
             self.certificates.stapler.repair_cache();
+            self.config.clock.store(&self.settings);
 
             let state = &mut self.handover.successor_state;
             let had_failed = state.gate().store_error().is_some();

@@ -82,6 +82,11 @@ impl ListDownloads {
         }
     }
 
+    /// Requests all lists at once.
+    pub fn refresh(&self) {
+        self.shared.settings.send_modify(|_| {});
+    }
+
     /// Starts and stops tasks to match `wanted`: all lists, each with the CAs that may sign it.
     pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) {
         // A task whose CAs have changed is stopped here, and started again below.

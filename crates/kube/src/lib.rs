@@ -19,6 +19,7 @@ mod list;
 mod object;
 mod port_forward;
 mod secret_document;
+mod server_clock;
 mod transport;
 mod user;
 mod watch;
@@ -40,10 +41,12 @@ use kube::{Client, Config};
 use lines::Lines;
 pub use list::{List, Page};
 pub use object::ApiObject;
+use portcullis_base::clock::Timestamp;
 pub use portcullis_base::object_status::ObjectStatus;
 use secrecy::ExposeSecret;
 pub use secret_document::SecretDocument;
 use serde::Deserialize;
+use server_clock::ServerClock;
 use tokio::time::timeout;
 pub use user::{Overrides, connect_as_user};
 pub use watch::{Watch, WatchEvent};
@@ -103,6 +106,7 @@ pub struct Api {
     /// Host, port and path of the server's URL.
     server: Arc<str>,
     credentials: Arc<AuthInfo>,
+    clock: ServerClock,
 }
 
 /// Creates a client from `kubeconfig` if given, otherwise from the ServiceAccount of the pod,
@@ -116,6 +120,7 @@ pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
         server: server_of(&config),
         client: Client::new(client, config.default_namespace),
         credentials: config.auth_info.into(),
+        clock: ServerClock::default(),
     })
 }
 
@@ -134,12 +139,18 @@ impl Api {
             server: server_of(&config),
             credentials: config.auth_info.clone().into(),
             client: transport::client(config)?,
+            clock: ServerClock::default(),
         })
     }
 
     /// Host, port and path, which identify the API server.
     pub fn server(&self) -> &str {
         &self.server
+    }
+
+    /// The time of the API server, or `None` before its first response.
+    pub fn server_time(&self) -> Option<Timestamp> {
+        self.clock.now()
     }
 
     /// The token of the gateway; empty if it authenticates in another way.
@@ -227,6 +238,8 @@ impl Api {
         let response = timeout(HEAD_TIMEOUT, self.client.send(request))
             .await
             .map_err(|_| ApiError::Timeout)??;
+        self.clock.follow(response.headers());
+
         match response.status() {
             status if status.is_success() => Ok(response),
             // The server no longer has the version that a watch or a continued list asks for.

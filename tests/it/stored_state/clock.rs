@@ -1,10 +1,9 @@
 //! A wall clock that jumps, at a start or while the gateway runs.
 
 use std::fs;
-use std::path::PathBuf;
 
 use portcullis::testing::certificates::PemPair;
-use portcullis::testing::eventually;
+use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
 
 use super::{stop, until_reported};
@@ -15,29 +14,14 @@ use crate::launcher::{Folder, Launcher, portcullis};
 const DAY: i64 = 24 * 3600;
 const YEAR: i64 = 365 * DAY;
 
-fn library() -> PathBuf {
-    let folders = fs::read_dir("/usr/lib").unwrap().flatten();
-    folders
-        .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
-        .find(|library| library.exists())
-        .expect("libfaketime is not installed: apt-get install faketime")
-}
-
-/// Sets the gateway's clock `offset` seconds ahead. Its monotonic clock stays, as with NTP.
-fn set_clock(folder: &Folder, offset: i64) {
-    folder.write("clock", &format!("{offset:+}\n"));
+fn set_clock(folder: &Folder, seconds_ahead: i64) {
+    faketime::set(&folder.path("clock"), seconds_ahead);
 }
 
 fn start_at(folder: Folder, offset: i64) -> Gateway {
     set_clock(&folder, offset);
     let mut program = portcullis();
-    program
-        .env("LD_PRELOAD", library())
-        .env("FAKETIME_TIMESTAMP_FILE", folder.path("clock"))
-        .env("FAKETIME_CACHE_DURATION", "1")
-        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-        .env("FAKETIME_FORCE_MONOTONIC_FIX", "0")
-        .env("NO_FAKE_STAT", "1");
+    program.envs(faketime::variables(&folder.path("clock")));
 
     let launcher = Launcher::new(folder);
     let command = launcher.command(program);
@@ -161,4 +145,40 @@ fn expiry_and_the_generated_certificate_follow_the_clock() {
     eventually("the generated certificate is valid", || {
         generated_until() < second
     });
+}
+
+#[test]
+#[ignore = "requires faketime: cargo xtask test it"]
+fn a_wrong_clock_is_one_problem() {
+    let pki = Pki::new();
+    let pairs = SOURCES.map(|source| {
+        let leaf = pki.first.leaf(&[&source.host()]);
+        leaf.valid(now() - 2 * DAY, now() + 88 * DAY).issue()
+    });
+    let until_problems = |gateway: &Gateway, expected: &[&str]| {
+        eventually("the problems", || {
+            let answer = gateway.api("problems");
+            let lists = ["problems", "diagnostics"].map(|list| answer[list].as_array().unwrap());
+            let reasons = lists
+                .into_iter()
+                .flatten()
+                .map(|row| row["reason"].as_str().unwrap());
+            reasons
+                .eq(expected.iter().copied())
+                .then_some(())
+                .ok_or(answer.to_string())
+        });
+    };
+
+    let gateway = start_at(stop(sites::start(&pairs, "")), -7 * DAY);
+    until_problems(&gateway, &["ClockWrong"]);
+    let gateway = start_at(stop(gateway), 11 * YEAR);
+    until_problems(&gateway, &["ClockWrong"]);
+    set_clock(&gateway.folder, 0);
+    until_problems(&gateway, &[]);
+
+    // If the stored time is the wrong one, the certificates show that.
+    let folder = stop(gateway);
+    folder.write("state/last-time", &(now() + YEAR).to_rfc3339().unwrap());
+    until_problems(&start_at(folder, 0), &[]);
 }

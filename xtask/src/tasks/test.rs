@@ -7,7 +7,8 @@ use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
     CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, FAKETIME, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT,
-    NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, VAULT,
+    NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, STRACE,
+    VAULT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -72,7 +73,8 @@ fn suites() -> [Suite; 6] {
             "it",
             "the program with folders of manifests",
             Plan::requiring(&[
-                OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, FAKETIME, ROOT,
+                OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, FAKETIME,
+                STRACE, ROOT,
             ])
             .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
             .then(cargo_test("--test it")),
@@ -80,7 +82,7 @@ fn suites() -> [Suite; 6] {
         (
             "cluster",
             "the program with a real API server",
-            Plan::requiring(&[OPENSSL, CURL, GO])
+            Plan::requiring(&[OPENSSL, CURL, GO, FAKETIME])
                 .tools(&[CONTROL_PLANE, HELM, PEBBLE])
                 .then(cargo_test("--test cluster")),
         ),

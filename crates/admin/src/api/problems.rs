@@ -14,6 +14,7 @@ use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
+use crate::monitor::checks::clock::depends_on_clock;
 use crate::monitor::problem::{Problem, Repair, State};
 use crate::monitor::relays::Port;
 use crate::monitor::survey::Survey;
@@ -135,7 +136,8 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     causes
 }
 
-/// Errors and warnings, except those that the problem of a host or port stands for.
+/// Errors and warnings, except those that the problem of a host or port, or a wrong clock,
+/// stands for.
 pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a Diagnostic> {
     let mut reported = HashSet::new();
     for verdict in survey
@@ -148,6 +150,9 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
             .iter()
             .map(|problem| problem.reason)
             .collect();
+        if reasons.contains(&Reason::ClockWrong) {
+            reported.insert((None, Reason::ClockWrong));
+        }
         for object in verdict.objects(&survey.configuration) {
             reported.extend(reasons.iter().map(|reason| (Some(object.clone()), *reason)));
         }
@@ -161,8 +166,11 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
         }
     }
 
+    let is_clock_wrong = survey.configuration.wrong_clock.is_some();
     let is_other = |found: &&Diagnostic| {
-        found.severity > Severity::Info && !reported.contains(&(found.object.clone(), found.reason))
+        let is_explained = reported.contains(&(found.object.clone(), found.reason))
+            || is_clock_wrong && depends_on_clock(found.reason);
+        found.severity > Severity::Info && !is_explained
     };
     all.iter().filter(is_other).collect()
 }

@@ -2,6 +2,7 @@
 
 mod backends;
 pub mod certificates;
+pub mod clock;
 mod limits;
 mod names;
 pub mod policies;

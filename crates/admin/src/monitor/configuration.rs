@@ -26,6 +26,8 @@ pub struct Configuration {
     pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
+    /// The message of `ClockWrong`, if there is that diagnostic.
+    pub wrong_clock: Option<String>,
     /// This field and the next two are live state: unlike the rest, their content changes.
     pub last_addresses: Option<Arc<LastAddresses>>,
     pub providers: Option<Arc<Providers>>,
@@ -45,6 +47,7 @@ impl Configuration {
             inventory,
             diagnostics,
             is_served: true,
+            wrong_clock: None,
             last_addresses: None,
             providers: None,
             limit_sharing: None,

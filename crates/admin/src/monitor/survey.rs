@@ -178,7 +178,9 @@ impl Survey {
             Vec::new()
         };
         for relay in &mut relays {
-            relay.problems = pool.intern(checks.check_relay(relay));
+            let mut problems = checks.check_relay(relay);
+            checks.blame_clock(&mut problems);
+            relay.problems = pool.intern(problems);
         }
 
         // With the same configuration, the hosts need not be collected from the snapshot again.
@@ -310,9 +312,12 @@ fn judge_host(
     });
     let mut problems: Vec<_> = rejections.chain(tls.problem).collect();
     problems.extend(checks.check_requests(&host));
+    checks.blame_clock(&mut problems);
 
     // Errors in the traffic are a problem of their own only if no known failure explains them.
     let mut explained_until = previous.map_or(Timestamp::EPOCH, |verdict| verdict.explained_until);
+    // A later time is from a clock that was ahead.
+    explained_until = explained_until.min(now + SETTLING);
     if problems.iter().any(|problem| problem.state == State::Fails) {
         explained_until = now + SETTLING;
     } else if now >= explained_until {

@@ -466,6 +466,8 @@ topics! {
     "Settings and operation" {
         AddressNotPublished: "Ingresses get no address in their status.", "Check `publish-service` and its load balancer.";
         BackendLimit: "Requests were refused, because their backend had too many in flight.", "Check whether it hangs.";
+        ClockWrong: "The clock differs from that of the API server, or from the time that the gateway has counted.",
+            "Correct it; see [a wrong clock](operations.md#a-wrong-clock).";
         CompressionSkipped: "Responses were sent without compression to save memory.",
             "Raise the memory limit, or add replicas.";
         ConditionsForbidden: "The status of policies cannot be written.", "Check the RBAC rules.";

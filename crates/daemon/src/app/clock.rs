@@ -1,22 +1,39 @@
 //! Follows jumps of the wall clock. A compile only schedules rechecks for later times, so nothing
 //! else would undo what it has concluded from a wrong one.
 
-use portcullis_base::clock::{Timestamp, now};
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
+use portcullis_compile::tls::certificates::gate::is_issued;
 
 use super::Control;
+use super::wall_clock::{Reading, WrongClock};
 
 /// In seconds. Smaller corrections are routine, and not worth a compile of everything.
 const TOLERANCE: i64 = 5;
 
 impl Control {
+    pub(super) fn read_clock(&mut self) {
+        let api = self.cluster.as_ref().map(|cluster| &cluster.api);
+        self.config.clock.observe(Reading::now(api));
+    }
+
     pub(super) fn follow_clock(&mut self) {
+        self.read_clock();
+        if self.certificates_confirm_clock() {
+            self.config.clock.trust();
+        }
+
         // Before the first compile, the store lacks Secrets that exist.
         if !self.handover.ready_sent {
             return;
         }
-        let now = now();
+        let now = self.config.clock.now();
+
+        // A jump may be a correction, after which rejected revocation lists are valid.
+        if self.config.clock.take_jump() {
+            self.certificates.revocation.refresh();
+        }
 
         let has_jumped_back = now + TOLERANCE < self.config.latest_compile;
         if has_jumped_back {
@@ -31,10 +48,44 @@ impl Control {
         let state = &mut self.handover.successor_state;
         let has_resumed = state.resume_holds(&mut config.compiled, &config.store, now);
 
-        if has_jumped_back || has_new_default || has_resumed {
+        let has_news = config.clock.problem() != self.reporting.wrong_clock;
+        if has_jumped_back || has_new_default || has_resumed || has_news {
             self.publish();
             self.handover.send_successor_state(&self.settings);
         }
+    }
+
+    /// Whether a clock that seems wrong is right, because the gateway has run with a wrong one
+    /// before, or was off for years. The certificates show that, as other clocks have dated them.
+    fn certificates_confirm_clock(&self) -> bool {
+        let clock = &self.config.clock;
+        let Some(WrongClock::Before(earlier) | WrongClock::LongAfter(earlier)) = clock.problem()
+        else {
+            return false;
+        };
+        // The renewals of suspended holds may be served only because of the clock.
+        if self.handover.successor_state.gate().has_suspended_holds() {
+            return false;
+        }
+
+        let mut has_witness = false;
+        for certificate in self.config.compiled.certificates_in_use() {
+            // The local CA has the same clock.
+            if self.settings.local_ca && certificate.secret.as_ref().is_some_and(is_issued) {
+                continue;
+            }
+
+            let pair = &certificate.pair;
+            match (
+                pair.is_accepted_at(earlier),
+                pair.is_accepted_at(clock.now()),
+            ) {
+                (true, false) => return false,
+                (false, true) => has_witness = true,
+                _ => {}
+            }
+        }
+        has_witness
     }
 
     /// Returns whether the generated default certificate was replaced.

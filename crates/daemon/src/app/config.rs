@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::clock::{Timestamp, now};
+use portcullis_base::clock::Timestamp;
 use portcullis_compile::{Compiled, backends_of_settings, compile};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
@@ -11,6 +11,7 @@ use portcullis_store::{Changes, Event, Store};
 
 use super::suspects::Suspects;
 use super::timer::Timer;
+use super::wall_clock::WallClock;
 
 /// How often the warnings about removed guards are checked for their end.
 const REMOVED_GUARDS_CHECK: Duration = Duration::from_secs(10);
@@ -24,22 +25,22 @@ pub(crate) struct Config {
     pub suspects: Suspects,
     pub removed_guards_timer: Timer,
     pub clock_timer: Timer,
-    /// The time that the last compile was given.
-    pub compiled_at: Timestamp,
+    /// A compile uses its last reading.
+    pub clock: WallClock,
     /// The latest time of the wall clock that any part of `compiled` is based on.
     pub latest_compile: Timestamp,
     compiles_all_next: bool,
 }
 
 impl Config {
-    pub fn new(settings: &Settings, compiled: Compiled) -> Self {
+    pub fn new(settings: &Settings, compiled: Compiled, clock: WallClock) -> Self {
         Self {
             store: empty_store(settings),
             compiled,
             suspects: Suspects::default(),
             removed_guards_timer: Timer::every(REMOVED_GUARDS_CHECK),
             clock_timer: Timer::every(CLOCK_CHECK),
-            compiled_at: Timestamp::MIN,
+            clock,
             latest_compile: Timestamp::MIN,
             compiles_all_next: false,
         }
@@ -76,12 +77,11 @@ impl Config {
     /// Compiles `changes`, and returns the previous result. Returns `None` if that is still
     /// current.
     pub fn compile(&mut self, changes: &Changes, settings: &Arc<Settings>) -> Option<Compiled> {
-        let now = now();
+        let now = self.clock.now();
         if self.compiled.is_current(changes, settings, now) {
             return None;
         }
 
-        self.compiled_at = now;
         self.latest_compile = self.latest_compile.max(now);
         let next = compile(&self.store, changes, settings, &self.compiled, now);
         Some(std::mem::replace(&mut self.compiled, next))

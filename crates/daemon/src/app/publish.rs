@@ -147,6 +147,7 @@ impl Control {
         // The first snapshot replaces that of another generation, so it must be complete.
         let is_first = !self.handover.ready_sent;
 
+        self.read_clock();
         let state = &mut self.handover.successor_state;
         let Config {
             store, compiled, ..
@@ -187,6 +188,8 @@ impl Control {
     }
 
     fn compile_changes(&mut self) {
+        // A certificate that was just issued must not seem to be from the future.
+        self.read_clock();
         let changes = self.config.take_changes(&self.settings);
         if let Some(before) = self.config.compile(&changes, &self.settings) {
             self.follow_compile(&before, &changes);
@@ -258,12 +261,7 @@ impl Control {
         // This stands for the default certificate.
         hosts.push(HostPattern::Any);
 
-        let has_changed = state.update(
-            compiled,
-            &self.config.store,
-            hosts.iter(),
-            self.config.compiled_at,
-        );
+        let has_changed = state.update(&before.snapshot, &self.config, &hosts);
         self.handover.send_successor_state(&self.settings);
 
         // The owner of a fallback can change although the fallback does not.

@@ -18,6 +18,7 @@ use self::admin_port::AdminPort;
 use self::announcement::Announcement;
 use self::diagnostics::MergedDiagnostics;
 use super::config::Config;
+use super::wall_clock::WrongClock;
 use crate::supervisor::messages::Status;
 
 /// What has been reported so far, so that only differences are reported next.
@@ -25,6 +26,7 @@ pub(super) struct Reporting {
     pub diagnostics: MergedDiagnostics,
     pub admin: AdminPort,
     pub announcement: Announcement,
+    pub wrong_clock: Option<WrongClock>,
     failed_writes: Vec<FailedWrite>,
 }
 
@@ -34,6 +36,7 @@ impl Reporting {
             diagnostics: MergedDiagnostics::default(),
             admin,
             announcement,
+            wrong_clock: None,
             failed_writes: Vec::new(),
         }
     }

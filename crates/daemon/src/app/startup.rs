@@ -44,6 +44,7 @@ use super::reporting::Reporting;
 use super::reporting::admin_port::AdminPort;
 use super::reporting::announcement::Announcement;
 use super::session_tickets::SessionTickets;
+use super::wall_clock::{Reading, WallClock};
 use super::workers::Workers;
 use super::{Cluster, Control, watchdog};
 use crate::supervisor::handover_state::HandoverState;
@@ -104,7 +105,8 @@ impl Control {
         let mut inputs = Inputs::new(&settings, edits, logging);
         inputs.read_databases(&settings);
 
-        let mut config = Config::new(&settings, empty);
+        let clock = WallClock::start(&settings, Reading::now(None));
+        let mut config = Config::new(&settings, empty, clock);
         inherited.apply_to(&mut config.compiled, &mut config.store);
 
         let mut stapler = Stapler::new(&settings);
@@ -184,6 +186,7 @@ impl Control {
             .start(std::mem::take(&mut self.ports.http3.sockets))?;
 
         // These act on the outside world, which a generation that is never accepted must not do.
+        self.config.clock.store(&self.settings);
         self.certificates.issuers.start();
         self.start_admin()?;
         if let Some(ca) = &mut self.certificates.ca {

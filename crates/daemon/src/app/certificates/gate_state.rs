@@ -5,6 +5,8 @@
 //! start, but a private key only while that holds back another certificate.
 
 pub(crate) mod hold_file;
+#[cfg(test)]
+mod simulation;
 mod suspended_holds;
 
 use std::collections::BTreeMap;
@@ -19,15 +21,18 @@ use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
+use portcullis_compile::tls::certificates::rank;
 use portcullis_compile::tls::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
+use portcullis_snapshot::Snapshot;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
 
 use self::hold_file::HoldFile;
 use self::suspended_holds::{SuspendedHolds, has_same_pair};
+use crate::app::config::Config;
 use crate::app::inputs::state_dir::Author;
 
 /// The part of the gate's knowledge that cannot be computed again from the current objects.
@@ -162,20 +167,18 @@ impl GateState {
         }
     }
 
-    /// Follows a compile at the time `now` that may have changed `hosts`. Returns whether anything differs.
-    pub fn update<'a>(
-        &mut self,
-        compiled: &Compiled,
-        store: &Store,
-        hosts: impl Iterator<Item = &'a HostPattern>,
-        now: Timestamp,
-    ) -> bool {
-        let mut has_changed = false;
+    /// Follows a compile that has replaced `before`, and may have changed `hosts`. Returns whether
+    /// anything differs.
+    pub fn update(&mut self, before: &Snapshot, config: &Config, hosts: &[HostPattern]) -> bool {
+        let Config {
+            store, compiled, ..
+        } = config;
+        let mut has_changed = self.suspended.suspend_replaced(before, config, hosts);
 
         if !self.has_same_gateways(compiled) {
             for (listener, binding) in &self.of_gateways {
                 self.suspended
-                    .suspend(Place::Listener(listener.clone()), binding, now);
+                    .suspend_hold(Place::Listener(listener.clone()), binding, config);
             }
             self.of_gateways = compiled
                 .last_good_listener_certificates()
@@ -185,7 +188,7 @@ impl GateState {
         }
 
         for host in hosts {
-            has_changed |= self.set_host(host, compiled.last_good_certificates(store, host), now);
+            has_changed |= self.update_host(host, config);
         }
 
         if self.renewal_warnings != compiled.renewal_warnings
@@ -216,8 +219,9 @@ impl GateState {
         current.next().is_none()
     }
 
-    /// Returns whether `bindings` differ from those that the host had.
-    fn set_host(&mut self, host: &HostPattern, bindings: Vec<Binding>, now: Timestamp) -> bool {
+    /// Returns whether the host keeps other certificates than before.
+    fn update_host(&mut self, host: &HostPattern, config: &Config) -> bool {
+        let bindings = config.compiled.last_good_certificates(&config.store, host);
         let before = self
             .by_host
             .get(host)
@@ -234,7 +238,7 @@ impl GateState {
 
         for binding in before {
             self.suspended
-                .suspend(Place::Host(host.clone()), binding, now);
+                .suspend_hold(Place::Host(host.clone()), binding, config);
         }
         if bindings.is_empty() {
             self.by_host.remove(host);
@@ -244,7 +248,7 @@ impl GateState {
         true
     }
 
-    /// Offers the suspended holds that are valid again to the next compile, and deletes those that
+    /// Offers the suspended holds that the clock permits again to the next compile, and deletes those that
     /// are over. Returns whether there were any.
     pub fn resume_holds(
         &mut self,
@@ -254,13 +258,13 @@ impl GateState {
         now: Timestamp,
     ) -> bool {
         let has_pruned = self.suspended.prune(store, is_revoked, now);
-        let valid = self.suspended.take_valid(now);
-        if !has_pruned && valid.is_empty() {
+        let due = self.suspended.take_due(now);
+        if !has_pruned && due.is_empty() {
             return false;
         }
 
         let mut resumed = BTreeMap::<_, Vec<_>>::new();
-        for (place, binding) in valid {
+        for (place, binding) in due {
             resumed.entry(place).or_default().push(binding);
         }
 
@@ -272,7 +276,8 @@ impl GateState {
                 bindings.push(binding.clone());
             }
         }
-        for (place, bindings) in resumed {
+        for (place, mut bindings) in resumed {
+            bindings.sort_by_key(|binding| rank(binding, now));
             place.inherit(compiled, bindings);
         }
 
@@ -287,6 +292,10 @@ impl GateState {
             .places()
             .filter(|(place, binding)| !self.suspended.contains(place, binding));
         in_use.chain(self.suspended.iter()).collect()
+    }
+
+    pub fn has_suspended_holds(&self) -> bool {
+        self.suspended.iter().next().is_some()
     }
 
     pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {

@@ -119,6 +119,14 @@ impl RevocationChecks {
         }
     }
 
+    /// Repeats all checks and downloads, without waiting for their retry delays.
+    pub fn refresh(&self) {
+        if let Some(lists) = &self.lists {
+            lists.refresh();
+        }
+        self.send(Update::Options(self.options.clone().into()));
+    }
+
     fn send(&self, update: Update) {
         // The task runs until the process exits.
         let _ = self.updates.send(update);

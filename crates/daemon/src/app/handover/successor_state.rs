@@ -16,6 +16,7 @@ use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::revocation::{CrlAnswer, RevocationStatus};
 use portcullis_compile::Compiled;
 use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
 use portcullis_sources::LastGood;
 use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::app::certificates::gate_state::{GateState, Restored, SavedBinding, SavedMemory};
 use crate::app::certificates::kept_lists::{KeptLists, SavedList};
+use crate::app::config::Config;
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
@@ -246,14 +248,8 @@ impl SuccessorState {
     }
 
     /// Updates `hosts` after a compile. Returns whether the state of the gate has changed.
-    pub fn update<'a>(
-        &mut self,
-        compiled: &Compiled,
-        store: &Store,
-        hosts: impl Iterator<Item = &'a HostPattern>,
-        now: Timestamp,
-    ) -> bool {
-        let has_changed = self.gate.update(compiled, store, hosts, now);
+    pub fn update(&mut self, before: &Snapshot, config: &Config, hosts: &[HostPattern]) -> bool {
+        let has_changed = self.gate.update(before, config, hosts);
         if has_changed {
             self.is_sent = false;
         }

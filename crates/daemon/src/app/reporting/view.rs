@@ -8,6 +8,7 @@ use portcullis_admin::view::View;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet};
 
 use crate::app::inputs::config_map;
+use crate::app::wall_clock::WrongClock;
 use crate::app::{Cluster, Control};
 
 impl Control {
@@ -21,6 +22,7 @@ impl Control {
                 .update(gate, &self.config, &self.settings);
         }
 
+        self.reporting.wrong_clock = self.config.clock.problem();
         let others = self.diagnostics_beside_the_compiler();
         let reporting = &mut self.reporting;
         if reporting.diagnostics.set_others(others) {
@@ -73,6 +75,7 @@ impl Control {
         found.extend(inputs.zone.diagnostic(settings));
         found.extend(inputs.geo_files.diagnostics());
         found.extend(self.reporting.failed_writes());
+        found.extend(self.reporting.wrong_clock.map(WrongClock::diagnostic));
         found.extend(self.ports.diagnostics(settings));
         if let Some(cluster) = &self.cluster {
             found.extend(cluster.outbox.diagnostics());
@@ -89,6 +92,10 @@ impl Control {
             last_addresses: Some(self.workers.last_addresses.clone()),
             providers: Some(self.workers.providers.clone()),
             limit_sharing: Some(self.workers.limit_sharing.status.clone()),
+            wrong_clock: self
+                .reporting
+                .wrong_clock
+                .map(|problem| problem.to_string()),
             ..Configuration::new(snapshot, report, admin.inventory.clone(), diagnostics)
         };
         admin

@@ -1,5 +1,6 @@
 //! The fallbacks of all replicas, in Secrets of the gateway's namespace.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use super::shard::{Shard, ShardState};
 use crate::app::certificates::gate_state::{GateState, Place};
 use crate::app::config::Config;
 use crate::app::handover::successor_state::SuccessorState;
+use crate::app::wall_clock::WallClock;
 
 /// The control loop's side of the tasks that follow the Secrets.
 pub(super) struct ClusterStorage {
@@ -32,6 +34,8 @@ pub(super) struct ClusterStorage {
     /// The stored entries that this replica has served or considered. An entry is offered to the
     /// gate only when it appears, so that it cannot prolong a hold which has ended here.
     seen: BTreeSet<Entry>,
+    /// The tasks then remove nothing.
+    is_clock_wrong: Rc<Cell<bool>>,
     /// Dropping it stops the tasks.
     _tasks: JoinSet<()>,
 }
@@ -45,6 +49,7 @@ impl ClusterStorage {
     /// Starts to read the Secrets. Nothing is written before [`Self::store`].
     pub fn start(api: &Api, namespace: &str, settings: &Settings) -> Self {
         let changed = Rc::new(Notify::new());
+        let is_clock_wrong = Rc::new(Cell::new(false));
         let mut tasks = JoinSet::new();
         let mut shards = Vec::new();
 
@@ -58,7 +63,13 @@ impl ClusterStorage {
             };
             let wanted = watch::Sender::new(None);
             let (sender, state) = watch::channel(ShardState::default());
-            let shard = Shard::new(secret, wanted.subscribe(), sender, changed.clone());
+            let shard = Shard::new(
+                secret,
+                wanted.subscribe(),
+                sender,
+                changed.clone(),
+                is_clock_wrong.clone(),
+            );
             tasks.spawn_local(shard.run());
             shards.push(ShardHandle { wanted, state });
         }
@@ -67,6 +78,7 @@ impl ClusterStorage {
             shards,
             changed,
             seen: BTreeSet::new(),
+            is_clock_wrong,
             _tasks: tasks,
         }
     }
@@ -152,6 +164,8 @@ impl ClusterStorage {
 
     /// Offers what other replicas have newly stored to the next compile, whose gate decides.
     pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config) {
+        self.follow_clock(&config.clock);
+
         let mut pairs = BTreeMap::new();
         let mut offers = BTreeMap::<Place, Vec<Binding>>::new();
         for (entry, pem) in self.take_new_entries() {
@@ -185,6 +199,18 @@ impl ClusterStorage {
             let own = own.remove(&place).unwrap_or_default();
             let previous = best_first(&place, own, offered);
             place.inherit(&mut config.compiled, previous);
+        }
+    }
+
+    /// After a correction of the clock, the gate must judge all stored entries again.
+    fn follow_clock(&mut self, clock: &WallClock) {
+        let is_wrong = clock.problem().is_some();
+        let was_wrong = self.is_clock_wrong.replace(is_wrong);
+        if was_wrong && !is_wrong {
+            self.seen.clear();
+            for shard in &mut self.shards {
+                shard.state.mark_changed();
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //! adds what it serves, and removes what it does not. They agree, because each also adopts what the
 //! others have stored.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -58,6 +59,7 @@ pub(super) struct Shard {
     state: watch::Sender<ShardState>,
     /// Wakes the control loop after a change of `state`.
     changed: Rc<Notify>,
+    is_clock_wrong: Rc<Cell<bool>>,
     observed: Observed,
     /// When each stored entry is removed, unless this replica serves it then.
     removals: BTreeMap<Entry, Instant>,
@@ -72,12 +74,14 @@ impl Shard {
         wanted: watch::Receiver<Option<Entries>>,
         state: watch::Sender<ShardState>,
         changed: Rc<Notify>,
+        is_clock_wrong: Rc<Cell<bool>>,
     ) -> Self {
         Self {
             secret,
             wanted,
             state,
             changed,
+            is_clock_wrong,
             observed: Observed::Unusable,
             removals: BTreeMap::new(),
             due: None,
@@ -199,6 +203,12 @@ impl Shard {
     fn next_entries(&mut self) -> Option<Entries> {
         let wanted = self.wanted.borrow().clone()?;
         let now = Instant::now();
+
+        // With a wrong clock, this replica cannot tell which holds have ended. So their time starts
+        // again in each pass.
+        if self.is_clock_wrong.get() {
+            self.removals.clear();
+        }
 
         // Own entries get a time that has passed, so the first pass that does not want them removes
         // them.

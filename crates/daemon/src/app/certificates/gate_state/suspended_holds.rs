@@ -1,23 +1,31 @@
-//! Holds that only the clock has ended (`docs/adr/0081-one-way-to-keep-state.md`).
+//! Holds that only the clock has ended or prevented (`docs/adr/0081-one-way-to-keep-state.md`).
 //!
-//! A certificate outside its validity holds nothing back. But the clock may be wrong, and the
-//! gateway has the only copy of a held key. So the hold is suspended: it is stored, is not served,
-//! and is offered to the gate again when the clock is back within its validity.
+//! A certificate outside its validity holds nothing back, and a renewal within its own is served.
+//! But the clock may be wrong, and the gateway has the only copy of the previous key. So the hold is
+//! suspended: it is stored, is not served, and is offered to the gate again when the clock no longer
+//! stands against it.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::Reason;
 use portcullis_base::digests::Fingerprint;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
+use portcullis_compile::tls::certificates::gate::is_issued;
+use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 
-use super::Place;
+use super::{Place, SavedHold};
+use crate::app::config::Config;
 
 /// In seconds. The gateway notices an expiry within this time, unless the clock has jumped or it
 /// was stopped.
 const ON_TIME: i64 = 60;
-/// How long an expired certificate stays. This is running time, which no jump can skip.
+/// How long a hold stays suspended. This is running time, which no jump can skip.
 const GRACE: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Default)]
@@ -25,23 +33,82 @@ pub(super) struct SuspendedHolds(BTreeMap<Place, Vec<Suspended>>);
 
 struct Suspended {
     binding: Binding,
+    /// The validity of the renewal, if the hold has ended because the clock is within it.
+    renewal_validity: Option<RangeInclusive<Timestamp>>,
     since: Instant,
 }
 
 impl SuspendedHolds {
-    /// Keeps `binding`, which `place` had before the compile at `now`, if the clock has ended its
-    /// hold.
-    pub fn suspend(&mut self, place: Place, binding: &Binding, now: Timestamp) {
+    /// Keeps `binding`, which `place` had before the last compile, if the clock has ended its hold.
+    pub fn suspend_hold(&mut self, place: Place, binding: &Binding, config: &Config) {
+        let Some(hold) = binding.hold else {
+            return;
+        };
+        let now = config.clock.now();
+
         let pair = &binding.certificate.pair;
-        let is_doubtful = now < pair.accepted_from || now > pair.accepted_until + ON_TIME;
-        if binding.hold.is_none() || !is_doubtful {
+        if now < pair.accepted_from || now > pair.accepted_until + ON_TIME {
+            self.insert(place, binding.clone(), None);
             return;
         }
 
+        // A stored hold does not say which flaw the renewal had.
+        let may_be_for_dates = hold == SavedHold::Replacement.into()
+            || matches!(
+                hold.reason(),
+                Some(Reason::CandidateExpired | Reason::CandidateNotYetValid)
+            );
+        if may_be_for_dates
+            && let Some(other_time) = config.clock.other_time()
+            && let Some(renewal) = renewal_of(binding, &config.store)
+            && renewal.is_accepted_at(now)
+            && !renewal.is_accepted_at(other_time)
+        {
+            self.insert(place, binding.clone(), Some(renewal));
+        }
+    }
+
+    /// Keeps the certificates of `before` that might have held back their renewal with the right
+    /// clock. Returns whether there were any.
+    pub fn suspend_replaced(
+        &mut self,
+        before: &Snapshot,
+        config: &Config,
+        hosts: &[HostPattern],
+    ) -> bool {
+        let Some(other_time) = config.clock.other_time() else {
+            return false;
+        };
+        let now = config.clock.now();
+
+        let mut has_any = false;
+        for (place, binding) in served_before(before, config, hosts) {
+            let pair = &binding.certificate.pair;
+            if binding.hold.is_some() || other_time > pair.accepted_until {
+                continue;
+            }
+            let Some(renewal) = renewal_of(binding, &config.store) else {
+                continue;
+            };
+
+            let held = binding.clone().held(SavedHold::Replacement.into());
+            if !pair.is_accepted_at(now) {
+                self.insert(place, held, None);
+                has_any = true;
+            } else if renewal.is_accepted_at(now) && other_time > renewal.accepted_until {
+                self.insert(place, held, Some(renewal));
+                has_any = true;
+            }
+        }
+        has_any
+    }
+
+    fn insert(&mut self, place: Place, binding: Binding, renewal: Option<&KeyPair>) {
         let all = self.0.entry(place).or_default();
-        all.retain(|known| !has_same_pair(&known.binding, binding));
+        all.retain(|known| !has_same_pair(&known.binding, &binding));
         all.push(Suspended {
-            binding: binding.clone(),
+            binding,
+            renewal_validity: renewal.map(|pair| pair.accepted_from..=pair.accepted_until),
             since: Instant::now(),
         });
     }
@@ -78,22 +145,26 @@ impl SuspendedHolds {
         has_changed
     }
 
-    /// Removes and returns those that are valid at `now`.
-    pub fn take_valid(&mut self, now: Timestamp) -> Vec<(Place, Binding)> {
-        let mut valid = Vec::new();
+    /// Removes and returns those that the gate could hold at `now`.
+    pub fn take_due(&mut self, now: Timestamp) -> Vec<(Place, Binding)> {
+        let mut due = Vec::new();
         self.0.retain(|place, all| {
-            let is_valid =
-                |suspended: &mut Suspended| suspended.binding.certificate.pair.is_accepted_at(now);
-            for suspended in all.extract_if(.., is_valid) {
-                valid.push((place.clone(), suspended.binding));
+            for suspended in all.extract_if(.., |suspended| suspended.is_due(now)) {
+                due.push((place.clone(), suspended.binding));
             }
             !all.is_empty()
         });
-        valid
+        due
     }
 }
 
 impl Suspended {
+    fn is_due(&self, now: Timestamp) -> bool {
+        let renewal = self.renewal_validity.as_ref();
+        self.binding.certificate.pair.is_accepted_at(now)
+            && renewal.is_none_or(|validity| !validity.contains(&now))
+    }
+
     fn is_over(&self, store: &Store, now: Timestamp) -> bool {
         let certificate = &self.binding.certificate;
 
@@ -111,8 +182,51 @@ impl Suspended {
         }
 
         // A certificate that was served and is not valid yet proves that the clock is wrong.
-        now > certificate.pair.accepted_until && self.since.elapsed() > GRACE
+        now >= certificate.pair.accepted_from && self.since.elapsed() > GRACE
     }
+}
+
+/// The other certificate that the Secret of `binding` has now. The gateway's own issuers follow the
+/// clock themselves.
+fn renewal_of<'a>(binding: &Binding, store: &'a Store) -> Option<&'a KeyPair> {
+    let secret = binding.certificate.secret.as_ref()?;
+    let pair = store.secret(secret)?.key_pair()?;
+    if is_issued(secret) || pair.digest == binding.certificate.pair.digest {
+        return None;
+    }
+    Some(pair)
+}
+
+/// What `before` served at `hosts`, and at the listeners that the last compile has replaced.
+fn served_before<'a>(
+    before: &'a Snapshot,
+    config: &Config,
+    hosts: &[HostPattern],
+) -> Vec<(Place, &'a Binding)> {
+    let mut served = Vec::new();
+    for host in hosts {
+        let certificates = match host {
+            HostPattern::Any => Some(&before.certificates.default),
+            host => before.certificates.get(host),
+        };
+        for binding in certificates.into_iter().flat_map(|all| all.iter()) {
+            served.push((Place::Host(host.clone()), binding));
+        }
+    }
+
+    for (site, host) in &*config.compiled.replaced_listeners {
+        if let Some(site) = before.gateways.site(*site)
+            && let Some(listener) = site.listeners.get(host)
+        {
+            for certificates in &listener.certificates {
+                served.push((
+                    Place::Listener(listener.id.to_string()),
+                    certificates.first(),
+                ));
+            }
+        }
+    }
+    served
 }
 
 pub(super) fn has_same_pair(one: &Binding, other: &Binding) -> bool {

@@ -1,0 +1,51 @@
+//! A wrong clock is one problem, instead of one for each certificate that seems to be invalid.
+
+use portcullis_base::diagnostics::Reason;
+
+use super::Checks;
+use crate::monitor::problem::{Problem, Repair, sentence};
+
+impl Checks<'_> {
+    /// Replaces the `problems` that a wrong clock explains. They keep their state.
+    pub fn blame_clock(&self, problems: &mut [Problem]) {
+        let Some(message) = &self.configuration.wrong_clock else {
+            return;
+        };
+
+        for problem in problems {
+            if depends_on_clock(problem.reason) {
+                *problem = Problem {
+                    state: problem.state,
+                    reason: Reason::ClockWrong,
+                    symptom: "Wrong clock",
+                    object: None,
+                    message: sentence(message),
+                    repair: Repair {
+                        text: "Check the clock of the machine that runs the gateway".into(),
+                        code: "timedatectl status".into(),
+                    },
+                    since: self.now,
+                };
+            }
+        }
+    }
+}
+
+pub fn depends_on_clock(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::CaExpired
+            | Reason::CaExpiring
+            | Reason::CandidateExpired
+            | Reason::CandidateNotYetValid
+            | Reason::CertificateExpired
+            | Reason::CertificateExpiring
+            | Reason::CertificateNotYetValid
+            | Reason::ClientCaExpired
+            | Reason::CrlExpired
+            | Reason::CrlExpiring
+            | Reason::OcspFailed
+            | Reason::RevocationListExpired
+            | Reason::RootExpired
+    )
+}

@@ -1,0 +1,248 @@
+//! Evidence that the wall clock is wrong (`docs/adr/0081-one-way-to-keep-state.md`).
+//!
+//! The gateway always works with the wall clock. The evidence only decides what it reports, and
+//! which keys it does not delete yet.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use portcullis_base::clock::{self, Timestamp};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::state_files::StateFile;
+use portcullis_kube::Api;
+use portcullis_settings::Settings;
+
+/// In seconds. Smaller differences are routine.
+const TOLERANCE: i64 = 5 * 60;
+/// In seconds. A shorter gap can be a machine that was off or suspended.
+const LONGEST_STOP: i64 = 400 * 24 * 3600;
+/// In seconds. A hardware clock that is set to a wrong time zone is ahead by less.
+const TIME_ZONES: i64 = 2 * 24 * 3600;
+/// In seconds: how old the stored time can get.
+const STORE_INTERVAL: i64 = 3600;
+/// How long the clock must run after a jump or a gap until it is trusted.
+const GRACE: Duration = Duration::from_secs(24 * 3600);
+/// The file in the state directory. It has one time in the format of RFC 3339.
+const FILE: &str = "last-time";
+
+/// All clocks at one moment.
+#[derive(Clone, Copy)]
+pub(crate) struct Reading {
+    pub wall: Timestamp,
+    pub monotonic: Instant,
+    pub api_server: Option<Timestamp>,
+}
+
+impl Reading {
+    pub fn now(api: Option<&Api>) -> Self {
+        Self {
+            wall: clock::now(),
+            monotonic: Instant::now(),
+            api_server: api.and_then(Api::server_time),
+        }
+    }
+}
+
+/// The wall clock, compared with its own past and with the API server.
+pub(crate) struct WallClock {
+    last: Reading,
+    gap: Option<Gap>,
+    problem: Option<WrongClock>,
+    has_jumped: bool,
+}
+
+/// The clock has not continued from the last time that it was trusted.
+#[derive(Clone, Copy)]
+struct Gap {
+    trusted: Timestamp,
+    noticed: Instant,
+}
+
+/// Why the clock is taken to be wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WrongClock {
+    Unset,
+    Before(Timestamp),
+    LongAfter(Timestamp),
+    DiffersFromApiServer { seconds_ahead: i64 },
+}
+
+impl WallClock {
+    /// Continues from the time that an earlier process has stored.
+    pub fn start(settings: &Settings, reading: Reading) -> Self {
+        let stored = file(settings).and_then(|file| read(&file));
+        let mut clock = Self {
+            last: reading,
+            gap: stored.map(|trusted| Gap {
+                trusted,
+                noticed: reading.monotonic,
+            }),
+            problem: None,
+            has_jumped: false,
+        };
+        clock.observe(reading);
+        clock
+    }
+
+    pub fn observe(&mut self, reading: Reading) {
+        let before = std::mem::replace(&mut self.last, reading);
+        let expected = before.wall + (reading.monotonic - before.monotonic);
+        if differs(reading.wall, expected) {
+            self.has_jumped = true;
+            // From an impossible time, a jump is the correction.
+            if self.gap.is_none() && expected.is_plausible() {
+                self.gap = Some(Gap {
+                    trusted: expected,
+                    noticed: reading.monotonic,
+                });
+            }
+        }
+
+        // The API server is the better witness, because it also ran while this gateway did not.
+        self.gap
+            .take_if(|gap| reading.api_server.is_some() || gap.is_closed(reading));
+        self.problem = self.find_problem();
+    }
+
+    fn find_problem(&self) -> Option<WrongClock> {
+        let now = self.now();
+        if !now.is_plausible() {
+            return Some(WrongClock::Unset);
+        }
+        let other = self.other_time()?;
+
+        if self.last.api_server.is_some() {
+            // Each response gives a slightly different distance, which is no new problem.
+            let seconds_ahead = match self.problem {
+                Some(WrongClock::DiffersFromApiServer { seconds_ahead })
+                    if !differs(now, other + seconds_ahead) =>
+                {
+                    seconds_ahead
+                }
+                _ => now - other,
+            };
+            return Some(WrongClock::DiffersFromApiServer { seconds_ahead });
+        }
+
+        if now < other {
+            Some(WrongClock::Before(other))
+        } else if now - other > LONGEST_STOP {
+            Some(WrongClock::LongAfter(other))
+        } else {
+            None
+        }
+    }
+
+    /// The wall clock at the last reading.
+    pub fn now(&self) -> Timestamp {
+        self.last.wall
+    }
+
+    /// The time that it may be instead. `None` while nothing contradicts the wall clock.
+    pub fn other_time(&self) -> Option<Timestamp> {
+        match self.last.api_server {
+            Some(time) => differs(time, self.now()).then_some(time),
+            None => self.gap.map(|gap| gap.trusted),
+        }
+    }
+
+    pub fn problem(&self) -> Option<WrongClock> {
+        self.problem
+    }
+
+    /// Whether the clock has jumped since the last call.
+    pub fn take_jump(&mut self) -> bool {
+        std::mem::take(&mut self.has_jumped)
+    }
+
+    /// Forgets the earlier time, because that was the wrong one.
+    pub fn trust(&mut self) {
+        self.gap = None;
+        self.problem = self.find_problem();
+    }
+
+    /// Stores a time that has surely come, for the next start.
+    pub fn store(&self, settings: &Settings) {
+        let (Some(file), None) = (file(settings), self.problem) else {
+            return;
+        };
+
+        // The time must also advance on a machine that never runs for a whole day.
+        let time = match self.gap {
+            Some(gap) => gap.trusted.max(self.now() - TIME_ZONES),
+            None => self.now(),
+        };
+        let stored = read(&file).filter(|stored| (0..STORE_INTERVAL).contains(&(time - *stored)));
+
+        // `StateFile` reports a failure, and the next call repeats the write.
+        let _ = file.ensure(format!("{}\n", date(stored.unwrap_or(time))).as_bytes());
+    }
+}
+
+impl Gap {
+    /// Whether the clock is back where it would be without the gap, or has outlasted the doubt.
+    fn is_closed(self, reading: Reading) -> bool {
+        let elapsed = reading.monotonic - self.noticed;
+        let expected = self.trusted - TOLERANCE..=self.trusted + elapsed + TOLERANCE;
+        expected.contains(&reading.wall) || elapsed >= GRACE
+    }
+}
+
+impl WrongClock {
+    pub fn diagnostic(self) -> Diagnostic {
+        Diagnostic::general(Severity::Warning, "", Reason::ClockWrong, self.to_string())
+    }
+}
+
+impl fmt::Display for WrongClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (relation, last_run) = match *self {
+            Self::Unset => return f.write_str("the clock shows a year before 2026: set it"),
+            Self::DiffersFromApiServer { seconds_ahead } => {
+                let minutes = (seconds_ahead.unsigned_abs() + 30) / 60;
+                let relation = if seconds_ahead > 0 {
+                    "ahead of"
+                } else {
+                    "behind"
+                };
+                return write!(
+                    f,
+                    "the clock is {minutes} minutes {relation} that of the API server: correct the \
+                     one that is wrong"
+                );
+            }
+            Self::Before(time) => ("before", date(time)),
+            Self::LongAfter(time) => ("over 400 days after", date(time)),
+        };
+
+        write!(
+            f,
+            "the clock shows a time {relation} {last_run}, when this gateway was last known to \
+             run: correct the clock; if it is right, this warning ends within a day"
+        )
+    }
+}
+
+fn differs(one: Timestamp, other: Timestamp) -> bool {
+    one.abs_diff(other) > TOLERANCE.unsigned_abs()
+}
+
+fn date(time: Timestamp) -> String {
+    time.to_rfc3339().unwrap_or_else(|| time.to_string())
+}
+
+fn file(settings: &Settings) -> Option<StateFile> {
+    if !settings.keep_objects {
+        return None;
+    }
+    Some(StateFile::new(settings.state_dir.as_ref()?.join(FILE)).at_most(64))
+}
+
+/// A damaged file is no evidence, and is overwritten.
+fn read(file: &StateFile) -> Option<Timestamp> {
+    let text = file.read().whole()?;
+    Timestamp::from_rfc3339(str::from_utf8(&text).ok()?.trim())
+}

@@ -1,0 +1,33 @@
+//! The clock of the API server, from the field `Date` of its responses.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Instant, UNIX_EPOCH};
+
+use http::HeaderMap;
+use http::header::DATE;
+use portcullis_base::clock::Timestamp;
+
+/// The date of the last response, and when it arrived. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct ServerClock(Arc<Mutex<Option<(Timestamp, Instant)>>>);
+
+impl ServerClock {
+    /// It continues without responses, because a wrong clock here also breaks new TLS connections.
+    pub fn now(&self) -> Option<Timestamp> {
+        let (date, arrived) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        Some(date + arrived.elapsed())
+    }
+
+    pub fn follow(&self, response: &HeaderMap) {
+        if let Some(date) = date_of(response) {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((date, Instant::now()));
+        }
+    }
+}
+
+fn date_of(response: &HeaderMap) -> Option<Timestamp> {
+    let date = httpdate::parse_http_date(response.get(DATE)?.to_str().ok()?).ok()?;
+    Some(Timestamp::after_epoch(
+        date.duration_since(UNIX_EPOCH).ok()?,
+    ))
+}
