@@ -2,8 +2,12 @@
 
 mod clock;
 mod faults;
+mod full_disk;
+mod kills;
 mod object_cache;
+mod over_budget;
 mod site;
+mod workload_ca;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -101,6 +105,11 @@ fn a_failed_write_is_a_problem_and_is_repeated() {
         fs::remove_dir_all(&state).unwrap();
         fs::write(&state, "").unwrap();
     });
+    assert_writes_resume(&site, gateway, || fs::remove_file(&state).unwrap());
+}
+
+/// Checks that each store reports its failed writes, and is whole again after `repair`.
+fn assert_writes_resume(site: &Site, gateway: Gateway, repair: impl FnOnce()) {
     for store in STORES {
         eventually(store, || {
             let answer = gateway.api("diagnostics");
@@ -115,7 +124,7 @@ fn a_failed_write_is_a_problem_and_is_repeated() {
     }
     site.assert_denies(&gateway, "while writes fail");
 
-    fs::remove_file(&state).unwrap();
+    repair();
     site.until_stored(&gateway);
     eventually("the problems end", || {
         let reasons = gateway.reasons();

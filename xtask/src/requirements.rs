@@ -50,6 +50,7 @@ pub const ROOT: System = System::Root;
 pub const RUNC: System = System::Debian("runc", "runc");
 pub const SETCAP: System = System::Debian("setcap", "libcap2-bin");
 pub const SHELLCHECK: System = System::Debian("shellcheck", "shellcheck");
+pub const STRACE: System = System::Debian("strace", "strace");
 pub const VALGRIND: System = System::Debian("valgrind", "valgrind");
 
 impl System {

@@ -1,15 +1,18 @@
-//! A start without the API server, after the cache of its objects was damaged.
+//! A start without the API server, after the cache of its objects was damaged or an object was
+//! refused.
 
 use std::fs;
-use std::sync::Arc;
+use std::os::unix::fs::symlink;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 use serde_json::{Value, json};
 
 use super::faults::{self, Damage, contents};
-use super::{spawn, stop};
+use super::full_disk::SmallDisk;
+use super::{NOT_STORED, spawn, stop, until_reported};
 use crate::gateway::Gateway;
 use crate::launcher::Folder;
 use crate::manifests::kubeconfig;
@@ -47,6 +50,7 @@ fn objects(plural: &str) -> Value {
 
 struct ApiServer {
     is_up: Arc<AtomicBool>,
+    ingresses: Arc<Mutex<Value>>,
     server: Backend,
 }
 
@@ -54,6 +58,8 @@ impl ApiServer {
     fn start() -> Self {
         let is_up = Arc::new(AtomicBool::new(true));
         let answers = is_up.clone();
+        let ingresses = Arc::new(Mutex::new(objects("ingresses")));
+        let listed = ingresses.clone();
         let server = Backend::on_request(move |request, wire| {
             if !answers.load(Ordering::SeqCst) {
                 return After::Close;
@@ -70,7 +76,10 @@ impl ApiServer {
                 return After::Close;
             }
 
-            let items = objects(path.rsplit('/').next().unwrap());
+            let items = match path.rsplit('/').next().unwrap() {
+                "ingresses" => listed.lock().unwrap().clone(),
+                plural => objects(plural),
+            };
             let list = json!({"kind": "List", "groups": [], "metadata": {"resourceVersion": "1"}, "items": items})
                 .to_string();
             let _ = wire.send(format!(
@@ -80,7 +89,11 @@ impl ApiServer {
             ));
             After::Close
         });
-        Self { is_up, server }
+        Self {
+            is_up,
+            ingresses,
+            server,
+        }
     }
 
     /// Starts a gateway, and waits until its cache is complete.
@@ -99,6 +112,11 @@ impl ApiServer {
             files.iter().filter(|file| file.ends_with(".label")).count() >= kinds
         });
         gateway
+    }
+
+    /// Changes the Ingress of `/admin` for the next list.
+    fn edit_admin(&self, edit: impl FnOnce(&mut Value)) {
+        edit(&mut self.ingresses.lock().unwrap()[1]);
     }
 
     fn set_up(&self, is_up: bool) {
@@ -157,4 +175,112 @@ fn a_cache_that_is_deleted_under_the_gateway_is_filled_again() {
 
     api.set_up(false);
     assert_guarded(&spawn(stop(gateway)).ready());
+}
+
+fn make_invalid(ingress: &mut Value) {
+    ingress["spec"]["tls"] = vec![json!({}); 100_000].into();
+}
+
+fn exceed_budget(ingress: &mut Value) {
+    let paths = ingress["spec"]["rules"][0]["http"]["paths"]
+        .as_array_mut()
+        .unwrap();
+    for port in 1..=101 {
+        let backend = json!({"service": {"name": "web", "port": {"number": port}}});
+        paths.push(json!({"path": "/admin", "pathType": "Prefix", "backend": backend}));
+    }
+}
+
+fn until_refusal_is_cached(gateway: &Gateway) {
+    eventually("the refused version is cached", || {
+        gateway
+            .path("state/objects/ingresses/shop.refused/admin")
+            .exists()
+    });
+}
+
+#[track_caller]
+fn assert_closed(gateway: &Gateway) {
+    let text = gateway.client().get("shop.example", "/admin").text();
+    assert!(text.contains("its object is refused"), "{text}");
+}
+
+#[test]
+fn an_object_that_was_never_valid_stays_closed_without_the_api_server() {
+    let api = ApiServer::start();
+    api.edit_admin(make_invalid);
+    let gateway = api.gateway();
+    assert_closed(&gateway);
+
+    api.set_up(false);
+    assert_closed(&spawn(stop(gateway)).ready());
+}
+
+#[test]
+fn a_refused_edit_that_adds_a_guard_stays_closed_without_the_api_server() {
+    for refuse in [make_invalid, exceed_budget] {
+        let api = ApiServer::start();
+        api.edit_admin(|admin| admin["metadata"]["annotations"] = json!({}));
+        let gateway = api.gateway();
+
+        api.edit_admin(|admin| *admin = objects("ingresses")[1].take());
+        api.edit_admin(refuse);
+        gateway.restart();
+        assert_closed(&gateway);
+        until_refusal_is_cached(&gateway);
+
+        api.set_up(false);
+        assert_closed(&spawn(stop(gateway)).ready());
+    }
+}
+
+#[test]
+fn an_edit_over_its_budget_keeps_the_last_good_version() {
+    let api = ApiServer::start();
+    let gateway = api.gateway();
+
+    api.edit_admin(exceed_budget);
+    for _ in 0..2 {
+        gateway.restart();
+        until_reported(&gateway, "OverBudget");
+        assert_guarded(&gateway);
+        until_refusal_is_cached(&gateway);
+    }
+
+    api.set_up(false);
+    assert_guarded(&spawn(stop(gateway)).ready());
+}
+
+#[test]
+#[ignore = "requires root: cargo xtask test it"]
+fn a_full_disk_keeps_last_good_versions_but_serves_no_outdated_cache() {
+    let disk = SmallDisk::mount();
+    let api = ApiServer::start();
+    let folder = stop(api.gateway());
+    let cache = folder.path("state/objects");
+    fs::remove_dir_all(&cache).unwrap();
+    symlink(&disk.state, &cache).unwrap();
+
+    let gateway = spawn(folder).ready();
+    eventually("the cache", || cache.join("ingresses/.label").exists());
+    disk.fill();
+
+    // The other Ingress grows by more than the room that its old file takes.
+    api.ingresses.lock().unwrap()[0]["metadata"]["annotations"] =
+        json!({"note": "a".repeat(100_000)});
+    api.edit_admin(make_invalid);
+    for _ in 0..2 {
+        gateway.restart();
+        assert_guarded(&gateway);
+        until_reported(&gateway, NOT_STORED);
+    }
+    eventually("the outdated file is deleted", || {
+        !cache.join("ingresses/shop/site").exists()
+    });
+
+    api.set_up(false);
+    let gateway = spawn(stop(gateway));
+    eventually("the cache is refused", || {
+        gateway.log().contains("the on-disk cache is damaged")
+    });
 }
