@@ -10,9 +10,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 use std::{fmt, io};
 
-use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use imbl::HashMap;
 use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_base::digests::Sha256;
 use portcullis_base::pem;
@@ -25,6 +23,7 @@ use rustls::{AlertDescription, CertificateError, ClientConfig, SupportedProtocol
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::by_workload::ByWorkload;
 use super::own_identity::OwnIdentity;
 use super::path::{Profile, Trust, TrustError};
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain, progress};
@@ -267,7 +266,7 @@ pub struct MeshTls {
     /// Accepts any workload.
     any: ClientTls,
     /// Configurations that accept a single workload, created on first use.
-    by_workload: Arc<ArcSwap<HashMap<SpiffeId, ClientTls>>>,
+    by_workload: Arc<ByWorkload<Settings>>,
 }
 
 impl MeshTls {
@@ -285,14 +284,8 @@ impl MeshTls {
         let Some(workload) = workload else {
             return self.any.clone();
         };
-        if let Some(tls) = self.by_workload.load().get(workload) {
-            return tls.clone();
-        }
-
-        let tls = tls_to(&self.identity, Some(workload.clone()));
-        self.by_workload
-            .rcu(|known| known.update(workload.clone(), tls.clone()));
-        tls
+        let create = || tls_to(&self.identity, Some(workload.clone())).0;
+        ClientTls(self.by_workload.get_or_create(workload, create))
     }
 }
 

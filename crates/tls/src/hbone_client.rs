@@ -6,14 +6,13 @@ use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use imbl::HashMap;
 use portcullis_certs::keys::KeyPair;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, ClientConfig, Error};
 use tokio::net::TcpStream;
 
+use super::by_workload::ByWorkload;
 use super::client::{BackendTlsStream, ClientTlsError, handshake};
 use super::mesh::MeshTrust;
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
@@ -24,7 +23,7 @@ pub struct HboneClient {
     trust: Arc<MeshTrust>,
     own: Arc<KeyPair>,
     /// Configurations by expected workload, created on first use.
-    configs: ArcSwap<HashMap<SpiffeId, Arc<ClientConfig>>>,
+    configs: ByWorkload<ClientConfig>,
 }
 
 /// TLS parameters of a tunnel. Connections are shared between equal ones.
@@ -41,7 +40,7 @@ impl HboneClient {
         Self {
             trust,
             own,
-            configs: ArcSwap::default(),
+            configs: ByWorkload::default(),
         }
     }
 
@@ -51,13 +50,8 @@ impl HboneClient {
     }
 
     fn config(&self, peer: &SpiffeId) -> Arc<ClientConfig> {
-        if let Some(config) = self.configs.load().get(peer) {
-            return config.clone();
-        }
-        let config = Arc::new(self.new_config(peer));
         self.configs
-            .rcu(|configs| configs.update(peer.clone(), config.clone()));
-        config
+            .get_or_create(peer, || Arc::new(self.new_config(peer)))
     }
 
     fn new_config(&self, peer: &SpiffeId) -> ClientConfig {

@@ -8,6 +8,7 @@
 
 pub mod accept;
 pub mod acme;
+mod by_workload;
 mod causes;
 pub mod client;
 pub mod client_auth;
