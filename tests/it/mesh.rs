@@ -102,6 +102,20 @@ fn dry_run_policies_are_only_counted() {
 }
 
 #[test]
+fn the_series_of_a_deleted_policy_are_removed() {
+    let backend = Backend::echo();
+    let mesh = Mesh::before(backend.address(), &[]);
+    let has_series = || mesh.gateway.admin("/metrics").contains(r#"policy="a""#);
+    let rule = "from: [{source: {notPrincipals: [\"*\"]}}]";
+    mesh.policy(&authorization_rule("DENY", rule));
+    mesh.waits_for("the policy", 403, || mesh.plain());
+    eventually("its series", has_series);
+
+    mesh.policy(&peer_authentication("PERMISSIVE"));
+    eventually("its removal, without a request", || !has_series());
+}
+
+#[test]
 fn policies_distinguish_identities() {
     let backend = Backend::echo();
     let mesh = Mesh::before(backend.address(), &[]);

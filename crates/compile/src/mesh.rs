@@ -3,9 +3,11 @@
 //! Start reading at [`policies`], which converts Istio's objects. `state` has the phases of a
 //! compile.
 
+mod affected_backends;
 pub(crate) mod closed_hosts;
 pub(crate) mod mesh_services;
 pub mod policies;
+mod port_modes;
 pub(crate) mod state;
 pub(crate) mod trust;
 pub(crate) mod waypoints;

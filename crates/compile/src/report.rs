@@ -23,6 +23,8 @@ pub enum Subject {
     Policies,
     /// Public hosts that the policies close.
     ClosedHosts,
+    /// Entries of `portLevelMtls` that name the port of a Service.
+    PortModes,
     /// Gateways of the waypoint class.
     Waypoints,
     /// The waypoint of a Service and the policies that it enforces.

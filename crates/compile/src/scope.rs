@@ -202,6 +202,7 @@ impl Scope {
                 | Subject::DefaultCertificate
                 | Subject::Policies
                 | Subject::ClosedHosts
+                | Subject::PortModes
                 | Subject::Waypoints
                 | Subject::MeshService(_)
                 | Subject::Staple(_)

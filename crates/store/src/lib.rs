@@ -399,9 +399,14 @@ impl Store {
 
     /// Pods with this address, sorted by name. There are several if they use their node's address.
     pub fn pods_at(&self, address: &IpAddr) -> impl Iterator<Item = &Arc<Pod>> {
-        self.pods_by_address
-            .get(address)
-            .filter_map(|name| self.pods.get(name))
+        let listing = || {
+            let names = self.pods_by_address.get(address);
+            names.filter_map(|name| self.pods.get(name))
+        };
+        let newest_live = listing()
+            .filter(|pod| !pod.terminating)
+            .max_by_key(|pod| pod.metadata.created);
+        listing().filter(move |pod| !newest_live.is_some_and(|live| pod.has_lost_address_to(live)))
     }
 
     pub fn pod_addresses(&self) -> impl Iterator<Item = IpAddr> {

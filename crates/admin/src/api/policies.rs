@@ -203,10 +203,11 @@ impl Summary {
 
         let admits = [policies::Reason::NoAllowPolicy, policies::Reason::Allowed]
             .map(policies::Reason::label);
-        let decided = decisions(&state.workers);
-        let denied = decided
+        let totals = state
+            .workers
             .iter()
-            .filter(|((_, reason), _)| !admits.contains(reason));
+            .flat_map(|worker| worker.policies.totals());
+        let denied = totals.filter(|(reason, _)| !admits.contains(reason));
 
         Self {
             workloads,

@@ -11,6 +11,7 @@ mod zones;
 
 use std::sync::Arc;
 
+pub(crate) use endpoints::tcp_service_port;
 use endpoints::{find_endpoints, find_port};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_settings::Settings;

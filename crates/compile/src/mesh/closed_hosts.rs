@@ -4,7 +4,6 @@
 //! Operators of Istio do not expect this, because its ingress gateway presents its own identity.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -16,6 +15,7 @@ use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
+use super::affected_backends::{AffectedBackends, addresses};
 use super::policies::Policies;
 use crate::phase::Input;
 
@@ -44,23 +44,9 @@ impl ClosedBackends {
             }
         };
 
-        // A backend is checked again if it has changed, or if one of its pods has.
-        let all = input.scope.new_settings || changes.all_hosts || changes.policies;
-        let mut keys: Vec<_> = changes
-            .clusters
-            .iter()
-            .flat_map(|key| [key.via_endpoints(), key.via_cluster_ip()])
-            .map(Arc::new)
-            .collect();
+        let AffectedBackends { all, keys } = AffectedBackends::find(input, snapshot);
         if all {
             *self = Self::default();
-        }
-        if all || !changes.pods.is_empty() {
-            for cluster in snapshot.clusters.0.values() {
-                if all || addresses(cluster).any(|address| changes.pods.contains(&address.ip())) {
-                    keys.push(cluster.key.clone());
-                }
-            }
         }
 
         // The diagnostic names hosts, so it also changes with the routes to closed backends.
@@ -143,13 +129,6 @@ impl ClosedBackends {
             .chain(route.canary.as_ref().map(|canary| &*canary.route))
             .any(closes_one)
     }
-}
-
-fn addresses(cluster: &Cluster) -> impl Iterator<Item = SocketAddr> {
-    cluster
-        .endpoints
-        .iter()
-        .map(|endpoint| endpoint.policy_address())
 }
 
 fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &Cluster) -> bool {

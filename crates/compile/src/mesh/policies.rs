@@ -206,9 +206,22 @@ impl Policies {
         &self.authorizations
     }
 
+    /// The names of the policies for workloads and for waypoints, possibly repeated.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &ObjectName> {
+        let targeted = self.targeted.values().flatten();
+        self.authorizations
+            .keys()
+            .chain(targeted.map(|policy| &policy.http.name))
+    }
+
     /// Whether `policy` replaces an invalid AuthorizationPolicy and therefore denies.
     pub fn is_refused(&self, policy: &ObjectName) -> bool {
         self.refused.contains(policy)
+    }
+
+    /// Whether any PeerAuthentication has `portLevelMtls`.
+    pub(crate) fn has_port_modes(&self) -> bool {
+        self.levels.has_port_modes
     }
 
     /// The effective PeerAuthentications of a workload.

@@ -11,6 +11,7 @@ use portcullis_tls::hbone::HboneTls;
 use portcullis_tls::policy::TlsPolicy;
 
 use super::closed_hosts::ClosedBackends;
+use super::port_modes::MistakenPorts;
 use super::waypoints::{self, WaypointState};
 use super::workloads::{self, WorkloadTable};
 use super::{mesh_services, trust};
@@ -27,6 +28,7 @@ pub(crate) struct MeshState {
     /// The last usable mesh certificate of the gateway.
     pub own_certificate: Option<Arc<KeyPair>>,
     closed_backends: ClosedBackends,
+    mistaken_ports: MistakenPorts,
 }
 
 /// Whether there are changes that only the mesh needs.
@@ -42,6 +44,7 @@ impl MeshState {
             waypoints: WaypointState::default(),
             own_certificate: None,
             closed_backends: ClosedBackends::default(),
+            mistaken_ports: MistakenPorts::default(),
         }
     }
 
@@ -55,6 +58,7 @@ impl MeshState {
             out.report.set(Subject::Policies, found);
         }
 
+        self.workloads.sweep();
         for address in &input.changes.pods {
             self.workloads.compile_address(store, workloads, *address);
         }
@@ -124,7 +128,7 @@ impl MeshState {
     }
 
     /// Compiles the Services of the mesh with their waypoints, and reports the public hosts that
-    /// the policies close.
+    /// the policies close, and the ports that they miss.
     pub fn compile_services(
         &mut self,
         input: Input<'_>,
@@ -140,6 +144,9 @@ impl MeshState {
             .compile(input, policies, &gateways.assessments, out);
         if let Some(found) = self.closed_backends.update(input, policies, out.snapshot) {
             out.report.set(Subject::ClosedHosts, found);
+        }
+        if let Some(found) = self.mistaken_ports.update(input, policies, out.snapshot) {
+            out.report.set(Subject::PortModes, found);
         }
     }
 }

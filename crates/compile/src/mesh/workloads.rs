@@ -19,6 +19,9 @@ use portcullis_tls::spiffe::SpiffeId;
 
 use super::policies::{Mesh, Policies, References, compile_policies};
 
+/// The entries that `resolved` may gain between two sweeps, however few are in use.
+const SPARE_ENTRIES: usize = 64;
+
 /// Compiled policies, shared between workloads. Copies share structure.
 #[derive(Clone)]
 pub(crate) struct WorkloadTable {
@@ -26,6 +29,8 @@ pub(crate) struct WorkloadTable {
     policies: Arc<Policies>,
     /// The policies of workloads. Those with the same namespace and references share an entry.
     resolved: SharedMap<(Arc<str>, References), Arc<WorkloadPolicies>>,
+    /// The size of `resolved` when its unused entries were last removed.
+    in_use: usize,
 }
 
 impl WorkloadTable {
@@ -36,6 +41,7 @@ impl WorkloadTable {
             mesh: Arc::new(mesh),
             policies,
             resolved: SharedMap::default(),
+            in_use: 0,
         }
     }
 
@@ -97,7 +103,25 @@ impl WorkloadTable {
             };
             resolved.insert((namespace.clone(), references.clone()), after);
         }
+        self.in_use = resolved.len();
         self.resolved = resolved;
+    }
+
+    /// Removes the entries of deleted pods, which pile up while no policy changes. Waiting until
+    /// the table has doubled keeps the average cost of a new pod constant.
+    pub fn sweep(&mut self) {
+        if self.resolved.len() < 2 * self.in_use + SPARE_ENTRIES {
+            return;
+        }
+
+        let used = self
+            .resolved
+            .iter()
+            .filter(|(_, policies)| Arc::strong_count(policies) > 1);
+        self.resolved = used
+            .map(|(key, policies)| (key.clone(), policies.clone()))
+            .collect();
+        self.in_use = self.resolved.len();
     }
 
     /// Compiles all addresses and namespaces, after a change of policies.
@@ -126,6 +150,10 @@ impl WorkloadTable {
             .iter()
             .any(|workload| workload.policies.any())
             .then_some(elsewhere);
+
+        // A denial also names a policy that a pod lists and that does not exist.
+        let listed = store.listing_pods().flat_map(|pod| &pod.listed);
+        workloads.policy_names = Arc::new(self.policies.names().chain(listed).cloned().collect());
     }
 
     pub fn compile_address(&mut self, store: &Store, workloads: &mut Workloads, address: IpAddr) {
@@ -249,6 +277,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         services,
         waypoints,
         waypoint_only: _,
+        policy_names: _,
         change_count: _,
     } = &after.workloads;
 

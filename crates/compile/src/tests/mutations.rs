@@ -545,6 +545,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "Service.external",
         "only used for publish-service; tested with subrequests",
     ),
+    (
+        "Pod.terminating",
+        "only used if pods share an address; tested with workloads",
+    ),
     ("Pod.uid", "only used by the CA"),
     ("Pod.node", "only used by the CA"),
     ("Pod.failed", "only used by the CA"),
@@ -586,7 +590,7 @@ fn fields() -> BTreeSet<&'static str> {
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
         SliceEndpoint { addresses, ready, serving, terminating, zones }
-        Pod { metadata, addresses, service_account, uid, node, failed, host_network, hbone, listed }
+        Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }
         AuthorizationPolicy { metadata, selector, action, rules, targets, dry_run, refused }

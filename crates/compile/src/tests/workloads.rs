@@ -390,3 +390,85 @@ fn strict_in_the_root_namespace_names_the_hosts_that_it_closes() {
     assert_eq!(closed_after(new).unwrap(), "db.example, new.example");
     assert_eq!(closed_after(pod("db", "web", "10.0.0.2")), None);
 }
+
+#[test]
+fn a_mode_for_the_port_of_a_service_is_reported() {
+    let mut world = World::new(public_hosts());
+    let mut warnings_after = |object| {
+        world.apply([object]);
+        let all = world.compiled.report.all();
+        all.filter(|found| found.field.starts_with("spec.portLevelMtls"))
+            .map(|found| found.message.to_string())
+            .collect::<Vec<_>>()
+    };
+    let strict_on = |port: &str| {
+        let selector = json!({"matchLabels": {"app": "web"}});
+        strict(
+            "p",
+            json!({"selector": selector, "portLevelMtls": {port: {"mode": "STRICT"}}}),
+        )
+    };
+
+    assert!(warnings_after(strict_on("8080")).is_empty());
+    assert!(warnings_after(strict_on("9090")).is_empty());
+    assert_eq!(
+        warnings_after(strict_on("80")),
+        [
+            "the mode has no effect on port 80 of Service a/web, because portLevelMtls takes the \
+             ports of pods: use the target port, 8080"
+        ]
+    );
+    assert!(warnings_after(pod("web", "other", "10.0.0.1")).is_empty());
+    assert_eq!(warnings_after(pod("web", "web", "10.0.0.1")).len(), 1);
+}
+
+#[test]
+fn a_terminating_pod_loses_its_address_only_to_a_newer_pod() {
+    let created_in = |year: u32, is_terminating: bool, host_network: bool| {
+        decode(&json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {
+                "name": format!("of-{year}"), "namespace": "a",
+                "creationTimestamp": format!("{year}-01-01T00:00:00Z"),
+                "deletionTimestamp": is_terminating.then_some("2026-01-01T00:00:00Z"),
+            },
+            "spec": {"hostNetwork": host_network},
+            "status": {"podIP": "10.0.0.1"},
+        }))
+    };
+
+    for (live_since, host_network, expected) in [
+        (2025, false, &["of-2025"][..]),
+        (2023, false, &["of-2023", "of-2024"]),
+        (2025, true, &["of-2024", "of-2025"]),
+    ] {
+        let mut world = World::new([created_in(2024, true, host_network)]);
+        assert_eq!(at(&world, "10.0.0.1").len(), 1);
+
+        world.apply([created_in(live_since, false, host_network)]);
+        let pods: Vec<_> = at(&world, "10.0.0.1")
+            .iter()
+            .map(|workload| &*workload.pod.as_ref().unwrap().name)
+            .collect();
+        assert_eq!(pods, expected);
+    }
+}
+
+#[test]
+fn deleted_namespaces_are_forgotten_although_no_policy_changes() {
+    let mut world = World::new([]);
+    let mut resolved = Vec::new();
+    for number in 0..300 {
+        let namespace = format!("team-{number}");
+        world.apply([decode(&json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": "web", "namespace": namespace},
+            "status": {"podIP": "10.0.0.1"},
+        }))]);
+        resolved.push(Arc::downgrade(&at(&world, "10.0.0.1")[0].policies));
+        world.delete(Kind::Pod, &namespace, "web");
+    }
+
+    resolved.retain(|policies| policies.strong_count() > 0);
+    assert!(resolved.len() < 100, "{} are left", resolved.len());
+}

@@ -43,6 +43,7 @@ impl Housekeeping {
             state.exchanges.reauthorize(snapshot, wall_clock);
             snapshot.revision
         });
+        drop_deleted_series(&self.worker);
         state.exchanges.flush(&self.worker.stats().policies);
 
         let now = state.deadlines.now();
@@ -78,8 +79,17 @@ pub async fn follow_snapshots(worker: Rc<Worker>, mut published: watch::Receiver
     while published.changed().await.is_ok() {
         if worker.state.exchanges.is_empty() {
             worker.pipeline.refresh();
+            drop_deleted_series(&worker);
         } else {
             worker.state.deadlines.wake();
         }
     }
+}
+
+/// Removes the metric series of policies that the newest snapshot no longer has.
+fn drop_deleted_series(worker: &Worker) {
+    let stats = &worker.stats().policies;
+    worker
+        .state
+        .with_snapshot(|snapshot| stats.set_policies(&snapshot.workloads.policy_names));
 }

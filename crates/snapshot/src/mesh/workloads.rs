@@ -4,6 +4,7 @@
 //! all of them apply. For an address without a pod, the policies of the Service's namespace apply.
 //! Always use the newest snapshot here, even if the request started under an older one.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -48,6 +49,8 @@ pub struct Workloads {
     /// Services that routes must not reach, because their labels require the waypoint for that
     /// traffic too.
     pub waypoint_only: SharedMap<ObjectName, ()>,
+    /// All policies that a decision can name. Only they have series in the metrics.
+    pub policy_names: Arc<BTreeSet<ObjectName>>,
     /// Increases with each change to the parts of the snapshot that authorization depends on.
     pub change_count: u64,
 }

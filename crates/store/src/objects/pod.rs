@@ -26,6 +26,8 @@ pub struct Pod {
     pub node: Box<str>,
     /// The phase is `Failed`.
     pub failed: bool,
+    /// `metadata.deletionTimestamp` is set.
+    pub terminating: bool,
     /// The pod uses the address of its node, where other processes listen too.
     pub host_network: bool,
     /// The pod or its node proxy accepts HBONE tunnels: the annotation
@@ -94,6 +96,17 @@ impl Pod {
         diagnostics.extend(faults);
     }
 
+    /// Whether `other`, which lists the same address, has taken it over. The network can reuse an
+    /// address before the status of a terminating pod shows that it has finished.
+    pub(crate) fn has_lost_address_to(&self, other: &Self) -> bool {
+        // Pods on the network of their node really share the address.
+        if self.host_network || other.host_network {
+            return false;
+        }
+        // If the other pod is older, its own status may be the outdated one.
+        self.terminating && !other.terminating && other.metadata.created >= self.metadata.created
+    }
+
     /// Diagnostic for the annotation with the policies.
     pub fn policy_list_error(&self, reason: Reason, message: String) -> Diagnostic {
         let field = format!("metadata.annotations[{LISTED_POLICIES}]");
@@ -131,6 +144,7 @@ impl Decode for Pod {
             uid: text(["metadata", "uid"]).into(),
             node: text(["spec", "nodeName"]).into(),
             failed: text(["status", "phase"]) == "Failed",
+            terminating: !text(["metadata", "deletionTimestamp"]).is_empty(),
             host_network,
             hbone,
             // Only the folder source fills this in, with `read_listed`.

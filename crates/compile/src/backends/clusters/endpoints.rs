@@ -162,6 +162,14 @@ impl Port<'_> {
     }
 }
 
+/// The number in `spec.ports` of the TCP port that a route refers to.
+pub(crate) fn tcp_service_port(service: &Service, wanted: &ServicePortRef) -> Option<u16> {
+    match find_port(service, wanted, PortProtocol::Tcp)? {
+        Port::Listed(port) => Some(port.port),
+        Port::Bare(_) => None,
+    }
+}
+
 /// Finds a port by number or name, otherwise by `targetPort`, as in ingress-nginx.
 pub(super) fn find_port<'a>(
     service: &'a Service,

@@ -24,6 +24,8 @@ pub(super) struct Levels {
     static_strict: ObjectName,
     /// There is at least one PeerAuthentication, effective or not.
     any: bool,
+    /// One of them has `portLevelMtls`.
+    pub has_port_modes: bool,
     mesh: Option<PeerAuthentication>,
     namespaces: BTreeMap<Arc<str>, PeerAuthentication>,
     /// Objects with a selector, the oldest first.
@@ -58,6 +60,9 @@ impl Levels {
         let mut levels = Self {
             static_strict: ObjectName::new(mesh.root_namespace.as_str(), STATIC_STRICT),
             any: !peer_authentications.is_empty(),
+            has_port_modes: peer_authentications
+                .iter()
+                .any(|object| !object.ports.is_empty()),
             mesh: None,
             namespaces: BTreeMap::new(),
             selecting: BTreeMap::new(),
@@ -166,7 +171,7 @@ impl Levels {
 pub struct Transport<'a> {
     static_strict: &'a ObjectName,
     /// The object whose selector matches the workload.
-    selected: Option<&'a PeerAuthentication>,
+    pub(crate) selected: Option<&'a PeerAuthentication>,
     /// The object of the namespace or mesh, which applies without a selected one.
     parent: Option<&'a PeerAuthentication>,
     /// The object with the mode for all other ports; `None` is PERMISSIVE.

@@ -1,0 +1,48 @@
+//! Finds the backends whose mTLS mode a change can affect, for the warnings about that mode.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+
+use crate::phase::Input;
+
+/// The backends that must be checked again.
+pub(super) struct AffectedBackends {
+    /// All earlier results are outdated.
+    pub all: bool,
+    /// Can include deleted backends.
+    pub keys: Vec<Arc<ClusterKey>>,
+}
+
+impl AffectedBackends {
+    /// A backend is affected if it has changed, or if one of its pods has.
+    pub fn find(input: Input<'_>, snapshot: &Snapshot) -> Self {
+        let changes = input.changes;
+        let all = input.scope.new_settings || changes.all_hosts || changes.policies;
+        let mut keys: Vec<_> = changes
+            .clusters
+            .iter()
+            .flat_map(|key| [key.via_endpoints(), key.via_cluster_ip()])
+            .map(Arc::new)
+            .collect();
+
+        if all || !changes.pods.is_empty() {
+            for cluster in snapshot.clusters.0.values() {
+                if all || addresses(cluster).any(|address| changes.pods.contains(&address.ip())) {
+                    keys.push(cluster.key.clone());
+                }
+            }
+        }
+        Self { all, keys }
+    }
+}
+
+/// The addresses of the endpoints, as policies see them.
+pub(super) fn addresses(cluster: &Cluster) -> impl Iterator<Item = SocketAddr> {
+    cluster
+        .endpoints
+        .iter()
+        .map(|endpoint| endpoint.policy_address())
+}

@@ -1,0 +1,104 @@
+//! Reports entries of `portLevelMtls` that name the port of a Service instead of its target port.
+//!
+//! They have no effect, as in Istio. With STRICT, the port stays open although it looks protected.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, ServicePortRef};
+
+use super::affected_backends::{AffectedBackends, addresses};
+use super::policies::Policies;
+use crate::backends::clusters::tcp_service_port;
+use crate::phase::Input;
+use crate::report::Finding;
+
+/// The warnings, by the backend whose port is named.
+#[derive(Clone, Default)]
+pub(crate) struct MistakenPorts(OrdMap<Arc<ClusterKey>, Vec<Diagnostic>>);
+
+impl MistakenPorts {
+    /// Returns the diagnostics if they may have changed.
+    pub fn update(
+        &mut self,
+        input: Input<'_>,
+        policies: &Policies,
+        snapshot: &Snapshot,
+    ) -> Option<Vec<Diagnostic>> {
+        if !policies.has_port_modes() {
+            *self = Self::default();
+            return Some(Vec::new());
+        }
+
+        let AffectedBackends { all, keys } = AffectedBackends::find(input, snapshot);
+        if all {
+            *self = Self::default();
+        }
+
+        let mut changed = all;
+        for key in keys {
+            changed |= self.0.remove(&key).is_some();
+            let Some(cluster) = snapshot.clusters.get(&key) else {
+                continue;
+            };
+            let found = diagnose(input.store, policies, cluster);
+            if !found.is_empty() {
+                self.0.insert(key, found);
+                changed = true;
+            }
+        }
+        if !changed {
+            return None;
+        }
+
+        // Routes can refer to one port both by name and by number.
+        let distinct: BTreeSet<_> = self.0.values().flatten().collect();
+        Some(distinct.into_iter().cloned().collect())
+    }
+}
+
+fn diagnose(store: &Store, policies: &Policies, cluster: &Cluster) -> Vec<Diagnostic> {
+    let name = &cluster.key.service;
+    let Some(service) = store.service(name) else {
+        return Vec::new();
+    };
+    let Some(port) = tcp_service_port(service, &cluster.key.port) else {
+        return Vec::new();
+    };
+
+    // The pods listen on that number too, so an entry for it is no mistake.
+    let as_target = Some(ServicePortRef::Number(port));
+    if service.ports.iter().any(|other| other.target == as_target) {
+        return Vec::new();
+    }
+
+    let mut mistakes = BTreeSet::new();
+    for address in addresses(cluster) {
+        for pod in store.pods_at(&address.ip()) {
+            let transport = policies.transport(&pod.metadata.name.namespace, &pod.metadata.labels);
+            if let Some(policy) = transport.selected
+                && transport.has_own_mode(port)
+                && !transport.has_own_mode(address.port())
+            {
+                mistakes.insert((&policy.metadata.name, address.port()));
+            }
+        }
+    }
+
+    let mut found = Vec::new();
+    for (policy, target) in mistakes {
+        let message = format!(
+            "the mode has no effect on port {port} of Service {name}, because portLevelMtls takes \
+             the ports of pods: use the target port, {target}"
+        );
+        let object = ObjectRef::new(Kind::PeerAuthentication, policy);
+        let field = format!("spec.portLevelMtls.{port}");
+        found.push(Finding::warning(Reason::InvalidValue, message).at(object, field));
+    }
+    found
+}
