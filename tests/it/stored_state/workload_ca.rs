@@ -1,13 +1,11 @@
 //! The workload CA in a state directory, with every fault.
 
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Output};
 
-use portcullis::testing::process::Process;
 use portcullis::testing::{eventually, ports};
-use rustix::process::Signal;
 use serde_json::Value;
 
 use super::faults::{self, Damage, contents, files};
@@ -178,35 +176,52 @@ fn damaged_config_maps_are_no_first_start() {
     run(&folder, "init");
 }
 
+/// Runs a command until it is about to rename a temporary file to `file`.
+fn kill_at_write_of(file: &Path, folder: &Folder, arguments: &str) {
+    let mut strace = Command::new("strace");
+    strace.args([
+        "-f",
+        "-etrace=/^rename",
+        "-einject=/^rename:signal=KILL",
+        "-P",
+    ]);
+    strace.arg(file.strip_prefix(folder.path("")).unwrap());
+    strace.arg(portcullis().get_program());
+
+    let trace = ca(strace, folder, arguments).output().unwrap().stderr;
+    let trace = String::from_utf8_lossy(&trace);
+    assert!(trace.contains("killed by SIGKILL"), "{arguments}: {trace}");
+}
+
 #[test]
+#[ignore = "requires strace and root: cargo xtask test it"]
 fn a_kill_at_each_write_loses_no_key_and_leaves_none_behind() {
     let folder = initialized();
     let state = folder.path("state");
+    let written = [
+        files(&state.join("secrets")),
+        files(&state.join("configmaps")),
+    ]
+    .concat();
 
-    for command in ["rotate", NEXT_PHASE, NEXT_PHASE] {
-        // The lock stops the command when its temporary file has a name.
+    for command in ["rotate", NEXT_PHASE] {
         let before = contents(&state);
-        let lock = File::open(state.join(".lock")).unwrap();
-        lock.lock().unwrap();
-        let mut killed = Process::spawn(&mut ca(portcullis(), &folder, command));
-        eventually("the temporary file", || files(&state).len() > before.len());
-        killed.stop(Signal::KILL);
-        drop(lock);
-        run(&folder, VERIFY);
-        assert!(contents(&state) == before, "{command}");
+        for file in &written {
+            faults::restore(&state, &before);
+            kill_at_write_of(file, &folder, command);
+            assert!(files(&state).len() > before.len(), "a temporary file");
+            let secret = contents(&folder.path(ROOT));
 
-        // A later kill leaves the new Secret, and some ConfigMaps as they were.
-        run(&folder, command);
-        let after = contents(&state);
-        let mut partial = after.clone();
-        for map in files(&state.join("configmaps")) {
-            partial.insert(map.clone(), before[&map].clone());
-            faults::restore(&state, &partial);
             run(&folder, "init");
             run(&folder, VERIFY);
-            assert!(fs::read(folder.path(ROOT)).unwrap() == after[&folder.path(ROOT)]);
+            assert!(contents(&folder.path(ROOT)) == secret, "{command}");
+            assert!(contents(&state).keys().eq(before.keys()), "{command}");
         }
     }
+
+    kill_at_write_of(&folder.path("web/.portcullis-next/key.pem"), &folder, ISSUE);
+    run(&folder, ISSUE);
+    assert_eq!(files(&folder.path("web")).len(), 3);
 }
 
 #[test]
