@@ -1,5 +1,6 @@
 //! ACME against Pebble, and against a CA that fails on request.
 
+mod clock;
 mod names;
 mod other_cas;
 pub mod scripted_ca;

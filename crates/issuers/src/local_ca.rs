@@ -6,11 +6,13 @@
 
 mod current;
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 pub use current::CurrentCa;
 use data_encoding::HEXLOWER;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 pub use portcullis_base::names::domains::PRIVATE_DOMAINS as DOMAINS;
 use portcullis_base::names::domains::is_private;
@@ -46,6 +48,7 @@ pub struct LocalCa {
     pub name: String,
     /// Start of the fingerprint of the root.
     id: [u8; 4],
+    validity: Range<Timestamp>,
     /// The content of its file, from which that can be written back.
     stored: Content,
 }
@@ -122,6 +125,7 @@ impl LocalCa {
             root_file: root_file.path().to_owned(),
             name,
             id,
+            validity: pair.not_before..pair.not_after,
             stored: text,
         })
     }
@@ -130,7 +134,7 @@ impl LocalCa {
     /// trust a new one.
     fn write_back(&self, state_dir: &Path) -> anyhow::Result<()> {
         // Deleting an expired CA is the way to get a new one.
-        if KeyPair::parse(&self.stored, &self.stored)?.not_after <= portcullis_base::clock::now() {
+        if self.validity.end <= portcullis_base::clock::now() {
             return Ok(());
         }
 

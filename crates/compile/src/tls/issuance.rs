@@ -1,9 +1,12 @@
 //! Selection of the hosts that get a certificate from ACME or the local CA.
 
+use std::ops::Range;
+
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_store::Store;
 
@@ -17,6 +20,8 @@ use crate::routing::host_ingresses::HostIngresses;
 pub struct Requester {
     pub object: ObjectRef,
     pub field: String,
+    /// The other times at which a certificate covers the host. The clock may be wrong.
+    pub covered: Vec<Range<Timestamp>>,
 }
 
 /// Name of the Secret that represents an issued certificate. It has no namespace, so no object can
@@ -37,11 +42,11 @@ impl Compiled {
         let mut requesters = self.requesting_ingresses(store, host, now);
         let of_gateways = self.routing.gateways.certificate_requesters(host);
         if !of_gateways.is_empty() && !self.has_certificate(store, host, None, now) {
-            requesters.extend(
-                of_gateways
-                    .into_iter()
-                    .map(|(object, field)| Requester { object, field }),
-            );
+            requesters.extend(of_gateways.into_iter().map(|(object, field)| Requester {
+                object,
+                field,
+                covered: self.coverage(store, host, None),
+            }));
         }
         requesters
     }
@@ -85,6 +90,7 @@ impl Compiled {
         sets.map(|set| Requester {
             object: set.object(),
             field: "spec.tls".into(),
+            covered: self.coverage(store, host, owner),
         })
         .collect()
     }
@@ -99,6 +105,17 @@ impl Compiled {
         owner: Option<&str>,
         now: Timestamp,
     ) -> bool {
+        let coverage = self.coverage(store, host, owner);
+        coverage.iter().any(|validity| validity.contains(&now))
+    }
+
+    /// The times at which [`Self::has_certificate`] is true.
+    fn coverage(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        owner: Option<&str>,
+    ) -> Vec<Range<Timestamp>> {
         let certificates = &self.snapshot.certificates;
         let issued = issued_secret(host);
         let wildcard = host
@@ -118,20 +135,19 @@ impl Compiled {
             let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
             let is_lasting = binding.missing_since.is_none() && !binding.is_leftover();
             let is_configured = secret.as_ref().is_some_and(|secret| *secret != issued);
-            is_of_owner
-                && is_lasting
-                && is_configured
-                && pair.covers(host)
-                && pair.is_accepted_at(now)
+            is_of_owner && is_lasting && is_configured && pair.covers(host)
         };
-        if served.flat_map(|served| served.iter()).any(covers) {
-            return true;
-        }
+        let validity = |pair: &KeyPair| pair.accepted_from..pair.accepted_until + 1;
+        let of_bindings = served
+            .flat_map(|served| served.iter())
+            .filter(|binding| covers(binding))
+            .map(|binding| validity(&binding.certificate.pair));
 
         // A PEM file counts even if it is not served.
-        store
+        let of_files = store
             .pem_pairs_of(host)
             .filter(|file| file.metadata.name != issued)
-            .any(|file| file.key_pair().is_some_and(|pair| pair.is_accepted_at(now)))
+            .filter_map(|file| Some(validity(file.key_pair()?)));
+        of_bindings.chain(of_files).collect()
     }
 }

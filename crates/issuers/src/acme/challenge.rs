@@ -183,9 +183,7 @@ mod tests {
             let request = if is_customer {
                 Request::of_customer()
             } else {
-                Request {
-                    namespace: namespace.into(),
-                }
+                Request::new(namespace)
             };
             let outcome = match solver.proofs(&subject, &request) {
                 Ok(proofs) => format!(

@@ -286,7 +286,7 @@ impl Stored {
         let shard = Place::shard_of(subject);
         let issued = |place| {
             let record = self.at(place).get(subject)?;
-            Some(record.newest().map(|newest| newest.not_before))
+            Some(record.issued_at())
         };
         if issued(Place::Main) > issued(shard) {
             Place::Main

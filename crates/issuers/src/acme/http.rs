@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, ensure};
 use bytes::Bytes;
-use http::header::{DATE, LINK, RETRY_AFTER};
+use http::header::{AGE, DATE, LINK, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
@@ -240,6 +240,11 @@ fn alternates(headers: &HeaderMap) -> Vec<String> {
 }
 
 fn date(headers: &HeaderMap) -> Option<Timestamp> {
+    // A response from a cache has the date of the original (RFC 9111, section 5.1).
+    if headers.get(AGE).is_some_and(|age| age != "0") {
+        return None;
+    }
+
     let time = httpdate::parse_http_date(headers.get(DATE)?.to_str().ok()?).ok()?;
     time.duration_since(SystemTime::UNIX_EPOCH)
         .ok()
@@ -301,6 +306,18 @@ mod tests {
             alternates(&headers),
             ["https://ca/1,a;b", "https://ca/2", "https://ca/3"]
         );
+    }
+
+    #[test]
+    fn a_cached_response_does_not_tell_the_time() {
+        let mut headers = HeaderMap::new();
+        headers.insert(
+            DATE,
+            HeaderValue::from_static("Thu, 01 Jan 1970 00:01:00 GMT"),
+        );
+        assert_eq!(date(&headers), Some(Timestamp::from_unix(60)));
+        headers.insert(AGE, HeaderValue::from(86_400));
+        assert_eq!(date(&headers), None);
     }
 
     #[test]

@@ -22,9 +22,9 @@ use super::failure::{Cause, OrderFailure};
 use super::http::CircuitBreaker;
 use super::key::{Generator, signing_request};
 use super::planner::{Check, Job, Order, OrderOutcome, Report};
-use super::record::{Failure, LEASE, PendingOrder, Record};
+use super::record::{CLOCK_SKEW, Failure, LEASE, PendingOrder, Record};
 use super::renewal::Suggestion;
-use super::session::{RequestError, Session, register};
+use super::session::{RequestError, Session, read_ca_time, register};
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
 
@@ -35,8 +35,6 @@ const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
 /// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a
 /// short fault of the service costs no customer the certificate.
 const MAX_REFUSALS: usize = 6;
-/// Tolerance for `notBefore`, in seconds.
-const CLOCK_SKEW: i64 = 300;
 /// Maximum size of the URLs and tokens of a CA that are stored, in bytes.
 const MAX_STORED_TEXT: usize = 512;
 const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or \
@@ -99,6 +97,19 @@ impl Client {
 
     /// Takes the lease of a name, runs its order, and stores the result.
     async fn order(&self, job: &Order, wanted: &Wanted) -> OrderOutcome {
+        // This precedes the lease, so that a wrong clock changes nothing in the storage.
+        if job.depends_on_clock() {
+            let recorder = self.account_states[job.issuer].breaker.new_recorder();
+            match read_ca_time(&job.account, recorder).await {
+                Ok(Some(time)) if job.is_premature(time) => return OrderOutcome::Premature(time),
+                Ok(_) => {}
+                Err(failure) => {
+                    self.share_pause(&job.account, &failure).await;
+                    return OrderOutcome::Failed(failure);
+                }
+            }
+        }
+
         let subject = &job.subject;
         let holder = &*self.holder;
         let claim = Claim {

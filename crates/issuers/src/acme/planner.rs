@@ -11,6 +11,7 @@ mod name;
 mod tests;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 
 use ahash::AHashMap;
@@ -22,7 +23,7 @@ use super::accounts::{AccountConfig, Accounts};
 use super::certificate::{StoredCertificate, StoredFingerprint};
 use super::document::Pause;
 use super::failure::OrderFailure;
-use super::record::{Entry, Record};
+use super::record::{CLOCK_SKEW, Entry, Record};
 use super::renewal::Suggestion;
 use super::subject::{Request, Subject, Wanted};
 
@@ -43,7 +44,11 @@ pub struct Planner {
     agenda: BTreeSet<(Timestamp, Subject)>,
     /// Names that must be considered now.
     pending: Vec<Subject>,
-    evictions: BTreeSet<Subject>,
+    /// Names that are of no further use by this clock, with the expiry of their certificates.
+    evictions: BTreeSet<(Option<Timestamp>, Subject)>,
+    /// The latest start of a stored certificate. This clock may be ahead, so a certificate is only
+    /// evicted if it expired before that.
+    last_issued: Option<Timestamp>,
     is_evicting: bool,
     pauses: Vec<Pause>,
     is_changed: bool,
@@ -84,6 +89,8 @@ pub struct Order {
     /// See [`Record::acquire`].
     pub skew: i64,
     pub replaces: Option<StoredCertificate>,
+    /// See [`Name::premature_periods`].
+    premature_periods: Vec<Range<Timestamp>>,
     /// The number of outages of the issuer at the start.
     outages: usize,
 }
@@ -91,6 +98,19 @@ pub struct Order {
 impl Order {
     pub fn entry(&self) -> Option<&Entry> {
         self.seen.as_ref()?.entry(&self.account.directory)
+    }
+
+    /// Whether only this clock says that the order is due. The CA must then confirm the time.
+    pub fn depends_on_clock(&self) -> bool {
+        !self.premature_periods.is_empty() && self.entry().is_none_or(|entry| entry.order.is_none())
+    }
+
+    /// Whether the order is not due at `ca_time`. A time before the start of the current
+    /// certificate is wrong itself, and holds nothing back.
+    pub fn is_premature(&self, ca_time: Timestamp) -> bool {
+        self.premature_periods
+            .iter()
+            .any(|period| period.contains(&ca_time))
     }
 }
 
@@ -114,6 +134,8 @@ pub enum OrderOutcome {
     NotNow,
     /// The storage is full or unavailable, for this reason.
     NotStorable(String),
+    /// Nothing was ordered, because the CA has this time.
+    Premature(Timestamp),
     Issued,
     Failed(OrderFailure),
 }
@@ -135,6 +157,7 @@ impl Planner {
             agenda: BTreeSet::new(),
             pending: Vec::new(),
             evictions: BTreeSet::new(),
+            last_issued: None,
             is_evicting: false,
             pauses: Vec::new(),
             is_changed: true,
@@ -168,6 +191,10 @@ impl Planner {
         arrival: Arrival,
         now: Timestamp,
     ) {
+        if let Some(record) = &record {
+            self.last_issued = self.last_issued.max(record.issued_at());
+        }
+
         let name = self
             .names
             .entry(subject.clone())
@@ -183,16 +210,15 @@ impl Planner {
         }
 
         for pause in pauses.iter().filter(|pause| !self.pauses.contains(pause)) {
-            let from = match arrival {
-                Arrival::Live => now,
-                Arrival::Restored => pause.delay.from.min(now),
-            };
             for issuer in self
                 .issuers
                 .iter_mut()
                 .filter(|issuer| issuer.account.id() == pause.account)
             {
-                issuer.pause(pause, from, now);
+                match arrival {
+                    Arrival::Live => issuer.pause(pause, now, now),
+                    Arrival::Restored => issuer.restore_pause(pause.clone(), now),
+                }
                 self.pending.extend(std::mem::take(&mut issuer.dependents));
             }
         }
@@ -225,13 +251,22 @@ impl Planner {
     }
 
     /// The clock was set forward by `seconds`, or back. Delays keep their remaining time.
-    pub fn shift_clock(&mut self, seconds: i64) {
+    pub fn shift_clock(&mut self, seconds: i64, now: Timestamp) {
+        // TLS and TSIG fail with a wrong clock, so this may have removed the cause of failures.
+        let may_be_correction = seconds.abs() >= CLOCK_SKEW;
         for issuer in &mut self.issuers {
-            issuer.shift_clock(seconds);
+            issuer.shift_clock(seconds, now);
+            if may_be_correction {
+                issuer.end_backoff(now);
+            }
         }
         for name in self.names.values_mut() {
             name.shift_clock(seconds);
+            if may_be_correction {
+                name.end_backoff(now);
+            }
         }
+
         self.pending.extend(self.names.keys().cloned());
         self.is_changed = true;
     }
@@ -292,7 +327,11 @@ impl Planner {
         }
 
         while !self.is_evicting
-            && let Some(subject) = self.evictions.pop_first()
+            && self
+                .evictions
+                .first()
+                .is_some_and(|(expiry, _)| *expiry <= self.last_issued)
+            && let Some((_, subject)) = self.evictions.pop_first()
         {
             jobs.extend(self.evict(subject, now));
         }
@@ -396,7 +435,7 @@ impl Planner {
             // The name is in that queue already.
             (Some(Step::Enqueue(_)), _) => {}
             (Some(Step::Evict), _) => {
-                self.evictions.insert(subject.clone());
+                self.evictions.insert((name.expiry(), subject.clone()));
             }
             (None, _) => name.ticket = None,
         }
@@ -421,6 +460,7 @@ impl Planner {
             return None;
         }
 
+        let premature_periods = name.premature_periods(&self.issuers, now);
         let state = &mut self.issuers[issuer];
         let account = state.account.clone();
         let request = name.request.clone()?;
@@ -451,6 +491,7 @@ impl Planner {
                     seen: name.record.clone(),
                     skew: name.skew,
                     replaces: certificate,
+                    premature_periods,
                     outages,
                 })
             }
@@ -461,7 +502,8 @@ impl Planner {
 
     fn evict(&mut self, subject: Subject, now: Timestamp) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
-        if name.decide(&subject, &self.issuers, now).step != Some(Step::Evict) {
+        let step = name.decide(&subject, &self.issuers, now).step;
+        if step != Some(Step::Evict) || name.expiry() > self.last_issued {
             return None;
         }
 
@@ -493,6 +535,10 @@ fn finish_order(
                 until: now + STORAGE_RETRY,
                 storage_error: Some(reason),
             });
+        }
+        OrderOutcome::Premature(ca_time) => {
+            issuer.recover();
+            issuer.record_clock_lead(ca_time, now);
         }
         OrderOutcome::Issued => issuer.recover(),
         OrderOutcome::Failed(failure) => {

@@ -12,6 +12,8 @@ pub const HOUR: i64 = 3600;
 pub const DAY: i64 = 24 * HOUR;
 pub const WEEK: i64 = 7 * DAY;
 
+/// Seconds by which two clocks may differ before one of them counts as wrong.
+pub const CLOCK_SKEW: i64 = 300;
 /// In seconds. The holder extends it while it works.
 pub const LEASE: i64 = 30;
 /// Seconds after consecutive failures. Let's Encrypt allows five failed validations per name and
@@ -190,6 +192,18 @@ impl Record {
             .map(|(_, certificate)| certificate)
     }
 
+    /// When the last of its certificates expires.
+    pub fn expiry(&self) -> Option<Timestamp> {
+        self.certificates()
+            .map(|(_, certificate)| certificate.not_after)
+            .max()
+    }
+
+    /// The start of the newest certificate: a time that has passed, whatever this clock says.
+    pub fn issued_at(&self) -> Option<Timestamp> {
+        self.newest().map(|newest| newest.not_before)
+    }
+
     /// The upper limit of all retry delays: four attempts fit into the last tenth of the lifetime.
     pub fn longest_delay(&self, now: Timestamp) -> i64 {
         let valid = self
@@ -286,8 +300,9 @@ impl Record {
                 .count(certificate.lifetime(), now);
         }
 
+        // This clock may be ahead, so the CA's must agree.
         for other in &mut self.entries {
-            other.drop_obsolete(now);
+            other.drop_obsolete(now.min(certificate.not_before));
         }
         self.entries.retain(|other| !other.is_empty());
         self.entries.push(Entry {
@@ -435,7 +450,7 @@ impl Entry {
 mod tests {
     use super::*;
     use crate::acme::failure::Scope;
-    use crate::acme::testing::{CA, certificate, order};
+    use crate::acme::testing::{CA, OTHER_CA, certificate, order};
 
     fn fail(record: &mut Record, cause: Cause, second: i64) -> i64 {
         let now = Timestamp::from_unix(second);
@@ -540,6 +555,17 @@ mod tests {
             Timestamp::EPOCH,
         );
         assert!(record.newest().is_some() && record.is_held_by("b"));
+    }
+
+    #[test]
+    fn the_certificate_of_another_ca_is_dropped_only_if_it_has_really_expired() {
+        let day = |number| Timestamp::from_unix(number * DAY);
+        for (issued, kept) in [(89, 2), (90, 1)] {
+            let mut record = Record::default();
+            record.succeed("a", OTHER_CA, certificate(day(0), day(90)), day(0));
+            record.succeed("a", CA, certificate(day(issued), day(180)), day(4000));
+            assert_eq!(record.certificates().count(), kept);
+        }
     }
 
     #[test]

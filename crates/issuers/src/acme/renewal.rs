@@ -28,11 +28,15 @@ pub enum Suggestion {
 /// What this process knows about the renewal of one certificate.
 pub struct Renewal {
     pub of: StoredFingerprint,
-    at: Timestamp,
+    /// The time of the renewal, on the clock of the CA.
+    pub at: Timestamp,
+    is_suggested: bool,
     /// Suggestions do not move the renewal before this time.
-    pub earliest: Timestamp,
+    earliest: Timestamp,
     /// When to request renewal information.
     pub check_at: Timestamp,
+    /// The last request failed, and the CA did not set `check_at`.
+    is_backing_off: bool,
 }
 
 impl Renewal {
@@ -40,8 +44,10 @@ impl Renewal {
         Self {
             of: certificate.fingerprint,
             at: certificate.start_of_last(3),
+            is_suggested: false,
             earliest: Timestamp::MIN,
             check_at: now,
+            is_backing_off: false,
         }
     }
 
@@ -62,20 +68,26 @@ impl Renewal {
         brake: Option<&Brake>,
         now: Timestamp,
     ) -> Timestamp {
+        let latest = certificate.start_of_last(10);
+        let at = if self.is_suggested {
+            self.at.max(self.earliest).min(latest)
+        } else {
+            self.at
+        };
+
         let regular_from = certificate.not_before + certificate.lifetime() / 3;
-        if self.at >= regular_from
+        if at >= regular_from
             && let Some(brake) = brake
             && let Some(mut held_until) = brake.early_until(now)
         {
             // The wait ends with the last tenth of the lifetime, unless the certificate looked that
             // old when it was issued.
-            let latest = certificate.start_of_last(10);
             if brake.last < latest {
                 held_until = held_until.min(latest);
             }
-            return held_until.max(self.at);
+            return held_until.max(at);
         }
-        self.at
+        at
     }
 
     /// Moves the renewal into the window that the CA suggests.
@@ -85,6 +97,7 @@ impl Renewal {
         suggestion: Suggestion,
         now: Timestamp,
     ) {
+        self.is_backing_off = false;
         match suggestion {
             Suggestion::Unsupported => self.check_at = Timestamp::MAX,
             Suggestion::Window { info, retry_after } => {
@@ -98,15 +111,35 @@ impl Renewal {
                 let Fingerprint([a, b, c, d, ..]) = certificate.fingerprint.0;
                 let offset =
                     i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
-                self.at = (window.start + offset)
-                    .max(self.earliest)
-                    .min(certificate.start_of_last(10));
+                self.at = (window.start + offset).min(certificate.start_of_last(10));
+                self.is_suggested = true;
             }
         }
     }
 
+    pub fn check_failed(
+        &mut self,
+        certificate: &StoredCertificate,
+        retry_after: Option<i64>,
+        now: Timestamp,
+    ) {
+        self.is_backing_off = retry_after.is_none();
+        self.postpone(certificate, retry_after, now);
+    }
+
+    pub fn end_backoff(&mut self, now: Timestamp) {
+        if self.is_backing_off {
+            self.check_at = now;
+        }
+    }
+
+    pub fn shift_clock(&mut self, seconds: i64) {
+        self.check_at += seconds;
+        self.earliest += seconds;
+    }
+
     /// Sets the next check, within the limits that section 4.3.2 requires.
-    pub fn postpone(
+    fn postpone(
         &mut self,
         certificate: &StoredCertificate,
         retry_after: Option<i64>,
@@ -176,6 +209,28 @@ mod tests {
             renewal.due(&certificate, None, Timestamp::from_unix(10)),
             Timestamp::from_unix(385)
         );
+    }
+
+    #[test]
+    fn a_suggestion_that_a_wrong_clock_received_applies_after_the_correction() {
+        let time = Timestamp::from_unix;
+        let certificate = certificate(time(0), time(9000));
+        let mut renewal = Renewal::of_new(&certificate, time(7000));
+        let info = Some(RenewalInfo {
+            window: time(4000)..time(4001),
+            explanation: None,
+        });
+        renewal.follow(
+            &certificate,
+            Suggestion::Window {
+                info,
+                retry_after: None,
+            },
+            time(7000),
+        );
+
+        renewal.shift_clock(-7000);
+        assert_eq!(renewal.due(&certificate, None, time(0)), time(4000));
     }
 
     #[test]

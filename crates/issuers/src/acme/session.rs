@@ -4,10 +4,11 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use http::StatusCode;
+use http::header::USER_AGENT;
+use http::{Request, StatusCode};
 use instant_acme::{
-    Account, AuthorizationState, CertificateIdentifier, Error, Identifier, NewAccount, NewOrder,
-    Order, OrderStatus, Problem,
+    Account, AuthorizationState, BodyWrapper, CertificateIdentifier, Error, HttpClient, Identifier,
+    NewAccount, NewOrder, Order, OrderStatus, Problem,
 };
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::Timestamp;
@@ -108,6 +109,23 @@ pub async fn register(
     catch_panic(created)
         .await
         .map_err(|error| outage(&error.context("cannot register an account"), &recorder))
+}
+
+/// Returns the `Date` of the CA's directory, which needs no account.
+pub async fn read_ca_time(
+    config: &AccountConfig,
+    recorder: Recorder,
+) -> Result<Option<Timestamp>, OrderFailure> {
+    let read = async {
+        let transport = Transport::new(config.roots.as_deref(), recorder.clone())?;
+        // RFC 8555, section 6.1, requires a user agent.
+        let request = Request::get(&config.directory)
+            .header(USER_AGENT, "portcullis")
+            .body(BodyWrapper::default())?;
+        transport.request(request).await?;
+        anyhow::Ok(recorder.last().date)
+    };
+    read.await.map_err(|error| outage(&error, &recorder))
 }
 
 impl<'a> Session<'a> {

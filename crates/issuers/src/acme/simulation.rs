@@ -5,6 +5,7 @@
 //! runs more years.
 
 mod ca;
+mod clock_jumps;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,10 @@ struct World {
     cas: Vec<Ca>,
     processes: [Option<Process>; REPLICAS],
     is_reconfigured: [bool; REPLICAS],
+    /// The lead of the clock of each replica's machine.
+    offsets: [i64; REPLICAS],
+    /// Orders crash their replica now and then, until this time.
+    crashes_until: Timestamp,
     /// The stored certificate of each name that expires last.
     longest: BTreeMap<Subject, StoredCertificate>,
     /// When each certificate was stored, and when its successor was.
@@ -106,7 +111,7 @@ impl World {
             ),
             _ => (name, request),
         };
-        let mut world = Self {
+        Self {
             cas: CAS
                 .iter()
                 .map(|(name, lifetime, has_ari)| Ca::new(name, *lifetime, *has_ari, rng.fork()))
@@ -119,16 +124,21 @@ impl World {
             stored: Stored::new(true),
             processes: Default::default(),
             is_reconfigured: [false; REPLICAS],
+            offsets: [0; REPLICAS],
+            crashes_until: START,
             longest: BTreeMap::new(),
             history: BTreeMap::new(),
             revoked: Vec::new(),
             seen: BTreeSet::new(),
-        };
-        world.plan_the_year();
-        world
+        }
     }
 
     fn plan_the_year(&mut self) {
+        self.crashes_until = END - 14 * DAY;
+        for ca in &mut self.cas {
+            ca.plan_outages();
+        }
+
         let rollout = self.some_time();
         for replica in 0..REPLICAS {
             self.at(START, Event::Start(replica));
@@ -170,10 +180,11 @@ impl World {
         self.events.insert((time, self.sequence), event);
     }
 
-    fn run(&mut self) {
-        while let Some(((time, _), event)) =
-            self.events.pop_first().filter(|((time, _), _)| *time < END)
+    fn run_until(&mut self, end: Timestamp) {
+        while let Some(next) = self.events.first_entry()
+            && next.key().0 < end
         {
+            let ((time, _), event) = next.remove_entry();
             self.now = time;
             match event {
                 Event::Wake(replica) => self.wake(replica),
@@ -194,7 +205,7 @@ impl World {
                 }
             }
         }
-        self.now = END;
+        self.now = end;
     }
 
     /// The replicas learn of it by ARI, or else by OCSP or a CRL.
@@ -338,7 +349,8 @@ fn a_year_keeps_all_invariants() {
         println!("seed {seed}");
         let mut world = World::new(seed);
         assert_eq!(world.wanted.len(), 1000);
-        world.run();
+        world.plan_the_year();
+        world.run_until(END);
         world.assert_the_end();
         seen.extend(world.seen);
     }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::KeyPair;
 use serde::de::Error;
@@ -17,16 +19,24 @@ pub type Wanted = BTreeMap<Subject, Request>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub namespace: Arc<str>,
+    /// The validities of other certificates for the name, such as a wildcard. This clock is outside
+    /// them, but it may be wrong.
+    pub covered: Vec<Range<Timestamp>>,
 }
 
 impl Request {
     /// Customer domains take their turns like one namespace, whose name no real one can have.
     const CUSTOMERS: &str = "(customer domains)";
 
-    pub fn of_customer() -> Self {
+    pub fn new(namespace: &str) -> Self {
         Self {
-            namespace: Self::CUSTOMERS.into(),
+            namespace: namespace.into(),
+            covered: Vec::new(),
         }
+    }
+
+    pub fn of_customer() -> Self {
+        Self::new(Self::CUSTOMERS)
     }
 
     pub fn is_customer(&self) -> bool {

@@ -214,7 +214,7 @@ impl AcmeTask {
     /// Passes changes of the clock and of the storage to the planner.
     fn observe(&mut self) {
         if let Some(seconds) = self.clock.jump() {
-            self.planner.shift_clock(seconds);
+            self.planner.shift_clock(seconds, now());
         }
 
         let storage = &self.client.storage;

@@ -58,13 +58,6 @@ pub fn subject(name: &str) -> Subject {
 pub fn wanted(namespace: &str, count: usize) -> Wanted {
     let name = |number| subject(&format!("shop-{number}.{namespace}.example"));
     (0..count)
-        .map(|number| {
-            (
-                name(number),
-                Request {
-                    namespace: namespace.into(),
-                },
-            )
-        })
+        .map(|number| (name(number), Request::new(namespace)))
         .collect()
 }

@@ -64,10 +64,13 @@ impl CurrentCa {
     /// Whether a host with the certificate `pair` needs a new one at `now`, and can get it.
     pub fn is_due(&self, pair: Option<&KeyPair>, now: Timestamp) -> bool {
         let Some(ca) = &self.ca else { return false };
-        pair.is_none_or(|pair| {
-            pair.local_root != Some(ca.id)
-                || !(pair.not_before..default_renewal(pair)).contains(&now)
-        })
+        let Some(pair) = pair.filter(|pair| pair.local_root == Some(ca.id)) else {
+            return true;
+        };
+
+        // No client accepts a certificate from outside the validity of its root. If the clock is
+        // wrong, they still accept the old one.
+        ca.validity.contains(&now) && !(pair.not_before..default_renewal(pair)).contains(&now)
     }
 }
 
@@ -113,6 +116,9 @@ mod tests {
         let mut current = CurrentCa::open(Some(state.path().into()));
         let pair = issue(&current);
         assert!(current.is_due(Some(&pair), pair.not_before - 1));
+        for outside_root in [Timestamp::EPOCH, now() + 11 * 365 * 24 * 3600] {
+            assert!(!current.is_due(Some(&pair), outside_root));
+        }
 
         fs::remove_dir_all(state.path().join(FOLDER)).unwrap();
         current.refresh();

@@ -79,8 +79,10 @@ impl Acme {
 
         let new = match &request.origin {
             Origin::Customer => acme::Request::of_customer(),
-            origin => acme::Request {
-                namespace: origin.namespace().into(),
+            Origin::Address => acme::Request::new(""),
+            Origin::Object(requester) => acme::Request {
+                covered: requester.covered.clone(),
+                ..acme::Request::new(&requester.object.namespace)
             },
         };
 
@@ -497,7 +499,7 @@ impl Issuers {
             let reason = Reason::CertificateNotIssued;
             let message = format!("no new certificate for {host}: {failure}");
             found.push(match &request.origin {
-                Origin::Object(Requester { object, field }) => {
+                Origin::Object(Requester { object, field, .. }) => {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
                 }
                 Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
@@ -533,6 +535,7 @@ mod tests {
         Origin::Object(Requester {
             object,
             field: "spec.tls".into(),
+            covered: Vec::new(),
         })
     }
 

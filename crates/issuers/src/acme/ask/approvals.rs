@@ -33,8 +33,10 @@ pub struct Approvals {
 #[derive(Clone, Copy, PartialEq)]
 struct Marked {
     approved: Timestamp,
-    /// `None` without a certificate, and after it has expired.
+    /// `None` without a certificate.
     not_after: Option<Timestamp>,
+    /// Whether `not_after` is in the future. A correction of the clock can make it so again.
+    is_certified: bool,
 }
 
 impl Approvals {
@@ -47,10 +49,7 @@ impl Approvals {
     }
 
     pub fn domains(&self) -> BTreeSet<HostName> {
-        let certified = self
-            .stored
-            .iter()
-            .filter(|(_, marked)| marked.not_after.is_some());
+        let certified = self.stored.iter().filter(|(_, marked)| marked.is_certified);
         certified
             .map(|(name, _)| name)
             .chain(self.recent.keys())
@@ -76,14 +75,10 @@ impl Approvals {
 
     pub fn observe(&mut self, name: &HostName, record: Option<&Record>, now: Timestamp) {
         let marked = record.and_then(|record| {
-            let not_after = record
-                .certificates()
-                .map(|(_, certificate)| certificate.not_after)
-                .max()
-                .filter(|end| *end > now);
             Some(Marked {
                 approved: record.approved?,
-                not_after,
+                not_after: record.expiry(),
+                is_certified: record.expiry().is_some_and(|end| end > now),
             })
         });
 
@@ -133,8 +128,9 @@ impl Approvals {
             limit, per_hour, ..
         } = *self;
         // A name without a certificate counts while another replica may still be ordering it.
-        let counts =
-            |marked: &Marked| marked.not_after.is_some() || now - marked.approved < APPROVAL_TERM;
+        let counts = |marked: &Marked| {
+            marked.is_certified || now.abs_diff(marked.approved) < APPROVAL_TERM.unsigned_abs()
+        };
         let is_counted = |name: &HostName| self.stored.get(name).is_some_and(counts);
         let all = self.stored.values().filter(|marked| counts(marked)).count()
             + self.recent.keys().filter(|name| !is_counted(name)).count();
@@ -166,10 +162,9 @@ impl Approvals {
         self.is_changed |= self.recent.len() < admitted;
 
         for marked in self.stored.values_mut() {
-            if marked.not_after.is_some_and(|end| end <= now) {
-                marked.not_after = None;
-                self.is_changed = true;
-            }
+            let is_certified = marked.not_after.is_some_and(|end| end > now);
+            self.is_changed |= is_certified != marked.is_certified;
+            marked.is_certified = is_certified;
         }
 
         if let Some((_, since)) = self.problem
@@ -236,6 +231,25 @@ mod tests {
         assert!(
             approvals.advance(Timestamp::from_unix(90 * DAY)) && approvals.domains().is_empty()
         );
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_costs_no_domain_and_no_room() {
+        let ahead = Timestamp::from_unix(4000 * DAY);
+        let mut approvals = Approvals::new(3, 10);
+        approvals.observe(&name(1), Some(&certified(0)), Timestamp::EPOCH);
+        approvals.advance(ahead);
+        approvals.observe(&name(2), Some(&certified(0)), ahead);
+        let failed = Record {
+            approved: Some(ahead),
+            ..Record::default()
+        };
+        approvals.observe(&name(3), Some(&failed), ahead);
+        approvals.advance(ahead);
+
+        assert!(approvals.advance(Timestamp::from_unix(DAY)));
+        assert_eq!(approvals.domains(), [name(1), name(2)].into());
+        assert!(admits(&mut approvals, 4, DAY));
     }
 
     #[test]

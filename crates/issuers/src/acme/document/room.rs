@@ -246,10 +246,24 @@ impl Document {
     /// Removes the least useful data until the order of `claim` fits. Returns whether it does.
     pub(super) fn make_room(&mut self, claim: &Claim<'_>, now: Timestamp) -> bool {
         while !self.has_room(claim.subject) {
+            // A customer domain is wanted until its certificate expires. To a clock that is ahead,
+            // all of them look deleted.
+            let last_issued = self
+                .records
+                .values()
+                .filter_map(|record| record.issued_at())
+                .max();
+            let may_be_wanted = |record: &Record| {
+                record.approved.is_some()
+                    && last_issued < record.expiry()
+                    && record.expiry() <= Some(now)
+            };
+
             let idle = self
                 .records
                 .iter()
-                .filter(|(subject, record)| *subject != claim.subject && !record.is_leased(now));
+                .filter(|(subject, record)| *subject != claim.subject && !record.is_leased(now))
+                .filter(|(_, record)| !may_be_wanted(record));
             let Some((subject, record)) = least_useful(idle, claim) else {
                 return false;
             };

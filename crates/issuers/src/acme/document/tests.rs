@@ -126,6 +126,29 @@ fn a_full_secret_takes_no_new_name_but_survives_failures_and_a_change_of_the_ca(
 }
 
 #[test]
+fn customer_domains_that_only_look_expired_are_not_evicted_for_room() {
+    let (mut stored, customers) = full(&wanted("shops", 200));
+    let main = stored.at_mut(Place::Main);
+    for customer in &customers {
+        main.change(customer, |record| record.approved.replace(NOW).is_none());
+    }
+
+    let claim = Claim {
+        subject: &subject("new.example"),
+        holder: "a",
+        seen: None,
+        skew: 0,
+        wanted: &Wanted::new(),
+    };
+    assert_eq!(
+        main.claim(&claim, None, NOW + 4000 * DAY),
+        ClaimOutcome::Full
+    );
+    assert_eq!(main.records().len(), customers.len());
+    assert_eq!(main.claim(&claim, None, NOW), ClaimOutcome::Granted);
+}
+
+#[test]
 fn running_orders_reserve_their_room() {
     let (mut stored, wanted) = (Stored::new(true), wanted("shops", 400));
     let granted: Vec<_> = wanted

@@ -96,14 +96,7 @@ fn planner_with(document: &Document) -> Planner {
         &document
             .records()
             .keys()
-            .map(|it| {
-                (
-                    it.clone(),
-                    Request {
-                        namespace: "a".into(),
-                    },
-                )
-            })
+            .map(|it| (it.clone(), Request::new("a")))
             .collect(),
     );
     planner

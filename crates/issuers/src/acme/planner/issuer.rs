@@ -11,6 +11,7 @@ use portcullis_base::names::domains::is_within;
 use crate::acme::accounts::AccountConfig;
 use crate::acme::document::Pause;
 use crate::acme::failure::OrderFailure;
+use crate::acme::record::CLOCK_SKEW;
 use crate::acme::subject::Subject;
 
 /// Concurrent orders of one account.
@@ -22,6 +23,8 @@ pub const RESERVED_ORDERS: usize = 16;
 const MAX_CHECKS: usize = 4;
 /// Seconds after consecutive outages, in which one order at a time probes the CA.
 const OUTAGE_DELAYS: [i64; 5] = [5, 15, 60, 120, 300];
+/// Seconds until a [`ClockLead`] is measured again, because the clock of the CA may be the wrong one.
+const CLOCK_LEAD_TERM: i64 = 600;
 
 /// The kind of a job at a CA: an order, or a request for renewal information.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -55,8 +58,20 @@ pub struct Issuer {
     pub dependents: BTreeSet<Subject>,
     outage: Option<Outage>,
     pauses: Vec<Pause>,
+    /// The pauses that were stored at the start. Only the clock tells their age.
+    restored_pauses: Vec<Pause>,
     /// A CA whose renewal information is unavailable may still issue.
     checks_from: Timestamp,
+    /// The part of that delay which the CA has set.
+    checks_retry_after: Timestamp,
+    pub clock_lead: Option<ClockLead>,
+}
+
+/// How far this clock is ahead of that of the CA, measured when an order was premature.
+#[derive(Clone, Copy)]
+pub struct ClockLead {
+    pub seconds: i64,
+    pub valid_until: Timestamp,
 }
 
 /// A CA that serves no name. Only this process knows of it: the cause may be its own network.
@@ -131,7 +146,10 @@ impl Issuer {
             dependents,
             outage: None,
             pauses: Vec::new(),
+            restored_pauses: Vec::new(),
             checks_from: Timestamp::MIN,
+            checks_retry_after: Timestamp::MIN,
+            clock_lead: None,
         }
     }
 
@@ -247,6 +265,23 @@ impl Issuer {
         }
     }
 
+    /// Takes note of a pause that was stored before the start.
+    pub fn restore_pause(&mut self, pause: Pause, now: Timestamp) {
+        // A pause from the future would begin again at each start. If it still applies, the CA
+        // repeats it.
+        if pause.delay.from <= now + CLOCK_SKEW {
+            self.pause(&pause, pause.delay.from, now);
+        }
+        self.restored_pauses.push(pause);
+    }
+
+    pub fn record_clock_lead(&mut self, ca_time: Timestamp, now: Timestamp) {
+        self.clock_lead = Some(ClockLead {
+            seconds: now - ca_time,
+            valid_until: now + CLOCK_LEAD_TERM,
+        });
+    }
+
     pub fn recover(&mut self) {
         self.outage = None;
     }
@@ -289,16 +324,36 @@ impl Issuer {
                 .unwrap_or(0)
                 .max(OUTAGE_DELAYS[OUTAGE_DELAYS.len() - 1]);
             self.checks_from = self.checks_from.max(now + delay);
+            if failure.retry_after.is_some() {
+                self.checks_retry_after = self.checks_from;
+            }
         }
     }
 
-    pub fn shift_clock(&mut self, seconds: i64) {
+    pub fn shift_clock(&mut self, seconds: i64, now: Timestamp) {
         if let Some(outage) = &mut self.outage {
             outage.until += seconds;
         }
+        self.checks_from += seconds;
+        self.checks_retry_after += seconds;
+        self.clock_lead = None;
+
+        // The clock may have been wrong at the start, so restored pauses are judged again.
+        let restored = std::mem::take(&mut self.restored_pauses);
+        self.pauses.retain(|pause| !restored.contains(pause));
         for pause in &mut self.pauses {
             pause.delay.from += seconds;
         }
-        self.checks_from += seconds;
+        for pause in restored {
+            self.restore_pause(pause, now);
+        }
+    }
+
+    /// Ends the delays that the CA has not set. The `Retry-After` of an outage is also a pause.
+    pub fn end_backoff(&mut self, now: Timestamp) {
+        if let Some(outage) = &mut self.outage {
+            outage.until = now;
+        }
+        self.checks_from = self.checks_retry_after;
     }
 }

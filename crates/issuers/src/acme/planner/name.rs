@@ -1,14 +1,15 @@
 //! The decision for one name: whether a certificate is due, from which CA, and when.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use portcullis_base::clock::Timestamp;
 
 use super::Arrival;
-use super::issuer::{Issuer, Lane, Ticket, Work};
+use super::issuer::{ClockLead, Issuer, Lane, Ticket, Work};
 use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::failure::OrderFailure;
-use crate::acme::record::{DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
+use crate::acme::record::{CLOCK_SKEW, DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
 use crate::acme::renewal::{Renewal, Suggestion};
 use crate::acme::subject::{Request, Subject};
 
@@ -29,7 +30,12 @@ pub struct Name {
     pub record: Option<Rc<Record>>,
     /// The lead of this clock over that of the writer of `record`.
     pub skew: i64,
-    is_restored: bool,
+    /// The same for the writer of the brake, if this process has seen its order end.
+    brake_skew: i64,
+    /// When `record` was read, if it was written before the start.
+    restored_at: Option<Timestamp>,
+    /// The process has started or its clock was set since the last failure.
+    retries_soon: bool,
     /// The renewal schedule of the current certificate.
     renewal: Option<Renewal>,
     /// Certificates that are revoked or damaged.
@@ -121,14 +127,11 @@ impl Name {
         let before = std::mem::replace(&mut self.record, record);
         let written = self.record.as_ref().map(|record| record.written);
         if written != before.as_ref().map(|record| record.written) {
-            let age = now - written.unwrap_or(now);
-            self.skew = match arrival {
-                Arrival::Live => age,
-                // The record may be old, so only a time in the future shows that the clocks differ.
-                Arrival::Restored => age.min(0),
-            };
+            self.skew = now - written.unwrap_or(now);
+            self.restored_at = (arrival == Arrival::Restored).then_some(now);
+            self.estimate_restored_skew();
         }
-        self.is_restored = arrival == Arrival::Restored;
+        self.retries_soon = arrival == Arrival::Restored;
         self.deferred = None;
 
         let Some(Current { certificate, .. }) = self.current_in(self.record.as_deref(), issuers)
@@ -147,6 +150,9 @@ impl Name {
             .as_ref()
             .is_some_and(|renewal| renewal.of == certificate.fingerprint);
         if !is_scheduled {
+            // Without a lease, the certificate may be from a backup of any age.
+            let was_ordered = before.is_some_and(|record| record.lease.is_some());
+            self.brake_skew = if was_ordered { self.skew } else { 0 };
             self.renewal = Some(match arrival {
                 Arrival::Restored => Renewal::of_restored(certificate, now),
                 Arrival::Live => Renewal::of_new(certificate, now),
@@ -189,19 +195,37 @@ impl Name {
         };
         match outcome {
             Ok(suggestion) => renewal.follow(certificate, suggestion, now),
-            Err(failure) => renewal.postpone(certificate, failure.retry_after, now),
+            Err(failure) => renewal.check_failed(certificate, failure.retry_after, now),
         }
     }
 
     pub fn shift_clock(&mut self, seconds: i64) {
         if let Some(renewal) = &mut self.renewal {
-            renewal.check_at += seconds;
-            renewal.earliest += seconds;
+            renewal.shift_clock(seconds);
         }
         if let Some(deferral) = &mut self.deferred {
             deferral.until += seconds;
         }
         self.skew = self.skew.saturating_add(seconds);
+        // A suspended machine sees a jump too, and its brake has really ended.
+        self.brake_skew = 0;
+        self.restored_at = self.restored_at.map(|at| at + seconds);
+        self.estimate_restored_skew();
+    }
+
+    /// A restored record may be old, so only a time in the future shows that the clocks differ.
+    fn estimate_restored_skew(&mut self) {
+        if let (Some(restored_at), Some(record)) = (self.restored_at, &self.record) {
+            self.skew = (restored_at - record.written).min(0);
+        }
+    }
+
+    /// Shortens the delays that the CA has not set, as a restart does.
+    pub fn end_backoff(&mut self, now: Timestamp) {
+        self.retries_soon = true;
+        if let Some(renewal) = &mut self.renewal {
+            renewal.end_backoff(now);
+        }
     }
 
     /// Decides between waiting, an eviction, a request for renewal information and an order.
@@ -216,7 +240,12 @@ impl Name {
         }
 
         let current = self.current(issuers);
-        let due_at = self.due_at(current.as_ref(), now);
+        let mut due_at = self.due_at(issuers, now);
+        if let Some((due_at_ca, lead)) = self.due_at_ca(issuers, now)
+            && now < lead.valid_until
+        {
+            due_at = due_at.max(due_at_ca.min(lead.valid_until));
+        }
         let urgent_at = self.urgent_at(current.as_ref());
         let mut decision = Decision {
             is_due: due_at <= now,
@@ -335,30 +364,77 @@ impl Name {
         }));
     }
 
-    /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
-    /// one.
-    fn due_at(&self, current: Option<&Current<'_>>, now: Timestamp) -> Timestamp {
+    /// The times on the clock of the CA at which an order is premature. Each period ends a little
+    /// early, so that an ordinary difference between the clocks delays nothing.
+    pub fn premature_periods(&self, issuers: &[Issuer], now: Timestamp) -> Vec<Range<Timestamp>> {
+        let covered = self.request.iter().flat_map(|request| &request.covered);
+        // While this clock sees the brake, it is an obstacle, which the fallback CA can bypass.
+        let skipped_brake = self.current(issuers).and_then(|current| {
+            let brake = current.entry.brake.as_ref()?;
+            let period = brake.last..brake.holds_until(brake.last)?;
+            (!period.contains(&now)).then_some(period)
+        });
+
+        let periods = covered
+            .cloned()
+            .chain(self.fresh_period(issuers))
+            .chain(skipped_brake);
+        periods
+            .map(|period| period.start..period.end - CLOCK_SKEW)
+            .collect()
+    }
+
+    /// The time from the start of the certificate to its renewal. `None` if a new one is due
+    /// whatever the time.
+    fn fresh_period(&self, issuers: &[Issuer]) -> Option<Range<Timestamp>> {
         let is_requested = self
             .record
             .as_ref()
             .is_some_and(|record| record.is_renewal_requested);
-        match (current, &self.renewal, &self.vanished) {
+        match (self.current(issuers), &self.renewal, &self.vanished) {
             (Some(current), Some(renewal), _)
                 if !is_requested && !self.is_rejected(current.certificate) =>
             {
-                // After a failure, the brake may have counted a certificate that could not be used.
-                let brake = match current.entry.failure {
-                    Some(_) => None,
-                    None => current.entry.brake.as_ref(),
-                };
-                renewal.due(current.certificate, brake, now)
+                Some(current.certificate.not_before..renewal.at)
             }
             // Another gateway with other names keeps evicting it, and the brake with it.
             (None, _, Some(lost)) if self.losses > 1 && !self.is_rejected(lost) => {
-                lost.start_of_last(3)
+                Some(lost.not_before..lost.start_of_last(3))
             }
-            _ => AT_ONCE,
+            _ => None,
         }
+    }
+
+    /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
+    /// one.
+    fn due_at(&self, issuers: &[Issuer], now: Timestamp) -> Timestamp {
+        let Some(fresh) = self.fresh_period(issuers) else {
+            return AT_ONCE;
+        };
+        let (Some(current), Some(renewal)) = (self.current(issuers), &self.renewal) else {
+            return fresh.end;
+        };
+
+        // After a failure, the brake may have counted a certificate that could not be used.
+        let brake = match current.entry.failure {
+            Some(_) => None,
+            None => current.entry.brake.as_ref(),
+        };
+        renewal.due(current.certificate, brake, now)
+    }
+
+    /// If an order is premature on the clock of the CA: what this clock will show when it is due.
+    fn due_at_ca(&self, issuers: &[Issuer], now: Timestamp) -> Option<(Timestamp, ClockLead)> {
+        let leads = self
+            .issuers
+            .iter()
+            .filter_map(|issuer| issuers[*issuer].clock_lead);
+        let due = leads.filter_map(|lead| {
+            let mut periods = self.premature_periods(issuers, now).into_iter();
+            let period = periods.find(|period| period.contains(&(now - lead.seconds)))?;
+            Some((period.end + lead.seconds, lead))
+        });
+        due.max_by_key(|(_, lead)| lead.valid_until)
     }
 
     /// When an order may go to the fallback CA: in the last sixth of the lifetime.
@@ -391,7 +467,13 @@ impl Name {
         let brake = if has_order {
             None
         } else {
-            entry.and_then(|entry| entry.brake.as_ref()?.holds_until(now))
+            entry.and_then(|entry| {
+                let brake = entry.brake.as_ref()?;
+                let by_writer = brake.holds_until(now - self.brake_skew);
+                brake
+                    .holds_until(now)
+                    .or(by_writer.map(|until| until + self.brake_skew))
+            })
         };
         let pause = if has_order || is_renewal {
             None
@@ -414,7 +496,9 @@ impl Name {
 
     fn retry_at(&self, failure: &Failure) -> Timestamp {
         let mut retry = failure.retry;
-        if self.is_restored && !failure.is_retry_after {
+        // A `Retry-After` from the future would begin again at each start.
+        let is_from_future = self.restored_at.is_some() && self.skew < -CLOCK_SKEW;
+        if is_from_future || (self.retries_soon && !failure.is_retry_after) {
             retry.seconds = retry.seconds.min(RETRY_AFTER_RESTART);
         }
         self.local(retry.end())
@@ -428,7 +512,9 @@ impl Name {
                 .failure
                 .as_ref()
                 .map(|failure| after(DAY).max(self.local(failure.retry.end())));
-            let order = entry.order.as_ref().map(|_| after(WEEK));
+            // An order has a key, and a start with a clock that is ahead cannot skip running time.
+            let grace = self.restored_at.map_or(AT_ONCE, |at| at + DAY);
+            let order = entry.order.as_ref().map(|_| after(WEEK).max(grace));
             entry
                 .certificate
                 .as_ref()
@@ -478,7 +564,7 @@ impl Name {
         }
 
         let current = self.current(issuers);
-        if self.due_at(current.as_ref(), now) > now {
+        if self.due_at(issuers, now) > now {
             // Nothing is due, but a clock that is far ahead makes even a new certificate look old.
             let Current {
                 entry, certificate, ..
@@ -486,6 +572,13 @@ impl Name {
             let issued = entry.brake.as_ref()?.last;
             return (certificate.start_of_last(3) <= issued && issued <= now)
                 .then(|| "the new certificate is already due for renewal: check the clock".into());
+        }
+
+        // The report outlasts the measurement, so that it does not change while that is repeated.
+        if let Some((_, lead)) = self.due_at_ca(issuers, now)
+            && now < lead.valid_until + CLOCK_SKEW
+        {
+            return Some("none is due by the CA's clock: check the clock of this machine".into());
         }
 
         if let Some(deferral) = &self.deferred
@@ -531,6 +624,11 @@ impl Name {
             Some(at) => Some(format!("{reason}; next attempt at {at}")),
             None => Some(reason.to_owned()),
         }
+    }
+
+    /// When the last stored certificate expires.
+    pub fn expiry(&self) -> Option<Timestamp> {
+        self.record.as_ref()?.expiry()
     }
 
     pub fn valid_certificate(&self, directory: &str, now: Timestamp) -> Option<&StoredCertificate> {

@@ -237,7 +237,7 @@ fn delays_last_their_duration_whatever_the_clocks_say() {
             record.acquire("b", 0, NOW + writer)
         });
         assert!(orders(&mut planner, NOW).is_empty());
-        planner.shift_clock(jump);
+        planner.shift_clock(jump, NOW + jump);
         assert!(orders(&mut planner, NOW + jump + LEASE - 1).is_empty());
         sole(orders(&mut planner, NOW + jump + LEASE));
     }
@@ -358,12 +358,92 @@ fn a_certificate_that_keeps_disappearing_is_served_and_not_ordered_each_time() {
 }
 
 #[test]
-fn the_certificate_of_a_deleted_name_is_evicted_when_it_expires() {
+fn the_certificate_of_a_deleted_name_is_evicted_when_a_later_one_proves_its_expiry() {
     let (mut planner, issued) = with_certificate("shops");
     planner.want(&Wanted::new());
     assert_eq!(planner.plan(NOW).wake_at, Some(issued.not_after));
+    let now = issued.not_after;
+    assert!(planner.plan(now).jobs.is_empty());
+
+    store(&mut planner, &subject("other.example"), now, |record| {
+        record.succeed("b", CA, certificate(now, now + DAY), now);
+    });
     assert!(matches!(
         planner.plan(issued.not_after).jobs[..],
         [Job::Evict(_)]
     ));
+}
+
+#[test]
+fn the_order_of_a_deleted_name_outlives_a_start_with_a_clock_ahead() {
+    let mut record = Record {
+        written: NOW,
+        ..Record::default()
+    };
+    record.begin(CA, order());
+    let ahead = NOW + 4000 * DAY;
+    let mut planner = planner(&[]);
+    planner.observe(
+        &subject(SHOP),
+        Some(record.into()),
+        Arrival::Restored,
+        ahead,
+    );
+    assert!(planner.plan(ahead + HOUR).jobs.is_empty());
+
+    planner.shift_clock(NOW - ahead, NOW + HOUR);
+    assert!(planner.plan(NOW + 6 * DAY).jobs.is_empty());
+    assert!(matches!(
+        planner.plan(NOW + 7 * DAY).jobs[..],
+        [Job::Evict(_)]
+    ));
+}
+
+#[test]
+fn a_failure_under_a_wrong_clock_is_retried_a_minute_after_the_correction() {
+    let ahead = NOW + 4000 * DAY;
+    let failed = |retry_after| {
+        let failure = OrderFailure {
+            retry_after,
+            ..OrderFailure::new(Cause::Refused, "")
+        };
+        let mut record = Record::default();
+        for _ in 0..5 {
+            record.acquire("a", 0, ahead);
+            record.fail("a", CA, &failure, ahead);
+        }
+        Some(Rc::new(record))
+    };
+
+    for (retry_after, started) in [(None, 1), (Some(DAY), 0)] {
+        let mut running = planner(&[("shops", 1)]);
+        running.observe(&subject(SHOP), failed(retry_after), Arrival::Live, ahead);
+        running.shift_clock(NOW - ahead, NOW);
+        assert_eq!(orders(&mut running, NOW + 60).len(), started);
+    }
+
+    let mut restarted = planner(&[("shops", 1)]);
+    restarted.observe(&subject(SHOP), failed(Some(DAY)), Arrival::Restored, NOW);
+    sole(orders(&mut restarted, NOW + 60));
+}
+
+#[test]
+fn a_premature_renewal_is_reported_until_the_ca_is_asked_again() {
+    let (mut planner, _) = with_certificate("shops");
+    let now = NOW + 70 * DAY;
+    let order = sole(orders(&mut planner, now));
+    assert!(order.is_premature(NOW + DAY));
+    assert!(!order.is_premature(now) && !order.is_premature(Timestamp::EPOCH));
+
+    planner.report(
+        Report::Order(order, OrderOutcome::Premature(NOW + DAY)),
+        now,
+    );
+    assert!(
+        planner
+            .problems(now)
+            .any(|(_, text)| text.contains("check the clock"))
+    );
+    assert!(orders(&mut planner, now + 599).is_empty());
+    sole(orders(&mut planner, now + 600));
 }

@@ -32,6 +32,9 @@ pub struct Ca {
     rng: Rng,
     /// With the `Retry-After` of their responses.
     outages: Vec<(Range<Timestamp>, Option<i64>)>,
+    /// A client whose clock is off by more seconds rejects the CA's own TLS certificate.
+    pub tls_tolerance: i64,
+    pub requests: usize,
     orders: Vec<Order>,
     /// The order of each certificate.
     certificates: BTreeMap<StoredFingerprint, usize>,
@@ -69,7 +72,8 @@ pub struct Caller<'a> {
     pub name: &'a Subject,
     pub now: Timestamp,
     pub started: Timestamp,
-    pub has_wrong_clock: bool,
+    /// The lead of its clock.
+    pub offset: i64,
 }
 
 impl Ca {
@@ -77,30 +81,15 @@ impl Ca {
         format!("https://{name}.example/directory")
     }
 
-    pub fn new(name: &str, lifetime: i64, has_ari: bool, mut rng: Rng) -> Self {
-        let longest = [
-            600,
-            600,
-            HOUR,
-            HOUR,
-            6 * HOUR,
-            6 * HOUR,
-            DAY,
-            (lifetime / 4).min(3 * DAY) + DAY / 2,
-        ];
-        let outages = longest.map(|longest| {
-            let from = Timestamp::from_unix(rng.i64((START + DAY).unix()..(END - 14 * DAY).unix()));
-            (
-                from..from + rng.i64(longest / 2..longest),
-                rng.bool().then(|| rng.i64(1..=900)),
-            )
-        });
+    pub fn new(name: &str, lifetime: i64, has_ari: bool, rng: Rng) -> Self {
         Self {
             directory: Self::directory(name),
             lifetime,
             has_ari,
             rng,
-            outages: outages.into(),
+            outages: Vec::new(),
+            tls_tolerance: i64::MAX,
+            requests: 0,
             orders: Vec::new(),
             certificates: BTreeMap::new(),
             replaced: BTreeSet::new(),
@@ -109,6 +98,28 @@ impl Ca {
             issued: BTreeMap::new(),
             promises: BTreeMap::new(),
         }
+    }
+
+    pub fn plan_outages(&mut self) {
+        let rng = &mut self.rng;
+        let longest = [
+            600,
+            600,
+            HOUR,
+            HOUR,
+            6 * HOUR,
+            6 * HOUR,
+            DAY,
+            (self.lifetime / 4).min(3 * DAY) + DAY / 2,
+        ];
+        let outages = longest.map(|longest| {
+            let from = Timestamp::from_unix(rng.i64((START + DAY).unix()..(END - 14 * DAY).unix()));
+            (
+                from..from + rng.i64(longest / 2..longest),
+                rng.bool().then(|| rng.i64(1..=900)),
+            )
+        });
+        self.outages = outages.into();
     }
 
     pub fn was_down(&self, during: Range<Timestamp>) -> bool {
@@ -130,7 +141,12 @@ impl Ca {
     }
 
     /// The start of each request.
-    fn answer(&mut self, caller: Caller<'_>) -> Result<(), OrderFailure> {
+    pub fn answer(&mut self, caller: Caller<'_>) -> Result<(), OrderFailure> {
+        self.requests += 1;
+        if caller.offset.abs() > self.tls_tolerance {
+            return Err(OrderFailure::new(Cause::Outage, "invalid peer certificate"));
+        }
+
         let outage = self
             .outages
             .iter()
@@ -168,12 +184,12 @@ impl Ca {
             scope,
             Promise {
                 during,
-                to_wrong_clock: caller.has_wrong_clock,
+                to_wrong_clock: caller.offset != 0,
             },
         );
     }
 
-    /// A process cannot know the age of a delay that a wrong clock dated before its start.
+    /// A process cannot know the age of a delay from before its start if either clock is wrong.
     fn assert_waited(&self, scope: &str, caller: Caller<'_>) {
         let Some(Promise {
             during,
@@ -182,7 +198,8 @@ impl Ca {
         else {
             return;
         };
-        let is_unknowable = *to_wrong_clock && caller.started + PROPAGATION >= during.start;
+        let is_unknowable =
+            (*to_wrong_clock || caller.offset != 0) && caller.started + PROPAGATION >= during.start;
         let Caller { name, now, .. } = caller;
         assert!(
             is_unknowable || !during.contains(&now),
@@ -321,7 +338,7 @@ impl Ca {
             "ARI for a certificate of another CA"
         );
         assert!(
-            certificate.not_after >= caller.now || caller.has_wrong_clock,
+            certificate.not_after >= caller.now || caller.offset != 0,
             "ARI for an expired certificate"
         );
         if !self.has_ari {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use portcullis_base::clock::Timestamp;
 
 use super::ca::{Caller, Status};
-use super::{DAY, END, Event, REPLICAS, World, accounts};
+use super::{Event, REPLICAS, World, accounts};
 use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::document::{Claim, ClaimOutcome, Pause, Place};
 use crate::acme::failure::{Cause, OrderFailure, Scope};
@@ -45,13 +45,14 @@ impl Process {
             name,
             now,
             started: self.started,
-            has_wrong_clock: self.offset != 0,
+            offset: self.offset,
         }
     }
 }
 
 impl World {
     pub(super) fn start(&mut self, replica: usize) {
+        let offset = self.offsets[replica];
         let mut planner = Planner::new(accounts(self.is_reconfigured[replica]));
         for place in [Place::Main].into_iter().chain(Place::shards()) {
             for name in self.stored.at(place).records().keys() {
@@ -59,14 +60,14 @@ impl World {
                     name,
                     self.stored.get(name).cloned(),
                     Arrival::Restored,
-                    self.now,
+                    self.now + offset,
                 );
             }
         }
         planner.observe_pauses(
             &self.stored.at(Place::Main).pauses,
             Arrival::Restored,
-            self.now,
+            self.now + offset,
         );
         planner.want(&self.wanted);
         // It requests OCSP responses and CRLs again.
@@ -81,7 +82,7 @@ impl World {
             planner,
             holder,
             started,
-            offset: 0,
+            offset,
             unread,
             wake,
             next_checks,
@@ -97,10 +98,10 @@ impl World {
     }
 
     pub(super) fn set_clock(&mut self, replica: usize, offset: i64) {
+        self.offsets[replica] = offset;
         if let Some(process) = &mut self.processes[replica] {
-            process
-                .planner
-                .shift_clock(offset - std::mem::replace(&mut process.offset, offset));
+            let jump = offset - std::mem::replace(&mut process.offset, offset);
+            process.planner.shift_clock(jump, self.now + offset);
             self.wake_by(replica, self.now);
         }
     }
@@ -174,7 +175,10 @@ impl World {
         let (plan, offset) = (process.planner.plan(now), process.offset);
         for job in plan.jobs {
             match job {
-                Job::Order(job) => self.claim(replica, job),
+                Job::Order(job) => match self.confirm_time(replica, &job) {
+                    Ok(()) => self.claim(replica, job),
+                    Err(outcome) => self.report(replica, Report::Order(job, outcome)),
+                },
                 Job::Check(job) => self.check(replica, job),
                 Job::Evict(job) => {
                     self.stored
@@ -223,7 +227,7 @@ impl World {
         self.report(replica, Report::Check(job, outcome));
     }
 
-    fn share_pause(&mut self, replica: usize, account: String, failure: &OrderFailure) {
+    pub(super) fn share_pause(&mut self, replica: usize, account: String, failure: &OrderFailure) {
         let now = self.now + self.processes[replica].as_ref().unwrap().offset;
         let Some(pause) = Pause::of(account, failure, now) else {
             return;
@@ -241,6 +245,23 @@ impl World {
                 .observe_pauses(&main.pauses, Arrival::Live, self.now + process.offset);
         }
         (0..REPLICAS).for_each(|replica| self.wake_by(replica, self.now + 1));
+    }
+
+    fn confirm_time(&mut self, replica: usize, job: &Order) -> Result<(), OrderOutcome> {
+        if !job.depends_on_clock() {
+            return Ok(());
+        }
+
+        let ca = self.ca_of(&job.account.directory);
+        let process = self.processes[replica].as_ref().unwrap();
+        if let Err(failure) = self.cas[ca].answer(process.caller(&job.subject, self.now)) {
+            self.share_pause(replica, job.account.id(), &failure);
+            return Err(OrderOutcome::Failed(failure));
+        }
+        if job.is_premature(self.now) {
+            return Err(OrderOutcome::Premature(self.now));
+        }
+        Ok(())
     }
 
     fn claim(&mut self, replica: usize, job: Order) {
@@ -302,7 +323,7 @@ impl World {
             self.ca_of(&job.account.directory),
             process.caller(&job.subject, self.now),
         );
-        let is_late = self.now > END - 14 * DAY;
+        let is_late = self.now >= self.crashes_until;
         let crashes = |world: &mut Self| !is_late && world.rng.u32(..2000) == 0;
         if process.planner.is_paused(job.issuer, now) {
             return self.finish(
