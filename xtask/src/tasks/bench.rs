@@ -25,9 +25,11 @@ pub fn menu() -> Menu {
         .tools(&[CONTROL_PLANE])
         .then(build.clone())
         .step(Step::new("bench/scale/scale.py").args(&[&program]));
-    let inputs = Plan::requiring(&[PYTHON, OPENSSL])
-        .then(build.clone())
-        .step(Step::new("bench/inputs.py").env("BENCH_PORTCULLIS", &program));
+    let without_loadgen = |script| {
+        Plan::requiring(&[PYTHON, OPENSSL])
+            .then(build.clone())
+            .step(Step::new(script).env("BENCH_PORTCULLIS", &program))
+    };
     let distance = Plan::requiring(&[ROOT, PYTHON, GO, IP, OPENSSL])
         .then(build.clone())
         .step(Step::new("bench/distance.py").env("BENCH_PORTCULLIS", &program));
@@ -65,7 +67,12 @@ pub fn menu() -> Menu {
         .open_choice(
             "inputs",
             "time and memory for each kind of input, at several sizes",
-            inputs,
+            without_loadgen("bench/inputs.py"),
+        )
+        .open_choice(
+            "churn",
+            "what 100,000 hosts that come and go leave behind, with limits",
+            without_loadgen("bench/churn.py"),
         )
         .choice(
             "instructions",
