@@ -3,18 +3,16 @@
 
 use std::time::{Duration, Instant};
 
+use portcullis_base::clock::Timestamp;
 use time::OffsetDateTime;
 
 /// How long a jump must last before the CA follows it, on the monotonic clock.
 pub const JUMP_GRACE: Duration = Duration::from_secs(15 * 60);
 /// Smaller steps are ordinary corrections.
 const MIN_JUMP: time::Duration = time::Duration::minutes(5);
-/// 2026-01-01, before this code was written.
-const EARLIEST_UNIX_TIME: i64 = 1_767_225_600;
 
-/// Whether the clock can be right. A machine that has lost its time starts in the past.
 pub(crate) fn is_plausible(time: OffsetDateTime) -> bool {
-    time.unix_timestamp() >= EARLIEST_UNIX_TIME
+    Timestamp::from(time).is_plausible()
 }
 
 /// Evidence that the wall clock is wrong.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -27,22 +27,14 @@ impl Clock {
     }
 
     fn set(&self, seconds_ahead: i64) {
-        fs::write(&self.0, format!("{seconds_ahead:+}\n")).unwrap();
+        faketime::set(self.0.path(), seconds_ahead);
     }
 
-    fn install(&self, setup: Setup) -> Setup {
-        let folders = fs::read_dir("/usr/lib").unwrap().flatten();
-        let library = folders
-            .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
-            .find(|library| library.exists())
-            .expect("libfaketime is not installed: apt-get install faketime");
+    fn install(&self, mut setup: Setup) -> Setup {
+        for (name, value) in faketime::variables(self.0.path()) {
+            setup = setup.variable(name, &value);
+        }
         setup
-            .variable("LD_PRELOAD", library.to_str().unwrap())
-            .variable("FAKETIME_TIMESTAMP_FILE", self.0.path().to_str().unwrap())
-            .variable("FAKETIME_CACHE_DURATION", "1")
-            .variable("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-            .variable("FAKETIME_FORCE_MONOTONIC_FIX", "0")
-            .variable("NO_FAKE_STAT", "1")
     }
 }
 
