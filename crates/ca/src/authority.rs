@@ -351,7 +351,8 @@ impl Authority {
 
     /// Whether peers with the roots and lists of this authority accept a stored chain, leaf first.
     pub fn accepts(&self, chain: &[ParsedCertificate], now: OffsetDateTime) -> bool {
-        self.accepted.check(&self.trust, chain, now.into())
+        self.accepted
+            .check(&self.trust, chain, self.expires_at.into(), now.into())
     }
 
     /// Signs a leaf that expires after `ttl`, or with the chain if that is earlier. Name

@@ -1,5 +1,8 @@
 //! The stored chains that an authority has verified, so that a reconciliation of thousands of
 //! Secrets costs signature checks only for those that changed.
+//!
+//! Only chains that end with the authority are cached. The others have a time of renewal, so
+//! `CheckedSecrets` covers them, and forgets them with their Secrets.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -20,8 +23,14 @@ pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<Timestamp>>>);
 
 impl AcceptedChains {
     /// Whether `chain`, leaf first, is valid at `now`. Successes are cached by the chain alone, so
-    /// `trust` must be the same in each call.
-    pub fn check(&self, trust: &Trust, chain: &[ParsedCertificate], now: Timestamp) -> bool {
+    /// `trust` must be the same in each call. The authority expires at `end`.
+    pub fn check(
+        &self,
+        trust: &Trust,
+        chain: &[ParsedCertificate],
+        end: Timestamp,
+        now: Timestamp,
+    ) -> bool {
         let Some((leaf, above)) = chain.split_first() else {
             return false;
         };
@@ -43,10 +52,39 @@ impl AcceptedChains {
         let Ok(path) = trust.validate(leaf.der(), &super::ders(above), Purpose::Server, now) else {
             return false;
         };
+        if Timestamp::from(leaf.not_after) < end {
+            return true;
+        }
+
         if known.len() >= MAX_CHAINS {
             known.clear();
         }
         known.insert(digest.as_ref().into(), now..=path.until);
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::csr::PublicKey;
+    use crate::fixtures::{HOUR, NOW, self_signed};
+    use crate::profile::SubjectName;
+    use crate::store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn only_chains_that_end_with_the_authority_are_cached() {
+        let authority = self_signed(&MemoryStore::default()).await.authority;
+        let key = PublicKey::from_own_key(&authority.key);
+        let names = [SubjectName::Dns("a.example".to_owned())];
+
+        for (ttl, cached) in [(HOUR, 0), (Duration::MAX, 1)] {
+            let issued = authority.issue_server(&key, &names, ttl, NOW).unwrap();
+            let leaf = ParsedCertificate::from_der(issued.leaf).unwrap();
+            assert!(authority.accepts(&[leaf], NOW));
+            assert_eq!(authority.accepted.0.lock().unwrap().len(), cached);
+        }
     }
 }
