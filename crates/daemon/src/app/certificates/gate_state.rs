@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::HostPattern;
 use portcullis_base::pem;
@@ -46,6 +46,8 @@ pub(crate) struct GateState {
     intermediates: Vec<(Arc<str>, CaCertificate)>,
     /// It was read from the file, and not passed on by a running generation.
     is_from_file: bool,
+    /// The permissions of the file have kept this gateway from reading it.
+    awaits_file: bool,
     /// The file has the current state.
     is_stored: bool,
     /// Why the file could not be written.
@@ -115,6 +117,9 @@ pub(crate) struct SavedMemory {
     doubts: Vec<serde_json::Value>,
     /// Namespaces and certificates in PEM.
     intermediates: Vec<(String, String)>,
+    /// Only passed to the next generation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    awaits_file: bool,
 }
 
 impl SavedMemory {
@@ -352,10 +357,13 @@ impl GateState {
                 .filter_map(|warning| serde_json::to_value(warning).ok())
                 .collect(),
             intermediates: self.intermediates.iter().map(encoded).collect(),
+            awaits_file: self.awaits_file,
         }
     }
 
     pub fn restore_memory(&mut self, saved: SavedMemory) {
+        self.awaits_file = saved.awaits_file;
+
         for value in saved.doubts {
             if let Ok(warning) = serde_json::from_value::<RenewalWarning>(value) {
                 self.renewal_warnings.insert(warning.leaf, warning);
@@ -435,22 +443,52 @@ impl GateState {
     /// Writes or deletes the file if the state has changed.
     pub fn store(&mut self, settings: &Settings) {
         if !std::mem::replace(&mut self.is_stored, true) {
-            self.write(&self.file(settings), settings);
+            self.write(settings);
         }
     }
 
     /// Repeats a failed write, and writes the file back if it is deleted or damaged.
     pub fn repair(&mut self, settings: &Settings) {
-        let file = self.file(settings);
-        if !file.is_empty() || self.store_error.is_some() {
-            self.write(&file, settings);
+        if self.store_error.is_some() || !self.file(settings).is_empty() {
+            self.write(settings);
         }
     }
 
-    fn write(&mut self, file: &HoldFile, settings: &Settings) {
-        if let Some(state_dir) = &settings.state_dir {
-            self.store_error = file.store(state_dir, settings).err();
+    fn write(&mut self, settings: &Settings) {
+        let Some(state_dir) = &settings.state_dir else {
+            return;
+        };
+
+        // In a cluster, Secrets have the keys too.
+        if settings.keep_objects
+            && settings.source == Source::Directory
+            && let Err(error) = HoldFile::check_permissions(state_dir)
+        {
+            self.awaits_file = true;
+            self.store_error = Some(error);
+            return;
         }
+        if std::mem::take(&mut self.awaits_file) {
+            for (place, binding) in Self::load(settings).places() {
+                self.suspended.offer(place, binding.clone());
+            }
+        }
+
+        self.store_error = self.file(settings).store(state_dir, settings).err();
+    }
+
+    /// Reports a file whose holds cannot be read.
+    pub fn unread_file(&self) -> Option<Diagnostic> {
+        let (true, Some(error)) = (self.awaits_file, &self.store_error) else {
+            return None;
+        };
+        let message = format!("{error}; its holds resume when you give it to the gateway's user");
+        Some(Diagnostic::general(
+            Severity::Warning,
+            "state-dir",
+            Reason::StateNotStored,
+            message,
+        ))
     }
 
     pub fn store_error(&self) -> Option<&str> {

@@ -75,6 +75,7 @@ impl Control {
         found.extend(inputs.zone.diagnostic(settings));
         found.extend(inputs.geo_files.diagnostics());
         found.extend(self.reporting.failed_writes());
+        found.extend(self.handover.successor_state.gate().unread_file());
         found.extend(self.reporting.wrong_clock.map(WrongClock::diagnostic));
         found.extend(self.ports.diagnostics(settings));
         if let Some(cluster) = &self.cluster {

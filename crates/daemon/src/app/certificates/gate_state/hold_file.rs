@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use portcullis_base::state_files::{self, Loaded, StateFile};
+use portcullis_base::state_files::{self, Damage, Loaded, StateFile};
 use portcullis_settings::Settings;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -17,6 +17,7 @@ use super::{SavedBinding, SavedMemory};
 use crate::app::inputs::state_dir::Author;
 
 const NAME: &str = "held-certificates";
+const DAMAGED: &str = "held-certificates.damaged";
 /// In bytes.
 const ID_SIZE: usize = 8;
 
@@ -44,6 +45,9 @@ impl HoldFile {
                 Loaded::Absent => {}
                 Loaded::Damaged(error) => {
                     tracing::error!(path = %file.path().display(), %error, "cannot read the held certificates: their holds end");
+                    if matches!(error, Damage::Invalid) {
+                        set_aside(&file);
+                    }
                     is_any_damaged = true;
                 }
             }
@@ -55,6 +59,19 @@ impl HoldFile {
         }
         // The manifests may have moved, so the file of another author counts too.
         newest
+    }
+
+    /// Fails if a file lacks only the permission to read it. It may have the only copy of a key, so
+    /// nothing may be stored in its place.
+    pub fn check_permissions(state_dir: &Path) -> Result<(), String> {
+        for file in existing_files(state_dir) {
+            if let Err(error) = fs::File::open(file.path())
+                && error.kind() == io::ErrorKind::PermissionDenied
+            {
+                return Err(format!("cannot read {}: {error}", file.path().display()));
+            }
+        }
+        Ok(())
     }
 
     pub fn is_empty(&self) -> bool {
@@ -86,6 +103,9 @@ impl HoldFile {
             self.write(&file).map_err(|error| failure(&file, &error))?;
             obsolete.retain(|other| other.path() != file.path());
         }
+        if !settings.keep_objects {
+            obsolete.push(StateFile::new(state_dir.join(DAMAGED)));
+        }
         for file in obsolete {
             file.remove().map_err(|error| failure(&file, &error))?;
         }
@@ -94,6 +114,14 @@ impl HoldFile {
 
     fn write(&self, file: &StateFile) -> io::Result<()> {
         file.ensure(&Zeroizing::new(serde_json::to_vec(self)?))
+    }
+}
+
+/// Keeps a damaged file from being overwritten, because its keys may be intact.
+fn set_aside(file: &StateFile) {
+    let path = file.path().with_file_name(DAMAGED);
+    if fs::rename(file.path(), &path).is_ok() {
+        tracing::warn!(path = %path.display(), "kept the damaged file: recover its keys, or delete it");
     }
 }
 
@@ -201,6 +229,17 @@ mod tests {
         assert!(is_loaded_from(&second, &second));
         assert!(is_loaded_from(&second, &third));
         assert!(is_loaded_from(&first, &first));
+    }
+
+    #[test]
+    fn a_damaged_file_is_kept_under_another_name() {
+        let root = tempfile::tempdir().unwrap();
+        let settings = release(&root, "41");
+        common_file(root.path()).write(b"{}}").unwrap();
+
+        assert!(HoldFile::load(&settings).is_none());
+        store(&root, &settings);
+        assert_eq!(fs::read(root.path().join(DAMAGED)).unwrap(), b"{}}");
     }
 
     #[test]

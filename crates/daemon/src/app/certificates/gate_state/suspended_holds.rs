@@ -103,6 +103,11 @@ impl SuspendedHolds {
         has_any
     }
 
+    /// Adds a stored hold that the start could not read. It resumes like the others.
+    pub fn offer(&mut self, place: Place, binding: Binding) {
+        self.insert(place, binding, None);
+    }
+
     fn insert(&mut self, place: Place, binding: Binding, renewal: Option<&KeyPair>) {
         let all = self.0.entry(place).or_default();
         all.retain(|known| !has_same_pair(&known.binding, &binding));
