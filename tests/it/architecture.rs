@@ -252,7 +252,7 @@ fn only_the_modules_for_output_print() {
         };
         let mut found = workspace.modules_where("", prints);
         found.retain(|module| {
-            !module.ends_with("::simulation") && !ALLOWED.iter().any(|it| is_within(module, it))
+            !module.contains("::simulation") && !ALLOWED.iter().any(|it| is_within(module, it))
         });
         found
     };

@@ -193,11 +193,43 @@ fn root_keeps_the_owner_of_the_state_directory() {
         chown(&state, Some(NOBODY), Some(NOBODY)).unwrap();
     });
     site.until_stored(&gateway);
-    let _folder = stop(gateway);
+    // Only a start creates crash marks.
+    let marks = state.join("crash-marks");
+    let restarted = spawn(stop(gateway));
+    eventually("the crash marks belong to the owner", || {
+        let is_owned =
+            |path: &std::path::PathBuf| path.metadata().is_ok_and(|it| it.uid() == NOBODY);
+        is_owned(&marks) && files(&marks).iter().any(is_owned)
+    });
+    let _folder = stop(restarted);
 
     for store in STORES.map(|store| state.join(store)) {
         for path in files(&store).iter().chain([&store]) {
             assert_eq!(path.metadata().unwrap().uid(), NOBODY, "{}", path.display());
         }
     }
+}
+
+#[test]
+#[ignore = "requires root: cargo xtask test it"]
+fn holds_resume_when_their_file_becomes_readable() {
+    let pki = crate::gate::sites::Pki::new();
+    let (folder, held) = clock::with_holds(&pki);
+    let file = folder.path("state").join(HOLDS);
+    chown(&file, Some(65534), None).unwrap();
+
+    // Without these capabilities, permissions also apply to root.
+    let mut program = std::process::Command::new("setpriv");
+    program
+        .arg("--bounding-set=-dac_override,-dac_read_search")
+        .arg("--inh-caps=-all");
+    program.arg(portcullis().get_program());
+    let launcher = Launcher::new(folder);
+    let command = launcher.command(program);
+    let gateway = launcher.spawn(command).ready();
+    until_reported(&gateway, "its holds resume when");
+
+    chown(&file, Some(0), None).unwrap();
+    gateway.restart();
+    clock::until_serving(&gateway, &pki, &held);
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustls_pki_types::UnixTime;
@@ -95,6 +96,21 @@ impl From<UnixTime> for Timestamp {
 /// Reads the clock, which needs no system call on Linux.
 pub fn now() -> Timestamp {
     Timestamp::after_epoch(since_epoch())
+}
+
+/// A time that is known to have passed although the clock is before it, or the epoch.
+static KNOWN_TIME: AtomicI64 = AtomicI64::new(0);
+
+/// The time by which tokens, sessions and certificates of clients are judged.
+///
+/// It is [`now`], unless the clock is known to be behind: that must not undo their expiry.
+pub fn for_credentials() -> Timestamp {
+    now().max(Timestamp(KNOWN_TIME.load(Ordering::Relaxed)))
+}
+
+/// Sets or removes the lower bound of [`for_credentials`].
+pub fn set_known_time(time: Option<Timestamp>) {
+    KNOWN_TIME.store(time.unwrap_or(Timestamp::EPOCH).0, Ordering::Relaxed);
 }
 
 /// Reads the clock with its full precision. A time before the epoch counts as zero.

@@ -121,7 +121,9 @@ impl MeshTrust {
 
     /// Whether [`new`](Self::new) would return an equal value for this bundle.
     pub fn is_made_of(&self, bundle: &TrustBundle, now: Timestamp) -> bool {
-        self.bundle == *bundle && now <= self.not_after
+        // Roots also return from their expiry, when a wrong clock is corrected.
+        let expired = self.trust.periods().filter(|(_, end)| *end < now);
+        self.bundle == *bundle && expired.count() == self.expired
     }
 
     /// Number of roots that were ignored because they have expired.
@@ -160,7 +162,7 @@ impl MeshTrust {
             self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
         });
         if is_affected {
-            let now = clock::now();
+            let now = clock::for_credentials();
             let presented_at = now.min(not_after);
             let validated = self
                 .trust
@@ -283,7 +285,7 @@ pub enum ChainStatus {
 
 impl MeshClient {
     pub fn new(id: SpiffeId, chain: &[CertificateDer<'static>]) -> Self {
-        let not_after = end_of(chain, clock::now());
+        let not_after = end_of(chain, clock::for_credentials());
         let checked = RefCell::new(None);
         Self {
             id,
@@ -308,7 +310,7 @@ impl MeshClient {
     }
 
     pub fn has_expired(&self) -> bool {
-        clock::now() > self.not_after
+        clock::for_credentials() > self.not_after
     }
 
     /// The element for `x-forwarded-client-cert`, created on first use. `by` is the SPIFFE ID of

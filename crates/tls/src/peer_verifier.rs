@@ -6,6 +6,7 @@ pub(crate) mod progress;
 
 use std::fmt;
 
+use portcullis_base::clock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -171,6 +172,9 @@ impl<E: ExpectedClient> ClientCertVerifier for PeerVerifier<E> {
         above: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let now = now.max(UnixTime::since_unix_epoch(
+            clock::for_credentials().since_epoch(),
+        ));
         self.expected.admits(&PresentedChain { leaf, above, now })?;
         Ok(ClientCertVerified::assertion())
     }

@@ -1,15 +1,21 @@
 //! A wall clock that jumps, at a start or while the gateway runs.
 
 use std::fs;
+use std::net::TcpStream;
 
-use portcullis::testing::certificates::PemPair;
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::client::Client;
+use portcullis::testing::wire::Wire;
 use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
+use serde_json::json;
 
 use super::{stop, until_reported};
 use crate::gate::sites::{self, Pki, SOURCES, leaf_of, verified};
 use crate::gateway::Gateway;
 use crate::launcher::{Folder, Launcher, portcullis};
+use crate::manifests::Ingress;
+use crate::tokens::Issuer;
 
 const DAY: i64 = 24 * 3600;
 const YEAR: i64 = 365 * DAY;
@@ -36,7 +42,7 @@ fn stored_keys(gateway: &Gateway) -> usize {
 }
 
 /// Every source of certificates holds back an expired renewal. Returns the stopped gateway.
-fn with_holds(pki: &Pki) -> (Folder, [PemPair; 5]) {
+pub(super) fn with_holds(pki: &Pki) -> (Folder, [PemPair; 5]) {
     let issue = |from: i64, to: i64| {
         SOURCES.map(|source| {
             let host = source.host();
@@ -57,7 +63,7 @@ fn with_holds(pki: &Pki) -> (Folder, [PemPair; 5]) {
     (stop(gateway), held)
 }
 
-fn until_serving(gateway: &Gateway, pki: &Pki, pairs: &[PemPair; 5]) {
+pub(super) fn until_serving(gateway: &Gateway, pki: &Pki, pairs: &[PemPair; 5]) {
     for (source, pair) in SOURCES.iter().zip(pairs) {
         eventually(&format!("{source:?} is held again"), || {
             verified(gateway, &pki.root.pem(), &source.host()) == Ok(leaf_of(pair))
@@ -181,4 +187,52 @@ fn a_wrong_clock_is_one_problem() {
     let folder = stop(gateway);
     folder.write("state/last-time", &(now() + YEAR).to_rfc3339().unwrap());
     until_problems(&start_at(folder, 0), &[]);
+}
+
+#[test]
+#[ignore = "requires faketime: cargo xtask test it"]
+fn a_clock_that_is_behind_admits_no_expired_credentials() {
+    let issuer = Issuer::start();
+    let root = Authority::new("clients");
+    let site = |name| Ingress::new(name, &format!("{name}.example")).path("Prefix", "/", "web");
+    let tokens = site("tokens")
+        .own_annotation("jwt-issuer", &issuer.url)
+        .own_annotation("jwt-audiences", "shop");
+    let ca = json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "ca" },
+        "stringData": { "ca.crt": root.pem() },
+    });
+    let setup = sites::setup("")
+        .ingress(&tokens)
+        .ingress(
+            &site("clients")
+                .tls("tls")
+                .annotation("auth-tls-secret", "ca"),
+        )
+        .secret("tls", &root.leaf(&["clients.example"]).issue())
+        .named("ca.yaml", &ca.to_string());
+    let gateway = start_at(stop(setup.start()), -7 * DAY);
+
+    for (end, statuses) in [(now() - DAY, [401, 400]), (now() + DAY, [200, 200])] {
+        let token = issuer.token(json!({ "exp": end }));
+        let with_token = gateway.client().ask(format!(
+            "GET / HTTP/1.1\r\nHost: tokens.example\r\nAuthorization: Bearer {token}\r\n\r\n"
+        ));
+
+        let pair = root
+            .leaf(&["ann"])
+            .for_clients()
+            .valid(now() - 30 * DAY, end)
+            .issue();
+        let tcp = TcpStream::connect(gateway.https).unwrap();
+        let wire = Wire::mutual(
+            tcp,
+            "clients.example",
+            &pair.certificates_pem(),
+            &pair.key_pem,
+        )
+        .unwrap();
+        let with_certificate = Client { wire }.get("clients.example", "/");
+        assert_eq!([with_token.status, with_certificate.status], statuses);
+    }
 }

@@ -1,7 +1,7 @@
 //! Follows jumps of the wall clock. A compile only schedules rechecks for later times, so nothing
 //! else would undo what it has concluded from a wrong one.
 
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
 use portcullis_compile::tls::certificates::gate::is_issued;
@@ -16,6 +16,7 @@ impl Control {
     pub(super) fn read_clock(&mut self) {
         let api = self.cluster.as_ref().map(|cluster| &cluster.api);
         self.config.clock.observe(Reading::now(api));
+        clock::set_known_time(self.config.clock.known_time());
     }
 
     pub(super) fn follow_clock(&mut self) {
@@ -31,7 +32,8 @@ impl Control {
         let now = self.config.clock.now();
 
         // A jump may be a correction, after which rejected revocation lists are valid.
-        if self.config.clock.take_jump() {
+        let has_jumped = self.config.clock.take_jump();
+        if has_jumped {
             self.certificates.revocation.refresh();
         }
 
@@ -40,7 +42,8 @@ impl Control {
             tracing::warn!("the clock was set back: checking all certificates again");
         }
         let has_new_default = self.renew_generated_certificate(now);
-        if has_jumped_back || has_new_default {
+        let is_outdated = has_jumped || has_jumped_back || has_new_default;
+        if is_outdated {
             self.config.compile_all_next();
         }
 
@@ -49,7 +52,7 @@ impl Control {
         let has_resumed = state.resume_holds(&mut config.compiled, &config.store, now);
 
         let has_news = config.clock.problem() != self.reporting.wrong_clock;
-        if has_jumped_back || has_new_default || has_resumed || has_news {
+        if is_outdated || has_resumed || has_news {
             self.publish();
             self.handover.send_successor_state(&self.settings);
         }

@@ -1,7 +1,7 @@
 //! Evidence that the wall clock is wrong (`docs/adr/0081-one-way-to-keep-state.md`).
 //!
-//! The gateway always works with the wall clock. The evidence only decides what it reports, and
-//! which keys it does not delete yet.
+//! The gateway still works with the wall clock. The evidence decides what it reports, which keys it
+//! does not delete yet, and which credentials stay expired.
 
 #[cfg(test)]
 mod tests;
@@ -149,6 +149,18 @@ impl WallClock {
         }
     }
 
+    /// A time that has passed, if the clock is days before it.
+    ///
+    /// A smaller step back can be the correction of a time zone, after which the later time would
+    /// reject all fresh tokens.
+    pub fn known_time(&self) -> Option<Timestamp> {
+        let mut time = self.other_time()?;
+        if let Some(gap) = self.gap {
+            time = time + (self.last.monotonic - gap.noticed);
+        }
+        (time - self.now() > TIME_ZONES).then_some(time)
+    }
+
     pub fn problem(&self) -> Option<WrongClock> {
         self.problem
     }
@@ -185,6 +197,14 @@ impl WallClock {
 impl Gap {
     /// Whether the clock is back where it would be without the gap, or has outlasted the doubt.
     fn is_closed(self, reading: Reading) -> bool {
+        if !reading.wall.is_plausible() {
+            return false;
+        }
+        // Clocks fall back by days, or to the year of their firmware. So the later time was wrong.
+        if self.trusted - reading.wall > LONGEST_STOP {
+            return true;
+        }
+
         let elapsed = reading.monotonic - self.noticed;
         let expected = self.trusted - TOLERANCE..=self.trusted + elapsed + TOLERANCE;
         expected.contains(&reading.wall) || elapsed >= GRACE
@@ -221,7 +241,8 @@ impl fmt::Display for WrongClock {
         write!(
             f,
             "the clock shows a time {relation} {last_run}, when this gateway was last known to \
-             run: correct the clock; if it is right, this warning ends within a day"
+             run: correct the clock; if it is right, wait a day, or delete {FILE} in the state \
+             directory and restart"
         )
     }
 }

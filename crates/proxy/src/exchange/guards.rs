@@ -460,7 +460,7 @@ impl ExchangeGuard {
             return Ok(PolicyDecision::BY_DEFAULT);
         }
 
-        let result = exchange.authorize(snapshot, clock::now);
+        let result = exchange.authorize(snapshot, clock::for_credentials);
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
         exchange.authorization = AuthorizationRecord {
             endpoint,
@@ -523,7 +523,7 @@ impl ExchangeGuard {
     pub fn check(&self, snapshot: &Snapshot) -> Result<(), Denial> {
         let exchanges = self.registry.0.exchanges.borrow();
         if let Some(exchange) = exchanges.get(self.key) {
-            exchange.authorize(snapshot, clock::now)?;
+            exchange.authorize(snapshot, clock::for_credentials)?;
         }
         Ok(())
     }

@@ -82,7 +82,7 @@ pub async fn verify(
 
     let check = |keys: &KeySet| {
         Token::parse(token)?
-            .verify(keys, expected, clock::now())
+            .verify(keys, expected, clock::for_credentials())
             .cloned()
     };
     if let KeySource::Inline(keys) = &provider.keys {

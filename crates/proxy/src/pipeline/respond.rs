@@ -426,7 +426,7 @@ fn append_login_cookies(response: &mut Unfinished, context: &RequestContext<'_>)
     if let Some(filtering) = &context.filtering {
         for renewed in &filtering.renewed {
             // A slow response must not overwrite the cookie of a later renewal.
-            if clock::now() > renewed.until {
+            if clock::for_credentials() > renewed.until {
                 continue;
             }
             for line in &renewed.cookies.0 {

@@ -428,7 +428,9 @@ impl Worker {
             return serving.await;
         };
 
-        let until_notice = client.not_after().duration_since(clock::now() + NOTICE);
+        let until_notice = client
+            .not_after()
+            .duration_since(clock::for_credentials() + NOTICE);
         // Boxed, to keep the connections of other clients small.
         let mut notice = Box::pin(tokio::time::sleep(until_notice));
 

@@ -31,21 +31,28 @@ impl Checks<'_> {
     }
 }
 
+/// Whether a wrong clock can cause `reason`. The list of all diagnostics still has it.
 pub fn depends_on_clock(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::CaExpired
             | Reason::CaExpiring
+            | Reason::CaUnusable
             | Reason::CandidateExpired
             | Reason::CandidateNotYetValid
             | Reason::CertificateExpired
             | Reason::CertificateExpiring
+            | Reason::CertificateNotIssued
             | Reason::CertificateNotYetValid
             | Reason::ClientCaExpired
+            | Reason::CrlDownloadFailed
             | Reason::CrlExpired
             | Reason::CrlExpiring
+            | Reason::CrlUnused
+            | Reason::IssuerUnavailable
             | Reason::OcspFailed
             | Reason::RevocationListExpired
             | Reason::RootExpired
+            | Reason::WorkloadCaRootUnavailable
     )
 }

@@ -107,3 +107,25 @@ fn the_api_server_overrules_the_stored_time() {
     assert_eq!(machine.jump(2), ahead);
     assert_eq!(machine.jump(-DAY), None);
 }
+
+#[test]
+fn only_a_clock_that_is_days_behind_is_overruled_for_credentials() {
+    for (jump, known) in [
+        (-7 * DAY, Some(START + HOUR)),
+        (-14 * HOUR, None),
+        (7 * DAY, None),
+    ] {
+        let mut machine = Machine::new();
+        machine.start_after(jump);
+        machine.run(HOUR);
+        assert_eq!(machine.clock.known_time(), known);
+    }
+}
+
+#[test]
+fn a_stored_time_that_is_years_ahead_was_wrong() {
+    let mut machine = Machine::new();
+    machine.jump(4000 * DAY);
+    machine.run(DAY);
+    assert_eq!(machine.start_after(-4000 * DAY), None);
+}

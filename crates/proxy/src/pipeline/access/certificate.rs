@@ -204,7 +204,7 @@ type Fault = (Reason, &'static str);
 
 /// Verifies the chain. Returns the fields for the backend, and the fault if the host refuses it.
 fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields, Option<Fault>) {
-    let fault = match client.trust(&check.authorities, clock::now()) {
+    let fault = match client.trust(&check.authorities, clock::for_credentials()) {
         ChainTrust::Good { intermediates } if intermediates <= check.depth => {
             return (CertificateFields::new("SUCCESS", client, check), None);
         }

@@ -39,7 +39,7 @@ pub async fn check(
         let cached = pipeline
             .tokens
             .of_waypoints
-            .get(tokens, token, clock::now());
+            .get(tokens, token, clock::for_credentials());
         let valid = match cached.filter(|cached| found.is_read_by(cached.rule)) {
             Some(valid) => valid,
             None => match Box::pin(verify(pipeline, tokens, token, &found)).await {
@@ -160,7 +160,7 @@ async fn verify(
                     token,
                     &verified,
                     (valid.clone(), size),
-                    clock::now(),
+                    clock::for_credentials(),
                 );
                 return Ok(valid);
             }

@@ -81,7 +81,12 @@ async fn with_provider(
 
     if let Ok(open) = &found
         && let Some(tokens) = &open.session.tokens
-        && renewal::is_due(tokens, tokens.validity(client), replica, clock::now())
+        && renewal::is_due(
+            tokens,
+            tokens.validity(client),
+            replica,
+            clock::for_credentials(),
+        )
     {
         let host = request.host().unwrap_or_default();
         let renewed = match renewal::renew(pipeline, login, host, open.clone()).await {
@@ -149,7 +154,7 @@ fn authorize(
     session: Option<Rc<OpenSession>>,
 ) -> Result<Rc<OpenSession>, NoSession> {
     let verdict = match &session {
-        Some(open) => open.session.verdict(login, clock::now()),
+        Some(open) => open.session.verdict(login, clock::for_credentials()),
         None => Verdict::Expired,
     };
     let can_log_in = || request.sender().has_chosen_url() && is_navigation(request);
@@ -211,7 +216,12 @@ async fn start(
     let metadata =
         providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
     let page = metadata.and_then(|metadata| {
-        let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::now())?;
+        let flow = Flow::start(
+            request.uri(),
+            cookies,
+            &mut new_cookies,
+            clock::for_credentials(),
+        )?;
         authorization::page(request, client, &metadata, &flow)
     });
 

@@ -37,7 +37,11 @@ pub async fn check(
     };
 
     let pipeline = &request.visitor().connection.pipeline;
-    match pipeline.tokens.of_routes.get(auth, token, clock::now()) {
+    match pipeline
+        .tokens
+        .of_routes
+        .get(auth, token, clock::for_credentials())
+    {
         Some(known) => allow(known, claims),
         // Boxed, to keep the future of the common case small.
         None => Box::pin(verify(pipeline, auth, token, grpc, claims)).await,
@@ -104,10 +108,13 @@ async fn verify(
         fields,
         claims: kept,
     };
-    pipeline
-        .tokens
-        .of_routes
-        .put(auth, token, &verified, (result.clone(), size), clock::now());
+    pipeline.tokens.of_routes.put(
+        auth,
+        token,
+        &verified,
+        (result.clone(), size),
+        clock::for_credentials(),
+    );
     allow(result, claims)
 }
 

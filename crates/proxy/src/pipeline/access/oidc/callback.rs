@@ -93,7 +93,7 @@ impl Callback {
         };
         context.record.route = Some(route.clone());
 
-        if flow.has_expired(clock::now()) {
+        if flow.has_expired(clock::for_credentials()) {
             // The user has left the provider's page open. The next flow is a fresh one, so this
             // happens only once.
             return Err(back_to_page(&flow, &origin, Reason::SignIn));
@@ -164,7 +164,8 @@ impl Callback {
 
         // Only the first of several callbacks with the same code gets a sender, and redeems it.
         let redemptions = &pipeline.providers.redemptions;
-        let (mut pending, sender) = redemptions.join(self.key(), USUAL_SESSION, clock::now());
+        let (mut pending, sender) =
+            redemptions.join(self.key(), USUAL_SESSION, clock::for_credentials());
         if sender.is_none()
             && let Ok(Some(Renewal::Granted(sealed))) =
                 pending.wait_for(Option::is_some).await.as_deref()
@@ -191,7 +192,7 @@ impl Callback {
             .claims(&response, Some(&flow.nonce()), logins)
             .await?;
 
-        let session = user::session(&claims, client, logins, clock::now());
+        let session = user::session(&claims, client, logins, clock::for_credentials());
         Refusal::check_work()?;
         let session =
             session.ok_or_else(|| exchange.failed("the ID token has no usable subject"))?;

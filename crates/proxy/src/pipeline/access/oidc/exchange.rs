@@ -153,7 +153,7 @@ impl Exchange<'_> {
         }
 
         let mut tokens = Tokens {
-            issued: clock::now(),
+            issued: clock::for_credentials(),
             owner: self.pipeline.providers.renewals.replica,
             code: before.code,
             needs_user_info: before.needs_user_info,

@@ -99,7 +99,7 @@ pub async fn renew(
     Refusal::check_work()?;
 
     for _ in 0..MAX_STEPS {
-        let now = clock::now();
+        let now = clock::for_credentials();
         let Some(tokens) = &open.session.tokens else {
             break;
         };
@@ -133,7 +133,7 @@ pub async fn renew(
             spawn_local(async move {
                 let outcome = attempt
                     .await
-                    .unwrap_or_else(|| Renewal::Unreachable(clock::now()));
+                    .unwrap_or_else(|| Renewal::Unreachable(clock::for_credentials()));
                 sender.send_replace(Some(outcome));
                 drop(slot);
             });
@@ -206,7 +206,7 @@ pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session
         && tokens.refresh.is_some()
     {
         let renewals = &pipeline.providers.renewals;
-        renewals.end(lineage(login, host, session), clock::now());
+        renewals.end(lineage(login, host, session), clock::for_credentials());
     }
 }
 
@@ -269,7 +269,7 @@ async fn refresh_session(
     // Only a new ID token extends the lifetime of the session. UserInfo just updates its claims.
     let stated = match response.id_token {
         Some(_) => match exchange.claims(&response, None, &logins).await {
-            Ok(user) => Some((user.claims, clock::now())),
+            Ok(user) => Some((user.claims, clock::for_credentials())),
             Err(refusal) if refusal.reason == Reason::ProviderUnavailable => None,
             Err(_) => return Some(Renewal::Refused),
         },
