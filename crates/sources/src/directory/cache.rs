@@ -36,10 +36,16 @@ const CHECKSUM: &str = "# checksum ";
 type Digest = u128;
 /// The digest of the text, by the digest of the path.
 type Index = HashMap<Digest, Digest>;
-/// The path and the text of a valid manifest.
-type Manifest = (Arc<PathBuf>, Arc<SecretText>);
 /// Without a manifest, the entry is deleted.
 type Update = (Digest, Option<Manifest>);
+
+/// The last good version of a manifest.
+struct Manifest {
+    path: Arc<PathBuf>,
+    text: Arc<SecretText>,
+    /// The digest of the original text, if `text` was read from an entry.
+    stored_version: Option<Digest>,
+}
 
 /// The folder with the entries, and the thread that writes them.
 pub struct ManifestCache {
@@ -100,7 +106,12 @@ impl ManifestCache {
         }
 
         match read_entry(&entry(&self.folder, key, version)) {
-            Loaded::Whole((_, text)) => Some(text),
+            Loaded::Whole((_, text)) => {
+                if current.is_none() {
+                    self.keep(path, version, Arc::new(text.clone().into()));
+                }
+                Some(text)
+            }
             Loaded::Absent => None,
             // A part of an entry could have a route without the object that guards its paths.
             Loaded::Damaged(error) => {
@@ -121,10 +132,9 @@ impl ManifestCache {
             };
 
             if unreadable.iter().any(|folder| path.starts_with(folder)) {
-                kept.push(LastGood {
-                    path,
-                    text: Arc::new(text.into()),
-                });
+                let text = Arc::new(SecretText::from(text));
+                self.keep(&path, version, text.clone());
+                kept.push(LastGood { path, text });
                 continue;
             }
 
@@ -141,7 +151,22 @@ impl ManifestCache {
 
     /// Stores the valid `text` of a manifest, or deletes its entry.
     pub fn set(&self, path: &Arc<PathBuf>, text: Option<Arc<SecretText>>) {
-        self.send((key_of(path), text.map(|text| (path.clone(), text))));
+        let manifest = text.map(|text| Manifest {
+            path: path.clone(),
+            text,
+            stored_version: None,
+        });
+        self.send((key_of(path), manifest));
+    }
+
+    /// Has an entry of an earlier run written back if it is lost.
+    fn keep(&self, path: &Path, version: Digest, text: Arc<SecretText>) {
+        let manifest = Manifest {
+            path: Arc::new(path.to_owned()),
+            text,
+            stored_version: Some(version),
+        };
+        self.send((key_of(path), Some(manifest)));
     }
 
     fn send(&self, update: Update) {
@@ -165,7 +190,7 @@ impl Drop for ManifestCache {
 struct Writer {
     folder: PathBuf,
     index: Index,
-    /// The valid manifests of this run. Their texts are shared with the tree.
+    /// The manifests in use. The texts of valid ones are shared with the tree.
     manifests: BTreeMap<Digest, Manifest>,
     /// Manifests whose entry could not be written, or is lost.
     unwritten: BTreeSet<Digest>,
@@ -200,7 +225,9 @@ impl Writer {
     /// Replaces or deletes the entry of one manifest.
     fn apply(&mut self, (key, manifest): Update) {
         let outdated = if let Some(manifest) = manifest {
-            let version = digest_of(manifest.1.as_bytes());
+            let version = manifest
+                .stored_version
+                .unwrap_or_else(|| digest_of(manifest.text.as_bytes()));
             self.manifests.insert(key, manifest);
             let previous = self.index.insert(key, version);
             if previous == Some(version) {
@@ -248,7 +275,8 @@ impl Writer {
     /// Writes the entry of a manifest, and returns whether that worked. The file reports a failure.
     fn write(&mut self, key: Digest) -> bool {
         self.unwritten.remove(&key);
-        let (Some((path, text)), Some(entry)) = (self.manifests.get(&key), self.entry_of(key))
+        let (Some(Manifest { path, text, .. }), Some(entry)) =
+            (self.manifests.get(&key), self.entry_of(key))
         else {
             return true;
         };

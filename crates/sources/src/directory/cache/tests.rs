@@ -219,3 +219,28 @@ fn an_entry_that_is_cut_between_two_objects_is_not_used() {
     fs::write(&entry, lines.join("\n")).unwrap();
     assert_eq!(fixture.run(), "ab");
 }
+
+#[test]
+fn a_restored_entry_is_written_back() {
+    let fixtures = [(); 2].map(|()| Fixture::new(&[("1.yaml", &map("a"))]));
+    let entries = fixtures.each_ref().map(|fixture| {
+        fixture.run();
+        fixture.entries().remove(0)
+    });
+    let [invalid, unreadable] = &fixtures;
+    invalid.write("1.yaml", BROKEN);
+    fs::remove_dir_all(unreadable.path("root")).unwrap();
+
+    let running = fixtures.each_ref().map(Fixture::start);
+    for fixture in &fixtures {
+        fs::remove_dir_all(fixture.path("cache")).unwrap();
+    }
+    let deadline = Instant::now() + 6 * REPAIR_INTERVAL;
+    while !entries.iter().all(|entry| entry.exists()) {
+        assert!(Instant::now() < deadline, "an entry is not written back");
+        thread::sleep(Duration::from_millis(50));
+    }
+
+    drop(running);
+    assert_eq!([invalid.run(), unreadable.run()], ["a", "a"]);
+}
