@@ -22,7 +22,8 @@ pub(crate) fn is_plausible(time: OffsetDateTime) -> bool {
 pub enum ClockProblem {
     #[error(
         "writes nothing, because the clock is behind: its signing certificate is not valid before \
-         {0}; correct the clock"
+         {0}; correct the clock, or if it is right, renew that certificate (a self-signed root with \
+         `portcullis ca rotate`)"
     )]
     Behind(OffsetDateTime),
     #[error(

@@ -33,6 +33,12 @@ pub const SECRET_TYPE: &str = "istio.io/ca-root";
 /// suspects the current time, and waits.
 const MAX_WAIT_FOR_ROOT: time::Duration = time::Duration::days(365);
 
+/// The first root has no earlier version that could sign after the correction of a clock that was
+/// ahead. A day covers every wrong time zone.
+const FIRST_ROOT_BACKDATE: time::Duration = time::Duration::DAY;
+/// Up to this lifetime, the first root starts like any other: its start also moves its renewal.
+const SHORT_LIFETIME: time::Duration = time::Duration::days(365);
+
 /// Where the self-signed root is stored, and how it is created and renewed.
 #[derive(Clone, Debug)]
 pub struct RootOptions {
@@ -109,6 +115,16 @@ pub enum RootError {
     Damaged(StoreError),
     #[error("the clock shows {0}, which is before the start of the root: correct the clock first")]
     ClockBehind(OffsetDateTime),
+    #[error("no root is created while the clock shows a year before 2026")]
+    ClockImplausible,
+    #[error(
+        "Secret {secret}: the root is not valid before {start} (if the clock is right, \
+         `portcullis ca rotate` renews it with the same key)"
+    )]
+    NotYetValid {
+        secret: ObjectName,
+        start: OffsetDateTime,
+    },
     #[error("Secret {0} now contains a plugged-in CA")]
     PluggedIn(ObjectName),
     #[error("cannot create a root certificate: {0}")]
@@ -339,6 +355,7 @@ async fn renew<S: CaStore>(
         &old.subject,
         old.subject_key_id.as_deref(),
         options,
+        BACKDATE,
         now,
     )?;
 
@@ -365,9 +382,19 @@ async fn write_and_reload<S: CaStore>(
 /// Generates a key and a root. The Secret has the same five keys as the one that `istio_ca`
 /// creates; two of them stay empty.
 fn create(options: &RootOptions, now: OffsetDateTime) -> Result<RawSecret, RootError> {
+    // Such a root would be expired after the correction, and stay published.
+    if !clock::is_plausible(now) {
+        return Err(RootError::ClockImplausible);
+    }
+
+    let backdate = if options.lifetime > SHORT_LIFETIME {
+        FIRST_ROOT_BACKDATE
+    } else {
+        BACKDATE
+    };
     let key = PrivateKey::generate(options.key)?;
     let name = profile::organization_name(&options.trust_domain)?;
-    let root = self_sign(&key, &name, None, options, now)?;
+    let root = self_sign(&key, &name, None, options, backdate, now)?;
 
     let mut secret = RawSecret::new(options.secret_name(), SECRET_TYPE);
     for (data_key, value) in [
@@ -387,6 +414,7 @@ fn self_sign(
     name: &[u8],
     key_id: Option<&[u8]>,
     options: &RootOptions,
+    backdate: time::Duration,
     now: OffsetDateTime,
 ) -> Result<ParsedCertificate, RootError> {
     let now = now.replace_nanosecond(0).unwrap_or(now);
@@ -398,7 +426,7 @@ fn self_sign(
     let root = RootProfile {
         name,
         key_id,
-        not_before: now - BACKDATE,
+        not_before: now - backdate,
         not_after,
     };
     let signed = profile::sign_root(&root, key)?;

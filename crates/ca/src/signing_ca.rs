@@ -43,8 +43,12 @@ impl SigningCaError {
         }
     }
 
-    /// Whether the signer is not valid at the current time, which may be the fault of the clock.
+    /// Whether there is no valid signer at the current time, which may be the fault of the clock.
     pub fn is_about_time(&self) -> bool {
+        if let Self::Root(RootError::ClockImplausible | RootError::NotYetValid { .. }) = self {
+            return true;
+        }
+
         let (Self::Root(RootError::Refused { reason, .. })
         | Self::Plugged(PluggedInCaError::Material { reason, .. })) = self
         else {

@@ -110,9 +110,12 @@ impl RootMaterial {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Result<SelfSignedRoot, RootError> {
-        let refused = |reason| RootError::Refused {
-            secret: options.secret_name(),
-            reason,
+        let refused = |reason| {
+            let secret = options.secret_name();
+            match reason {
+                CaMaterialError::NotYetValid(start) => RootError::NotYetValid { secret, start },
+                reason => RootError::Refused { secret, reason },
+            }
         };
         let key = PrivateKey::from_pem(self.secret.bytes(CA_KEY))
             .map_err(|error| refused(CaMaterialError::Key(CA_KEY, error)))?;

@@ -18,7 +18,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::{
-    RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign,
+    BACKDATE, RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign,
     write_and_reload,
 };
 use crate::accounts;
@@ -136,7 +136,7 @@ fn enter_next_phase(
                 Some(organization) => profile::organization_name(organization)?,
                 None => material.certificate.subject.clone(),
             };
-            let next = self_sign(&key, &name, None, options, now)?;
+            let next = self_sign(&key, &name, None, options, BACKDATE, now)?;
             material.enter_trust_phase(&next, &key, now);
         }
         Phase::Trust => material.enter_sign_phase(now).map_err(refused)?,

@@ -432,3 +432,16 @@ async fn a_machine_that_has_lost_its_time_does_not_rotate_the_root() {
     assert!(matches!(rotated, Err(RootError::ClockBehind(_))));
     assert_eq!(store.contents().secrets, before);
 }
+
+#[tokio::test]
+async fn a_root_from_next_week_names_the_command_that_renews_it() {
+    let store = MemoryStore::default();
+    let next_week = NOW + time::Duration::WEEK;
+    load_or_create(&store, &options(), next_week).await.unwrap();
+
+    let error = load(&store, &options(), NOW).await.unwrap_err();
+    assert!(error.to_string().contains("ca rotate"), "{error}");
+
+    let renewed = rotate(&store, &options(), NOW).await.unwrap();
+    assert!(verifies(&renewed, &renewed, NOW));
+}

@@ -227,8 +227,8 @@ async fn a_jump_that_lasts_is_followed() {
 }
 
 #[tokio::test]
-async fn a_root_that_was_created_at_a_wrong_time_is_renewed_with_its_key() {
-    for error in [OffsetDateTime::UNIX_EPOCH - NOW + DAY, ELEVEN_YEARS] {
+async fn a_root_that_was_created_in_the_future_keeps_its_key_and_signs() {
+    for error in [time::Duration::hours(5), ELEVEN_YEARS] {
         for restarts in [false, true] {
             let mut mesh = Mesh::new();
             mesh.run(error).await;
@@ -242,6 +242,17 @@ async fn a_root_that_was_created_at_a_wrong_time_is_renewed_with_its_key() {
             assert_eq!(mesh.check(), Ok(()), "{error}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_machine_that_has_lost_its_time_creates_its_root_after_the_correction() {
+    let mut mesh = Mesh::new();
+    mesh.run(OffsetDateTime::UNIX_EPOCH - NOW + 2 * DAY).await;
+    assert_eq!(mesh.world.store.contents().writes, 0);
+
+    mesh.run(CORRECT).await;
+    assert_eq!(mesh.published(), mesh.signer().to_pem());
+    assert_eq!(mesh.check(), Ok(()));
 }
 
 #[tokio::test]
