@@ -86,12 +86,8 @@ impl LocalCa {
             create(state_dir)
                 .with_context(|| format!("cannot create the local CA in {}", folder.display()))?;
         }
-        Self::read(state_dir).with_context(|| {
-            format!(
-                "cannot use the local CA (delete {} to get a new one)",
-                folder.display()
-            )
-        })
+        Self::read(state_dir)
+            .with_context(|| format!("cannot use the local CA in {}", folder.display()))
     }
 
     /// Loads the CA, and rewrites the file with its root certificate if that is missing or differs.
@@ -99,9 +95,13 @@ impl LocalCa {
         let text = match file(state_dir, AUTHORITY).read() {
             Loaded::Whole(text) => text,
             Loaded::Absent => anyhow::bail!("{AUTHORITY} was deleted"),
-            Loaded::Damaged(damage) => return Err(damage.into()),
+            Loaded::Damaged(damage) => {
+                anyhow::bail!("cannot read {AUTHORITY}: {damage}; check its owner and permissions")
+            }
         };
-        let pair = KeyPair::parse(&text, &text)?;
+        let pair = KeyPair::parse(&text, &text).with_context(|| {
+            format!("{AUTHORITY} is damaged (restore it, or else delete it to get a new one)")
+        })?;
 
         let now = portcullis_base::clock::now();
         anyhow::ensure!(
@@ -110,7 +110,8 @@ impl LocalCa {
         );
         anyhow::ensure!(
             now < pair.not_after,
-            "its root certificate has expired: check the clock first"
+            "its root certificate has expired: check the clock first; if it is right, delete \
+             {AUTHORITY} to get a new one"
         );
 
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;

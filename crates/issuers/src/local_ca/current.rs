@@ -111,6 +111,18 @@ mod tests {
     }
 
     #[test]
+    fn the_advice_for_an_unreadable_ca_is_not_to_delete_it() {
+        let state = tempfile::tempdir().unwrap();
+        // Unlike permissions, a folder in place of the file also stops root.
+        fs::create_dir_all(state.path().join(FOLDER).join(AUTHORITY).join("entry")).unwrap();
+
+        let current = CurrentCa::open(Some(state.path().into()));
+        let problem = current.problem().unwrap();
+        assert!(problem.contains("owner and permissions"), "{problem}");
+        assert!(!problem.contains("delete"), "{problem}");
+    }
+
+    #[test]
     fn certificates_follow_the_clock_and_a_new_root() {
         let state = tempfile::tempdir().unwrap();
         let mut current = CurrentCa::open(Some(state.path().into()));
