@@ -27,12 +27,16 @@ const ENVELOPE_LEASE: i64 = 300;
 
 /// The current format. PEM texts are apart from the records, so that each chain is stored once.
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
 struct Content {
+    #[serde(default)]
     is_sharded: bool,
+    #[serde(default)]
     pauses: Vec<Pause>,
+    /// Every release writes this field, so a document without it is damaged.
     records: BTreeMap<Subject, Record>,
+    #[serde(default)]
     pairs: BTreeMap<StoredFingerprint, Pair>,
+    #[serde(default)]
     intermediates: Vec<Rc<str>>,
 }
 
@@ -46,9 +50,10 @@ struct Pair {
 
 /// The format of earlier releases.
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
 struct Envelope {
+    #[serde(default)]
     accounts: BTreeMap<String, Confidential>,
+    /// Every release writes this field, so a document without it is damaged.
     hosts: BTreeMap<String, Host>,
 }
 

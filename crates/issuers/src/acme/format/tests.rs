@@ -103,6 +103,16 @@ fn planner_with(document: &Document) -> Planner {
 }
 
 #[test]
+fn an_empty_object_is_damaged_but_a_document_without_records_is_not() {
+    for place in [Place::Main, Place::Shard(0)] {
+        assert!(read(place, b"{}").is_none());
+
+        let blank = read(place, b"").unwrap();
+        assert!(read(place, &encode(&blank).unwrap()).is_some());
+    }
+}
+
+#[test]
 fn an_earlier_state_opens_whole_and_causes_no_order() {
     let state = earlier_state();
     let document = read(Place::Main, state.to_string().as_bytes()).unwrap();
