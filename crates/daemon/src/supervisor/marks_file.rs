@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
@@ -111,10 +111,18 @@ fn create_mapped(folder: Option<&Path>) -> io::Result<(&'static [AtomicU64; WORD
     }
     map(memory::holding("portcullis-crash-marks", &[])?)
 }
+
+/// Creates and locks a file that belongs to the owner of `folder`.
 fn create_in(folder: &Path) -> io::Result<File> {
-    state_files::create_folder(folder)?;
+    state_files::create_store(folder)?;
     let file = File::create_new(folder.join(format!("{:016x}", RandomState::new().hash_one(()))))?;
     file.try_lock()?;
+
+    // Only root can give a file away, and the marks work without that.
+    let owner = folder.metadata()?;
+    if file.metadata()?.uid() != owner.uid() {
+        let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
+    }
     Ok(file)
 }
 
