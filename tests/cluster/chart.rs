@@ -21,6 +21,7 @@ mod gitops;
 mod history;
 mod pods;
 mod releases;
+mod secret_grants;
 mod workloads;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");

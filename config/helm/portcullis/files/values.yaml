@@ -487,6 +487,9 @@ rbac:
   create: true
   # With controller.scope, grants the permissions in a Role instead of a ClusterRole, without the Gateway API.
   scope: false
+  # all: the gateway may read every Secret of the watched namespaces. granted: only its own, and those that a namespace
+  # grants with a RoleBinding. Before you switch, see docs/secret-grants.md.
+  secretAccess: all
 
 serviceAccount:
   create: true

@@ -43,6 +43,9 @@
 {{- else if $controller.scope.namespaceSelector }}
 --watch-namespace-selector={{ $controller.scope.namespaceSelector }}
 {{- end }}
+{{- if include "portcullis.needsGrants" . }}
+--secret-access=granted
+{{- end }}
 {{- if $controller.admissionWebhooks.enabled }}
 --validating-webhook=:{{ $listen.webhook }}
 --validating-webhook-configuration={{ $name }}

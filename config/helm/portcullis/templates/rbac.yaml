@@ -16,6 +16,9 @@ automountServiceAccountToken: {{ .Values.serviceAccount.automountServiceAccountT
 {{- $own := include "portcullis.rules" (dict "root" . "kind" "Role") | fromYamlArray }}
 {{- include "portcullis.grant" (dict "root" . "name" $name "namespace" (include "portcullis.namespace" .) "rules" $own) }}
 {{- $rules := include "portcullis.rules" (dict "root" . "kind" "ClusterRole") | fromYamlArray }}
+{{- if include "portcullis.needsGrants" . }}
+{{- $rules = include "portcullis.withoutSecrets" (dict "root" . "rules" $rules) | fromYamlArray }}
+{{- end }}
 {{- if not $controller.scope.enabled }}
 {{- include "portcullis.grant" (dict "root" . "name" $name "rules" $rules) }}
 {{- else }}
