@@ -49,6 +49,7 @@ pub fn depends_on_clock(reason: Reason) -> bool {
             | Reason::CrlExpired
             | Reason::CrlExpiring
             | Reason::CrlUnused
+            | Reason::InvalidTrustBundle
             | Reason::IssuerUnavailable
             | Reason::OcspFailed
             | Reason::RevocationListExpired

@@ -23,11 +23,11 @@ const ID_SIZE: usize = 8;
 
 /// The content of the file.
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(super) struct HoldFile {
     pub held: Vec<SavedBinding>,
     #[serde(flatten)]
     pub memory: SavedMemory,
+    #[serde(default)]
     pub author: Author,
 }
 
@@ -235,11 +235,11 @@ mod tests {
     fn a_damaged_file_is_kept_under_another_name() {
         let root = tempfile::tempdir().unwrap();
         let settings = release(&root, "41");
-        common_file(root.path()).write(b"{}}").unwrap();
+        common_file(root.path()).write(b"{}").unwrap();
 
         assert!(HoldFile::load(&settings).is_none());
         store(&root, &settings);
-        assert_eq!(fs::read(root.path().join(DAMAGED)).unwrap(), b"{}}");
+        assert_eq!(fs::read(root.path().join(DAMAGED)).unwrap(), b"{}");
     }
 
     #[test]
