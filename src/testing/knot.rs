@@ -21,10 +21,12 @@ pub struct Knot {
 impl Knot {
     /// `records` are lines of the zone file.
     pub fn start(program: &Path, records: &str) -> Self {
-        let (folder, [address]) = (
-            tempfile::tempdir().expect("a folder"),
-            ports::free_addresses(),
-        );
+        let [address] = ports::free_addresses();
+        Self::start_at(program, address, records)
+    }
+
+    pub fn start_at(program: &Path, address: SocketAddr, records: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
         let write =
             |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("a file");
         let (path, port) = (folder.path().display(), address.port());

@@ -3,7 +3,7 @@
 mod first_ingress;
 mod links;
 mod manifests;
-mod markdown;
+pub mod markdown;
 mod recipes;
 mod versions;
 

@@ -114,6 +114,10 @@ pub const KUBERNETES_NODE: Tool = Tool {
     script: "e2e/tools/node/build.sh",
     requires: MICROMAMBA,
 };
+pub const LEXICON: Tool = Tool {
+    script: "e2e/tools/lexicon/build.sh",
+    requires: PYTHON,
+};
 pub const NGINX: Tool = Tool {
     script: "e2e/tools/nginx/build.sh",
     requires: APT,

@@ -5,7 +5,7 @@ use std::fs;
 use super::markdown::Page;
 
 /// The row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 15] = [
+const PINS: [(&str, &str, &str); 16] = [
     (
         "Kubernetes",
         "e2e/tools/controlplane/go.mod",
@@ -24,6 +24,7 @@ const PINS: [(&str, &str, &str); 15] = [
         "e2e/tools/pebble/go.mod",
         "letsencrypt/pebble/v2 v",
     ),
+    ("Lexicon", "e2e/tools/lexicon/build.sh", "dns-lexicon=="),
     ("Vault", "e2e/tools/vault/build.sh", "vault="),
     (
         "oauth2-proxy",

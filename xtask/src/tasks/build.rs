@@ -3,7 +3,8 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    APPS, CONTROL_PLANE, H2SPEC, HELM, KUBERNETES_NODE, NGINX, OAUTH2_PROXY, PEBBLE, PYTHON, VAULT,
+    APPS, CONTROL_PLANE, H2SPEC, HELM, KUBERNETES_NODE, LEXICON, NGINX, OAUTH2_PROXY, PEBBLE,
+    PYTHON, VAULT,
 };
 
 pub fn menu() -> Menu {
@@ -39,5 +40,6 @@ pub fn menu() -> Menu {
         )
         .choice("oauth2-proxy", "oauth2-proxy", tool(OAUTH2_PROXY))
         .choice("pebble", "the ACME test server", tool(PEBBLE))
+        .choice("lexicon", "Lexicon, for the DNS-01 hook", tool(LEXICON))
         .choice("vault", "Vault, as a second ACME CA", tool(VAULT))
 }

@@ -7,8 +7,8 @@ use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
     CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, FAKETIME, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT,
-    NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT, STRACE,
-    VAULT,
+    LEXICON, NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
+    STRACE, VAULT,
 };
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
@@ -76,7 +76,7 @@ fn suites() -> [Suite; 6] {
                 OPENSSL, CURL, GIT, PYTHON, CERTUTIL, IP, KNOT, REDIS, PROMETHEUS, FAKETIME,
                 STRACE, ROOT,
             ])
-            .tools(&[PEBBLE, VAULT, OAUTH2_PROXY, H2SPEC])
+            .tools(&[PEBBLE, VAULT, LEXICON, OAUTH2_PROXY, H2SPEC])
             .then(cargo_test("--test it")),
         ),
         (
