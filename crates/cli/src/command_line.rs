@@ -11,8 +11,8 @@ use portcullis_telemetry::version;
 use super::arguments::{arguments, is_plugin};
 use super::output::{WRONG_USAGE, print_error, wrong_usage};
 use super::{
-    ca, certs, check, diff, explain, generation, hosts, manual, migrate, mistakes, own_container,
-    policy, problems, proxy, restart, serve, status, tickets, trust,
+    ca, certs, check, diff, explain, generation, grants, hosts, manual, migrate, mistakes,
+    own_container, policy, problems, proxy, restart, serve, status, tickets, trust,
 };
 use crate::demo_command as demo;
 
@@ -52,6 +52,7 @@ enum Command {
     Problems(problems::ProblemsArgs),
     Explain(explain::ExplainArgs),
     Status(status::StatusArgs),
+    Grants(grants::GrantsArgs),
     Restart(restart::RestartArgs),
     Tickets(tickets::TicketsArgs),
     Completions(manual::CompletionsArgs),
@@ -139,6 +140,7 @@ pub fn run() -> ExitCode {
         Command::Problems(args) => args.run(),
         Command::Explain(args) => args.run(),
         Command::Status(args) => args.run(),
+        Command::Grants(args) => args.run(),
         Command::Restart(args) => args.run(),
         Command::Tickets(args) => args.run(),
         Command::Completions(args) => args.run(&Cli::command()),

@@ -29,6 +29,7 @@ mod examine;
 pub mod explain;
 mod fields;
 pub mod generation;
+pub mod grants;
 pub mod hosts;
 pub mod manual;
 pub mod migrate;

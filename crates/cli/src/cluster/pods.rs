@@ -26,6 +26,10 @@ const USUAL_NAMESPACES: [&str; 2] = ["portcullis", "ingress-nginx"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     pub pod: ObjectName,
+    /// The ServiceAccount of the pod.
+    pub account: ObjectName,
+    /// Whether its container is started with `secret-access: granted`.
+    pub needs_grants: bool,
     pub node: String,
     pub is_ready: bool,
     /// The phase of the pod, unless it runs.
@@ -134,6 +138,11 @@ impl Replica {
             .find(|container| is_gateway(container))?;
         Some(Self {
             pod: ObjectName::new(string(metadata, "namespace"), string(metadata, "name")),
+            account: ObjectName::new(
+                string(metadata, "namespace"),
+                string(&pod["spec"], "serviceAccountName"),
+            ),
+            needs_grants: needs_grants(container),
             node: string(&pod["spec"], "nodeName").into(),
             is_ready: list(status, "conditions")
                 .iter()
@@ -170,6 +179,17 @@ fn is_gateway(container: &Value) -> bool {
         [CONTROLLER, ..] => is_our_image,
         _ => false,
     }
+}
+
+fn needs_grants(container: &Value) -> bool {
+    let arguments = arguments(container);
+    arguments.contains(&"--secret-access=granted")
+        || arguments
+            .windows(2)
+            .any(|pair| pair == ["--secret-access", "granted"])
+        || list(container, "env")
+            .iter()
+            .any(|entry| entry["name"] == "PORTCULLIS_SECRET_ACCESS" && entry["value"] == "granted")
 }
 
 /// The port from the last flag, or else from the variable, or else the container port `admin`.
