@@ -32,7 +32,7 @@ fn write_secret(plane: &ControlPlane, namespace: &str, name: &str, pair: &PemPai
 }
 
 /// The documents of all Secrets with fallbacks.
-fn stored(plane: &ControlPlane, namespace: &str) -> String {
+pub fn stored(plane: &ControlPlane, namespace: &str) -> String {
     let path = format!(
         "/api/v1/namespaces/{namespace}/secrets?fieldSelector=type%3Dportcullis.dev%2Ffallbacks"
     );
@@ -62,7 +62,7 @@ fn until_no_key_is_stored(plane: &ControlPlane, namespace: &str) {
 
 /// Waits until the replica has `count` fallbacks, for all of which `kept` has this value.
 #[track_caller]
-fn until_fallbacks(replica: &Gateway, count: usize, kept: bool) {
+pub fn until_fallbacks(replica: &Gateway, count: usize, kept: bool) {
     eventually("the fallbacks", || {
         let answer = replica.admin_json("/api/v1/certificates");
         let all = answer["certificates"].as_array().unwrap().iter();
@@ -85,7 +85,7 @@ fn until_fallbacks(replica: &Gateway, count: usize, kept: bool) {
     });
 }
 
-fn serves(replica: &Gateway, host: &str, pair: &PemPair) -> bool {
+pub fn serves(replica: &Gateway, host: &str, pair: &PemPair) -> bool {
     replica.served(Some(host)) == pem::certificates(pair.leaf_pem.as_bytes()).unwrap()[0]
 }
 

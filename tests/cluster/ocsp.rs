@@ -68,3 +68,38 @@ fn revoked_certificates_cause_an_event() {
         "Secret tls",
     );
 }
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_revoked_mounted_certificate_is_reported() {
+    let plane = ControlPlane::shared();
+    let namespace = "ocsp-mounted";
+    plane.namespace(namespace);
+    plane.apply(&ingress(namespace, "web", "revoked.example.com", "null"));
+
+    let ca = Arc::new(Ca::new("issuer"));
+    let responder = Responder::start(&ca, Manner::Revoked, Duration::ZERO);
+    let leaf = ca
+        .leaf()
+        .names(&["*.example.com"])
+        .urls(&[&responder.url])
+        .issue();
+    responder.knows(&leaf);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("site.pem");
+    let text = pem(&leaf.der) + &pem(&ca.der) + &leaf.key.serialize_pem();
+    std::fs::write(&file, text).unwrap();
+
+    let settings = plane.path().join("ocsp-mounted.yaml");
+    let text = format!(
+        "ocsp-allowed-cidrs: [127.0.0.0/8]\ncertificate-folders: {}=*\n",
+        folder.path().display()
+    );
+    std::fs::write(&settings, text).unwrap();
+    let flag = format!("--settings={}", settings.display());
+    let gateway = Gateway::start_in(&plane.kubeconfig(), namespace, &[&flag]);
+    eventually("the revocation is not reported", || {
+        let reasons = gateway.reasons("", file.to_str().unwrap());
+        reasons.contains(&"CertificateRevoked".into())
+    });
+}

@@ -16,6 +16,7 @@ use super::report::Subject;
 use crate::backends::clusters;
 use crate::mesh::trust;
 use crate::tls::certificates::withdrawals;
+use crate::tls::mounted;
 
 /// The work of one compile: all that changed objects, changed settings or due rechecks affect.
 pub(super) struct Scope {
@@ -106,6 +107,8 @@ impl Scope {
             streams: changes.streams || is_first,
         };
 
+        let dependent = mounted::dependent_hosts(store, changes, &previous.snapshot);
+        scope.certificates.extend(dependent);
         for subject in due_subjects(store, changes, previous, now) {
             scope.add_due(subject);
         }

@@ -17,6 +17,7 @@ mod gateways;
 mod incremental;
 mod listener_sets;
 mod misplaced;
+mod mounted;
 mod mutations;
 mod objects;
 mod outranked;

@@ -8,6 +8,7 @@
 //! [`value`] parses single values.
 
 pub mod buckets;
+pub mod certificate_folders;
 mod check;
 pub mod choices;
 pub mod dialect;

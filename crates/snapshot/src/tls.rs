@@ -5,4 +5,5 @@ pub mod challenges;
 pub mod client_auth;
 pub mod expiries;
 pub(crate) mod handshake;
+mod mounted;
 pub mod unknown_names;

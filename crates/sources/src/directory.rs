@@ -11,6 +11,7 @@ pub mod content;
 mod diagnostics;
 mod endpoints;
 mod folders;
+pub mod mounted;
 mod read;
 mod roots;
 mod schedule;
@@ -47,7 +48,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Folders of manifests and PEM pairs. A root may also be one file.
 pub struct Directory {
     pub roots: Vec<PathBuf>,
-    /// The namespace of the Secrets that PEM pairs stand for.
+    /// The namespace of the Secrets that PEM pairs stand for. Without one, the folders are
+    /// [`mounted`]: pairs are named by their path, and manifests are not read.
     pub pem_namespace: String,
 }
 

@@ -25,6 +25,18 @@ impl ObjectName {
             name: name.into(),
         }))
     }
+
+    /// Whether this is the path of a file that stands in for a Secret. No object can have such a
+    /// name.
+    pub fn is_path(&self) -> bool {
+        self.namespace.is_empty() && self.name.starts_with('/')
+    }
+
+    /// Names the source of a certificate in a message: `Secret shop/tls` or `file /certs/tls.crt`.
+    pub fn as_source(&self) -> String {
+        let kind = if self.is_path() { "file" } else { "Secret" };
+        format!("{kind} {self}")
+    }
 }
 
 impl Deref for ObjectName {

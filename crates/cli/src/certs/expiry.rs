@@ -37,7 +37,10 @@ pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<T
     let served = certificates(answer).filter_map(|certificate| {
         Some(Other {
             kind: "server".into(),
-            object: format!("Secret {}", certificate.secret?),
+            object: match certificate.secret? {
+                file if file.starts_with('/') => file,
+                secret => format!("Secret {secret}"),
+            },
             subject: Some(abbreviated(&certificate.names)),
             issuer: certificate.issuer,
             not_before: certificate.not_before,

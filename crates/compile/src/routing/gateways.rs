@@ -66,6 +66,7 @@ use crate::rechecks::Rechecks;
 use crate::report::{Report, Subject};
 use crate::scope::Scope;
 use crate::tls::certificates::RenewalGate;
+use crate::tls::mounted;
 use crate::tls::staples::LeafChanges;
 
 /// The effects of a compile on listeners, for later phases and for the control loop.
@@ -160,6 +161,25 @@ impl GatewayCompiler<'_> {
         dirty
             .parents
             .extend(requesting.map(|(_, listener)| listener.id.parent.clone()));
+
+        // It also uses mounted files with wider and narrower names.
+        if mounted::has_changed_files(changes) {
+            for (key, parent) in &self.state.parents {
+                if parent
+                    .listeners
+                    .iter()
+                    .any(|listener| listener.spec.uses_default_certificate())
+                {
+                    dirty.parents.insert(key.clone());
+                }
+            }
+            let hosts = self.state.hosts.keys();
+            dirty.hosts.extend(
+                hosts
+                    .filter(|host| mounted::is_affected(changes, host))
+                    .cloned(),
+            );
+        }
 
         let charged = changes
             .routes_of_files

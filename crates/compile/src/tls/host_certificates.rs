@@ -20,6 +20,7 @@ use super::certificates::gate::fallback_of;
 use super::certificates::{self, Outcome, RenewalGate, TlsEntries};
 use super::cipher_suites;
 use super::inherited_certificates::{InheritedCertificates, last_good_certificates};
+use super::mounted::FileAccess;
 use super::staples::{LeafChanges, Leaves};
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -186,33 +187,46 @@ impl<'a> CertificateCompiler<'a> {
         let has_leftover = own.is_some_and(|own| own.iter().any(Binding::is_leftover));
         let needs_fallback_key = own.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
         let rejected = own.filter(|own| gate.rejects_all(own));
-        if may_need_guest || has_leftover || needs_fallback_key || rejected.is_some() {
+        let denial = match own {
+            Some(_) => None,
+            None => FileAccess::of(gate.store, gate.settings, host).denial(),
+        };
+        if may_need_guest
+            || has_leftover
+            || needs_fallback_key
+            || rejected.is_some()
+            || denial.is_some()
+        {
             self.state.hosts_using_fallback.insert(host.clone());
         } else if self.state.hosts_using_fallback.contains(host) {
             self.state.hosts_using_fallback.remove(host);
         }
 
         if let Some(rejected) = rejected
-            && let Some(found) = gate.give_way(host, rejected, fallback_of(served, host))
+            && let Some(found) = gate.give_way(host, rejected, fallback_of(gate, served, host))
         {
             outcome.diagnostics.extend(found);
             outcome.certificates = None;
             return outcome;
         }
 
-        if may_need_guest && !covers(fallback_of(served, host), host) {
+        if may_need_guest && !covers(fallback_of(gate, served, host), host) {
             outcome = select_among(&providers.all());
         } else {
-            let used = own.unwrap_or_else(|| fallback_of(served, host));
+            let used = own.unwrap_or_else(|| fallback_of(gate, served, host));
             for guest in &providers.guests {
                 let found = report_unused(gate.store, &ingresses, guest, used);
                 outcome.diagnostics.extend(found);
             }
         }
 
+        if denial.is_some() && !covers(fallback_of(gate, served, host), host) {
+            outcome.diagnostics.extend(denial);
+        }
+
         let used = match &outcome.certificates {
             Some(selected) => selected,
-            None if needs_fallback_key => fallback_of(served, host),
+            None if needs_fallback_key => fallback_of(gate, served, host),
             None => return outcome,
         };
         let policy = own_policy.unwrap_or(&snapshot.tls);
@@ -228,10 +242,19 @@ impl<'a> CertificateCompiler<'a> {
         host: &HostPattern,
         served: &CertificateMap,
     ) -> Option<Arc<HostCertificates>> {
-        match self.state.inherited.get(host).or(served.get(host)) {
-            Some(previous) => Some(previous.clone()),
-            None => self.gate.predecessors_of_host(host),
+        let Some(previous) = self.state.inherited.get(host).or(served.get(host)) else {
+            return self.gate.predecessors_of_host(host);
+        };
+
+        let access = FileAccess::of(self.gate.store, self.gate.settings, host);
+        if previous.iter().all(|binding| access.may_keep(binding)) {
+            return Some(previous.clone());
         }
+        let mut kept = previous
+            .iter()
+            .filter(|binding| access.may_keep(binding))
+            .cloned();
+        Some(HostCertificates::new(kept.next()?, kept).into())
     }
 
     /// Writes the outcome for `host` to the SNI map.

@@ -296,7 +296,12 @@ async fn uid_of(client: &Client, about: &ObjectRef, known: Option<Arc<str>>) -> 
 }
 
 fn needs_event(diagnostic: &Diagnostic) -> bool {
-    diagnostic.severity > Severity::Info && diagnostic.object.is_some()
+    // A file is no object of the cluster.
+    let is_about_object = diagnostic
+        .object
+        .as_ref()
+        .is_some_and(|object| !object.id.is_path());
+    diagnostic.severity > Severity::Info && is_about_object
 }
 
 async fn create(client: &Client, event: Event) -> Outcome {

@@ -79,8 +79,10 @@ fn notice(rotation: &Rotation) -> Diagnostic {
         previous,
         ..
     } = rotation;
-    let message =
-        format!("Serving certificate {serial} of Secret {secret}, valid until {not_after}");
+    let message = format!(
+        "Serving certificate {serial} of {secret}, valid until {not_after}",
+        secret = secret.as_source()
+    );
     let (reason, message) = match previous {
         Some(old) => (
             Reason::CertificateRotated,

@@ -17,7 +17,7 @@ use portcullis_settings::load::{Inputs as SettingsInputs, Loaded};
 use portcullis_settings::reload::{Reload, Reloader};
 use portcullis_snapshot::shared::Shared;
 use portcullis_sources::Batch;
-use portcullis_sources::directory::Directory;
+use portcullis_sources::directory::{Directory, mounted};
 use portcullis_sources::kubernetes::{CacheOptions, Kubernetes};
 use portcullis_sources::mesh_files::MeshFiles;
 use portcullis_telemetry::logging::Logging;
@@ -292,7 +292,10 @@ impl Control {
             cache_options: cache.map(|folder| CacheOptions { folder, restore }),
             settings: self.inputs.followers.settings.subscribe(),
         };
-        self.inputs.source_task = Some(spawn_local(source.run(batches)).abort_handle());
+        let folders = self.settings.certificate_folders.iter();
+        let roots = folders.map(|folder| folder.path.clone()).collect();
+        let sources = mounted::run_with(roots, batches.clone(), source.run(batches));
+        self.inputs.source_task = Some(spawn_local(sources).abort_handle());
         Ok(())
     }
 

@@ -92,9 +92,13 @@ impl Directories {
     pub fn watch(&self, certificate: &ServedCertificate, facts: &RevocationFacts) -> Option<Task> {
         let pair = certificate.pair.clone();
         let namespace = namespace(certificate);
-        // Only the gateway's own certificates have no namespace. The ACME client requests their
-        // information, so their status is left as it is.
-        if self.context.options.ari && namespace.is_empty() {
+        // Besides mounted files, only the gateway's own certificates have no namespace. The ACME
+        // client requests their information, so their status is left as it is.
+        let is_file = certificate
+            .secret
+            .as_ref()
+            .is_some_and(|name| name.is_path());
+        if self.context.options.ari && namespace.is_empty() && !is_file {
             return None;
         }
 

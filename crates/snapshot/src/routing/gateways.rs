@@ -182,6 +182,11 @@ impl Site {
 }
 
 impl Listener {
+    /// The namespace of its Gateway or ListenerSet.
+    pub(crate) fn namespace(&self) -> &str {
+        self.id.split([' ', '/']).nth(1).unwrap_or_default()
+    }
+
     /// Whether `sni` gets a file, an issued certificate or the default one.
     ///
     /// A wildcard listener also serves names with further labels, which its certificate does not
@@ -381,7 +386,10 @@ impl Snapshot {
             .map(|binding| &binding.certificate);
 
         let own = (!inherits).then(|| listener.certificates_for(Some(sni)));
-        own.into_iter().flatten().chain(inherited)
+        let all = own.into_iter().flatten().chain(inherited);
+        all.map(move |chosen| {
+            self.allowed_or_fallback(chosen, Some(listener), Some(sni), ClientKeys::ALL)
+        })
     }
 
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses,

@@ -95,7 +95,7 @@ impl Snapshot {
         now: Timestamp,
     ) -> Result<HandshakeParameters, HandshakeError> {
         // A host with routes is known even without a certificate, and gets the default one.
-        let bound = sni.and_then(|name| self.certificates.find(name));
+        let bound = sni.and_then(|name| self.ingress_certificates(name));
         let known =
             bound.is_some() || sni.is_some_and(|name| self.hosts.find_named(name).is_some());
         if self.settings.ssl_reject_handshake && !known {
@@ -113,6 +113,7 @@ impl Snapshot {
         let certificate =
             self.certificates
                 .valid_or_fallback(preferred, sni, keys, Fallback::Any, now);
+        let certificate = self.allowed_or_fallback(certificate, None, sni, keys);
 
         let choice = Choice {
             certificate: certificate.clone(),
@@ -174,6 +175,7 @@ impl Snapshot {
                 Fallback::NotFromIngress,
                 now,
             );
+            certificate = self.allowed_or_fallback(certificate, Some(listener), sni, keys);
         }
 
         let choice = Choice {

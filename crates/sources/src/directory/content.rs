@@ -116,7 +116,7 @@ fn decode_pair(
     namespace: &Arc<str>,
     hasher: &impl BuildHasher,
 ) -> Content {
-    let name = ObjectName::new(namespace.clone(), unit.secret_name());
+    let name = unit.secret_in(namespace);
     let [certificates, key] = contents;
 
     // If the process dies while the mark exists, the next generation refuses this version. Only the
@@ -165,7 +165,7 @@ pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnosti
         return diagnostic;
     }
 
-    let name = ObjectName::new(namespace.clone(), unit.secret_name());
+    let name = unit.secret_in(namespace);
     let part = if unit.key.as_ref() == Some(&error.file) {
         Part::Key
     } else {

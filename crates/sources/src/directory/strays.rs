@@ -33,6 +33,12 @@ pub fn no_manifests() -> Diagnostic {
     warning(Reason::NoManifests, message.into())
 }
 
+pub fn no_certificates() -> Diagnostic {
+    let message = "the folder has no certificate with its key: check its volume, or remove it \
+                   from certificate-folders";
+    warning(Reason::NoManifests, message.into())
+}
+
 fn warning(reason: Reason, message: String) -> Diagnostic {
     Diagnostic {
         severity: Severity::Warning,

@@ -160,6 +160,11 @@ impl Tree {
         }
     }
 
+    /// Whether the roots provide only certificates, for the routes of a cluster.
+    fn is_mounted(&self) -> bool {
+        self.namespace.is_empty()
+    }
+
     pub fn roots(&self) -> Arc<Roots> {
         self.roots.clone()
     }
@@ -455,6 +460,9 @@ impl Tree {
     /// Brings one unit up to date. It compares the metadata, then the bytes, and only then decodes.
     fn check(&mut self, place: &Arc<Place>, check: Check, now: Instant) {
         let unit = &place.unit;
+        if self.is_mounted() && unit.is_manifest() {
+            return;
+        }
         if check == Check::IfChanged && self.schedule.is_being_written(unit) {
             return;
         }

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_certs::keys::Part;
+use portcullis_settings::locations::object_of;
 pub use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
-use portcullis_store::objects::PairFields;
+use portcullis_store::objects::{ObjectName, PairFields};
 
 /// Maximum length of the name of a Kubernetes object.
 const MAX_NAME: usize = 253;
@@ -128,6 +129,15 @@ impl Unit {
 
     pub fn is_pair(&self) -> bool {
         self.key.is_some()
+    }
+
+    /// The Secret that a certificate stands for. Without a namespace, its name is the path, to
+    /// which no object can refer.
+    pub fn secret_in(&self, namespace: &Arc<str>) -> ObjectName {
+        if namespace.is_empty() {
+            return object_of(&self.path);
+        }
+        ObjectName::new(namespace.clone(), self.secret_name())
     }
 
     /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and

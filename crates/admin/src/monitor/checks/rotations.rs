@@ -26,7 +26,7 @@ impl Checks<'_> {
         let of_ingress = host
             .ingress
             .as_ref()
-            .map(|_| map.find(&name).unwrap_or(&map.default));
+            .map(|_| snapshot.ingress_certificates(&name).unwrap_or(&map.default));
 
         // The names of a wildcard can select any certificate of a listener.
         let of_wildcard = match host.pattern {
@@ -77,12 +77,13 @@ impl Checks<'_> {
 
         let HandshakeCounts { completed, failed } = minute;
         let message = format!(
-            "Clients reject the certificate in Secret {secret} since its rotation on {}: {}. \
+            "Clients reject the certificate in {secret} since its rotation on {}: {}. \
              {failed} of {} full handshakes of the last minute ended with a certificate alert{}.",
             date(rotation.at),
             replacement(rotation, &secret.to_string(), &certificate.pair.serial),
             u64::from(completed) + u64::from(failed),
             alerts(host, history, rotation.at.max(self.now - 60)),
+            secret = secret.as_source()
         );
         Some(Problem {
             // Any client can send alerts, so they never make a host fail.

@@ -37,6 +37,7 @@ use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::{HostWide, snippets};
 use crate::routing::ownership::Ownership;
 use crate::tls::client_auth::ClientAuths;
+use crate::tls::mounted;
 
 const HOSTNAMES: &str = "spec.hostnames";
 
@@ -241,6 +242,15 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 ownership.report_excluded(&attachment.route.owner, HOSTNAMES)
             }));
             outcome.unserved.extend(excluded);
+
+            if listener.spec.uses_default_certificate() {
+                let users = [&ownership.oldest.name, &listener.id.parent.1];
+                let denial = users
+                    .iter()
+                    .find_map(|user| mounted::denial(self.store, settings, host, &user.namespace));
+                self.found
+                    .extend(denial.map(|denial| denial.at(ownership.oldest.object(), HOSTNAMES)));
+            }
 
             let client_certificate = parent.gateway.client_certificate.first();
             let target = RuleTarget {

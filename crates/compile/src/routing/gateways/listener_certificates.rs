@@ -2,7 +2,7 @@
 //! the names that the result lacks.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -13,6 +13,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold, HostCertificates};
+use portcullis_settings::certificate_folders::allows;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::objects::gateway::ListenerSpec;
@@ -26,7 +27,7 @@ use crate::rechecks::earliest;
 use crate::report::Finding;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
 use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank};
-use crate::tls::cipher_suites;
+use crate::tls::{cipher_suites, mounted};
 
 /// Previous certificates that one listener keeps for single names.
 const MAX_LEFTOVERS: usize = 8;
@@ -93,11 +94,20 @@ impl<'a> ListenerCertificates<'a> {
         let mut result;
         if spec.uses_default_certificate() {
             result = self.select_files(&spec.host, &before);
-            before.retain(|old| self.awaits_issuer(old, &history));
+            self.add_mounted_files(id, &spec.host, &before, &mut result);
+            before
+                .retain(|old| self.awaits_issuer(old, &history) || is_replaced_file(old, &result));
         } else {
             result = self.select_references(id, spec.certificates(), &mut before);
         }
         self.keep_leftovers(id, spec, &before, &mut result);
+
+        // A renewal of a mounted file can have lost all names of this listener.
+        result.served.retain(|served| {
+            let mut names = served.first().certificate.pair.names.iter();
+            mounted::file_of(served.first()).is_none()
+                || names.any(|name| can_serve(&spec.host, name))
+        });
 
         let bindings = result.served.iter().map(|served| served.first());
         let other_name = report_other_name(id, &spec.host, &result.served);
@@ -160,10 +170,22 @@ impl<'a> ListenerCertificates<'a> {
         let Some(name) = secret_of(old) else {
             return false;
         };
+        if name.is_path() {
+            return spec.uses_default_certificate() && self.is_listed_for(id, name);
+        }
+
         let needs_no_grant =
             (spec.uses_default_certificate() && self.is_file(name)) || is_issued(name);
         let objects = self.gate.store.gateways();
         needs_no_grant || objects.permits(&id.parent, &Referent::secret(name.clone()))
+    }
+
+    fn is_listed_for(&self, id: &ListenerId, file: &ObjectName) -> bool {
+        allows(
+            &self.gate.settings.certificate_folders,
+            file,
+            &id.parent.1.namespace,
+        )
     }
 
     /// Whether `old` is from a reference that was dropped in favour of an issued certificate.
@@ -174,7 +196,8 @@ impl<'a> ListenerCertificates<'a> {
     }
 
     fn is_from_secret(&self, served: &HostCertificates) -> bool {
-        secret_of(served).is_some_and(|name| !is_issued(name) && !self.is_file(name))
+        secret_of(served)
+            .is_some_and(|name| !is_issued(name) && !name.is_path() && !self.is_file(name))
     }
 
     fn is_file(&self, name: &ObjectName) -> bool {
@@ -262,6 +285,9 @@ impl<'a> ListenerCertificates<'a> {
 
         for file in self.gate.store.pem_pairs_of(host) {
             let secret = &file.metadata.name;
+            if secret.is_path() {
+                continue;
+            }
             let last = find_by_secret(before, secret)
                 .or_else(|| self.by_secret.get(secret).copied())
                 .or_else(|| before.iter().copied().find(|old| self.is_from_secret(old)));
@@ -287,6 +313,68 @@ impl<'a> ListenerCertificates<'a> {
         result
     }
 
+    /// Adds the mounted files for all names that the listener can serve. The SNI map has them only
+    /// for the hosts of Ingresses.
+    fn add_mounted_files(
+        &self,
+        id: &ListenerId,
+        host: &HostPattern,
+        before: &Previous<'_>,
+        result: &mut Certificates,
+    ) {
+        let RenewalGate {
+            store,
+            settings,
+            now,
+            ..
+        } = *self.gate;
+        if settings.certificate_folders.is_empty() {
+            return;
+        }
+
+        let present: Vec<_> = match host {
+            HostPattern::Exact(_) => mounted::files_for(store, settings, host).collect(),
+            _ => {
+                let names = store.pem_hosts().filter(|name| can_serve(host, name));
+                names.flat_map(|name| store.pem_pairs_of(name)).collect()
+            }
+        };
+        // Deleted and unreadable files are no longer in the index.
+        let files: BTreeSet<_> = present
+            .into_iter()
+            .map(|file| &file.metadata.name)
+            .chain(before.iter().filter_map(|old| secret_of(old)))
+            .filter(|name| name.is_path() && self.is_listed_for(id, name))
+            .collect();
+
+        for file in files {
+            let last = find_by_secret(before, file).or_else(|| self.by_secret.get(file).copied());
+            let outcome = compile_reference(self.gate, file, last);
+            result.served.extend(outcome.certificates);
+            result.diagnostics.extend(outcome.diagnostics);
+            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
+        }
+
+        // A handshake takes the first one that covers its name, so exact names precede wildcards.
+        result.served.sort_by_key(|served| {
+            let binding = served.first();
+            let mut names = binding.certificate.pair.names.iter();
+            let has_wildcard = names.any(|name| matches!(name, HostPattern::Wildcard(_)));
+            (
+                binding.missing_since.is_some(),
+                has_wildcard,
+                rank(binding, now),
+            )
+        });
+
+        let (kind, parent) = &id.parent;
+        if let Some(denial) = mounted::denial(store, settings, host, &parent.namespace) {
+            result
+                .diagnostics
+                .push(denial.at(ObjectRef::new(*kind, parent), "spec.listeners"));
+        }
+    }
+
     /// Adds each previous certificate that covers a name which the listener needs and `result`
     /// lacks.
     fn keep_leftovers(
@@ -310,7 +398,7 @@ impl<'a> ListenerCertificates<'a> {
                 continue;
             };
 
-            let hold = if spec.uses_default_certificate() {
+            let hold = if spec.uses_default_certificate() && mounted::file_of(&old).is_none() {
                 result
                     .diagnostics
                     .push(report_awaiting(id, &name, self.gate.last_second_of(&old)));
@@ -373,9 +461,10 @@ impl<'a> ListenerCertificates<'a> {
 
         let until = date(self.gate.last_second_of(old));
         let message = format!(
-            "The certificate of Secret {secret} does not cover {name}: the previous certificate \
+            "The certificate of {secret} does not cover {name}: the previous certificate \
              stays in use for that name until {until}; {}.",
-            self.gate.advice_for_lost_name(secret)
+            self.gate.advice_for_lost_name(secret),
+            secret = secret.as_source()
         );
         Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
     }
@@ -426,6 +515,19 @@ impl<'a> ListenerCertificates<'a> {
             .find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name))
             .cloned()
     }
+}
+
+/// Whether a certificate for `name` is of use to a listener for `host`.
+fn can_serve(host: &HostPattern, name: &HostPattern) -> bool {
+    intersection(host, name) == Some(name) || host.wildcard().as_ref() == Some(name)
+}
+
+/// Whether `old` is from a mounted file and no longer selected. It may be needed for a lost name.
+fn is_replaced_file(old: &HostCertificates, result: &Certificates) -> bool {
+    let certificate = &old.first().certificate;
+    let mut selected = result.served.iter();
+    mounted::file_of(old.first()).is_some()
+        && !selected.any(|new| Arc::ptr_eq(&new.first().certificate, certificate))
 }
 
 fn find_by_secret<'a>(

@@ -18,6 +18,7 @@ use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use crate::Compiled;
+use crate::tls::mounted::FileAccess;
 
 /// Seconds between two checks of a hold whose end causes no event, as when it depends on routes.
 pub(crate) const RECHECK: i64 = 60;
@@ -218,15 +219,18 @@ impl<'a> RenewalGate<'a> {
 
 /// The certificates of a host that has none of its own.
 pub(crate) fn fallback_of<'a>(
+    gate: &RenewalGate<'_>,
     served: &'a CertificateMap,
     host: &HostPattern,
 ) -> &'a Arc<HostCertificates> {
+    let access = FileAccess::of(gate.store, gate.settings, host);
     host.wildcard()
         .and_then(|wildcard| served.get(&wildcard))
+        .filter(|all| all.iter().any(|binding| access.may_fall_back_to(binding)))
         .unwrap_or(&served.default)
 }
 
 /// The Secrets that stand for issued certificates have no namespace.
 pub fn is_issued(secret: &ObjectName) -> bool {
-    secret.namespace.is_empty()
+    secret.namespace.is_empty() && !secret.is_path()
 }

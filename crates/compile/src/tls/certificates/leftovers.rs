@@ -33,7 +33,7 @@ pub(super) fn keep(
         if !gate.is_good(binding) {
             continue;
         }
-        if fallback_of(served, host).iter().any(covers) {
+        if fallback_of(gate, served, host).iter().any(covers) {
             break;
         }
 
@@ -85,9 +85,10 @@ fn keep_for_lost_name(
 
     let until = date(binding.certificate.pair.accepted_until);
     let message = format!(
-        "the certificate of Secret {source} does not cover {host}: the previous certificate stays \
+        "the certificate of {source} does not cover {host}: the previous certificate stays \
          in use for that name until {until}; {}",
-        gate.advice_for_lost_name(source)
+        gate.advice_for_lost_name(source),
+        source = source.as_source()
     );
     let object = ObjectRef::new(Kind::Secret, source);
     resolver

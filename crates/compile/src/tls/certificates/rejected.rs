@@ -61,9 +61,11 @@ impl RenewalGate<'_> {
             let flaw = self.rejection(binding)?;
             let secret = binding.certificate.secret.as_ref()?;
             let message = format!(
-                "the certificate of Secret {secret} {}, so {host} uses that of Secret {used}: {}",
+                "the certificate of {secret} {}, so {host} uses that of {used}: {}",
                 flaw.predicate(),
-                self.advice_for_flaw(secret, flaw)
+                self.advice_for_flaw(secret, flaw),
+                secret = secret.as_source(),
+                used = used.as_source()
             );
             let object = ObjectRef::new(Kind::Secret, secret);
             diagnostics.push(Finding::error(flaw.reason(), message).at(object, ""));

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use portcullis_admin::view::{FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::object::ObjectName;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
@@ -130,7 +131,18 @@ impl Fallbacks {
                 report.add(&binding.certificate, FallbackKind::Deleted, keeping);
             } else if binding.hold.is_some() {
                 let entry = entries::of_hold(&config.store, place, binding);
-                let keeping = self.keeping(entry.as_ref(), gate, settings);
+                let keeping = if binding
+                    .certificate
+                    .secret
+                    .as_ref()
+                    .is_some_and(ObjectName::is_path)
+                {
+                    Keeping::Failed(
+                        "the key of a mounted file is never copied into a Secret".into(),
+                    )
+                } else {
+                    self.keeping(entry.as_ref(), gate, settings)
+                };
                 report.add(&binding.certificate, FallbackKind::Held, keeping);
             }
         }

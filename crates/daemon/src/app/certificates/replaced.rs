@@ -146,7 +146,7 @@ impl<'a> NewCertificates<'a> {
             }
 
             let mut objects: Vec<_> = new.users.iter().cloned().collect();
-            if objects.is_empty() {
+            if objects.is_empty() && !secret.is_path() {
                 objects.push(ObjectRef::new(Kind::Secret, secret));
             }
 

@@ -34,7 +34,11 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     // The backend terminates TLS for such a host.
     let is_passed_through = identity.port == TlsPort::Https
         && view.rules.is_some_and(|host| host.passthrough.is_some());
-    if is_covered && meets_policy && !is_passed_through {
+    let listener = view.listener.map(|listener| &**listener);
+    let is_allowed = view
+        .snapshot
+        .may_use(&identity.certificate, listener, view.rules);
+    if is_covered && is_allowed && meets_policy && !is_passed_through {
         Ok(())
     } else {
         Err(Refusal::misdirected())

@@ -165,7 +165,7 @@ fn https_precedes(redirect: &Redirect, view: &RouteView<'_>, host: &str) -> bool
         // Without a certificate for this host, browsers would show a warning instead of following
         // the redirect.
         RedirectScope::Scheme => {
-            view.listener.is_some() || view.snapshot.certificates.find(host).is_some()
+            view.listener.is_some() || view.snapshot.ingress_certificates(host).is_some()
         }
         RedirectScope::Anywhere => false,
     }

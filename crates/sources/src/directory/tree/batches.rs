@@ -9,7 +9,7 @@ use portcullis_store::Unreadable;
 
 use super::super::content::MIN_REFUSED_TEXT;
 use super::super::diagnostics::{Capped, file_error};
-use super::super::strays::no_manifests;
+use super::super::strays::{no_certificates, no_manifests};
 use super::super::unit::Unit;
 use super::{Place, Tree, object_ref};
 use crate::{Batch, FileDiagnostics, Health, LastGood};
@@ -128,16 +128,17 @@ impl Tree {
         }
 
         // If nothing at all was found, each root folder without another problem says so.
-        for root in self
-            .roots
-            .paths()
-            .iter()
-            .filter(|root| self.folders.contains(root))
-        {
+        // Mounted folders serve different namespaces, so each is judged alone.
+        for (index, root) in self.roots.paths().iter().enumerate() {
+            if !self.folders.contains(root) {
+                continue;
+            }
             let found = files
                 .entry(root.clone())
                 .or_insert_with(|| self.folders.diagnostics_about(root));
-            if found.is_empty() && self.has_nothing() {
+            if found.is_empty() && self.is_mounted() && self.has_no_object_in(index) {
+                found.push(no_certificates());
+            } else if found.is_empty() && self.has_nothing() {
                 found.push(no_manifests());
             }
         }
@@ -146,6 +147,11 @@ impl Tree {
             .into_iter()
             .filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics))
             .collect()
+    }
+
+    fn has_no_object_in(&self, root: usize) -> bool {
+        let mut units = self.units.iter();
+        self.synced && units.all(|(place, unit)| place.root != root || unit.objects.is_empty())
     }
 
     /// Whether there is neither an object nor a file whose diagnostics explain that.

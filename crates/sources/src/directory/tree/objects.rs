@@ -283,10 +283,7 @@ impl Tree {
         self.keep_silently(place, stamps);
         if let Some(known) = self.units.get_mut(place) {
             let stale = if place.unit.is_pair() {
-                vec![ObjectName::new(
-                    self.namespace.clone(),
-                    place.unit.secret_name(),
-                )]
+                vec![place.unit.secret_in(&self.namespace)]
             } else {
                 secrets(&known.objects)
             };

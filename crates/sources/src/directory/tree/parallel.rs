@@ -46,6 +46,7 @@ impl Tree {
 
     fn is_new_manifest(&self, place: &Arc<Place>) -> bool {
         place.unit.is_manifest()
+            && !self.is_mounted()
             && !self.units.contains_key(place)
             && !self.schedule.is_being_written(&place.unit)
             && self.is_tracked(place)

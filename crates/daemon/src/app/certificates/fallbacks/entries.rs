@@ -70,6 +70,11 @@ pub(super) fn to_binding(
 /// Both times count, because the watch of Secrets or that of Namespaces can lag. A replica that has
 /// seen a Secret return within the grace period stores its hold again, with the new time.
 fn owner(store: &Store, secret: &ObjectName, ingress: Option<&ObjectName>) -> Option<Owner> {
+    // Without an owner there is no entry, so the key of a mounted file never reaches etcd.
+    if secret.is_path() {
+        return None;
+    }
+
     let namespace_created =
         |object: &ObjectName| store.namespace(&object.namespace)?.metadata.created;
 

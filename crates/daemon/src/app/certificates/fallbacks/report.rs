@@ -53,8 +53,9 @@ impl ReportBuilder {
 
         for (secret, cause) in self.lost_chains.iter().take(MAX_REPORTED_CHAINS) {
             let message = format!(
-                "a new replica would serve the chain of Secret {secret} without its intermediate \
-                 certificate ({cause}): provide the whole chain before the next rollout or start"
+                "a new replica would serve the chain of {secret} without its intermediate \
+                 certificate ({cause}): provide the whole chain before the next rollout or start",
+                secret = secret.as_source()
             );
             let object = ObjectRef::new(Kind::Secret, secret);
             diagnostics.push(Diagnostic::new(
@@ -86,8 +87,9 @@ fn lost_holds(all: &BTreeMap<ObjectName, String>) -> Option<Diagnostic> {
     };
 
     let message = format!(
-        "A new replica would not serve the previous certificate of Secret {secret}{others}: \
-         {cause}. Repair the held renewals before the next rollout or start."
+        "A new replica would not serve the previous certificate of {secret}{others}: \
+         {cause}. Repair the held renewals before the next rollout or start.",
+        secret = secret.as_source()
     );
     Some(Diagnostic::general(
         Severity::Error,

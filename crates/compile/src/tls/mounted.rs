@@ -1,0 +1,258 @@
+//! The hosts that get the certificates of `certificate-folders` (ADR 85).
+//!
+//! Unlike a file of the directory source, a mounted file is only bound to names whose namespace is
+//! listed. A wildcard is bound to each such host, so that another namespace cannot displace it by
+//! claiming the wildcard itself.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, ServedCertificate};
+use portcullis_settings::Settings;
+use portcullis_settings::certificate_folders::allows;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::objects::Secret;
+use portcullis_store::routes::RouteSet;
+use portcullis_store::{Changes, Store};
+
+use crate::report::Finding;
+use crate::routing::classes::Classes;
+use crate::routing::host_ingresses::HostIngresses;
+
+/// Decides which mounted files one name of the SNI map may use.
+pub(crate) struct FileAccess<'a> {
+    store: &'a Store,
+    settings: &'a Settings,
+    host: &'a HostPattern,
+    /// The host whose rules get the requests for the name, and the Ingress that owns it.
+    owner: Option<(HostPattern, &'a Arc<RouteSet>)>,
+}
+
+impl<'a> FileAccess<'a> {
+    pub fn of(store: &'a Store, settings: &'a Settings, host: &'a HostPattern) -> Self {
+        let mut owner = None;
+        if !settings.certificate_folders.is_empty() {
+            let classes = Classes::new(store, settings);
+            let patterns = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
+            owner = patterns.into_iter().flatten().find_map(|pattern| {
+                let oldest = HostIngresses::of(store, &classes, settings, &pattern).oldest?;
+                Some((pattern, oldest))
+            });
+        }
+        Self {
+            store,
+            settings,
+            host,
+            owner,
+        }
+    }
+
+    /// The files and issued certificates that the name may use.
+    pub fn files(&self) -> impl Iterator<Item = &'a Arc<Secret>> {
+        files_for(self.store, self.settings, self.host).filter(|file| {
+            file.key_pair()
+                .is_some_and(|pair| self.may_bind(&file.metadata.name, pair))
+        })
+    }
+
+    /// Whether a previous certificate can stay. The host may have a new owner, or the folder a new
+    /// list.
+    pub fn may_keep(&self, binding: &Binding) -> bool {
+        file_of(binding).is_none_or(|file| self.may_bind(file, &binding.certificate.pair))
+    }
+
+    pub fn may_fall_back_to(&self, binding: &Binding) -> bool {
+        file_of(binding).is_none_or(|file| self.is_listed_for(file))
+    }
+
+    fn may_bind(&self, name: &ObjectName, pair: &KeyPair) -> bool {
+        if !name.is_path() {
+            return true;
+        }
+
+        // A name without rules of its own finds a wildcard in the handshake.
+        let has_rules = self
+            .owner
+            .as_ref()
+            .is_some_and(|(pattern, _)| pattern == self.host);
+        self.is_listed_for(name) && (has_rules || pair.names.contains(self.host))
+    }
+
+    fn is_listed_for(&self, file: &ObjectName) -> bool {
+        let folders = &self.settings.certificate_folders;
+        self.owner
+            .as_ref()
+            .is_some_and(|(_, set)| allows(folders, file, &set.name().namespace))
+    }
+
+    /// Reports that only files for other namespaces cover the name.
+    pub fn denial(&self) -> Option<Diagnostic> {
+        let (pattern, set) = self.owner.as_ref()?;
+        // A host that has left the store is not compiled again, so it would keep the diagnostic.
+        if pattern != self.host && self.store.pem_pairs_of(self.host).next().is_none() {
+            return None;
+        }
+
+        let namespace = &set.name().namespace;
+        let folder = denied_folder(self.store, self.settings, self.host, namespace)?;
+        let mut diagnostic = not_allowed(folder, namespace, pattern).at(set.object(), "spec.tls");
+        if set.tls.is_empty() {
+            diagnostic.severity = Severity::Info;
+        }
+        Some(diagnostic)
+    }
+}
+
+/// The mounted file that a certificate is from.
+pub(crate) fn file_of(binding: &Binding) -> Option<&ObjectName> {
+    binding
+        .certificate
+        .secret
+        .as_ref()
+        .filter(|name| name.is_path())
+}
+
+/// The files and issued certificates with the name `host`, and the mounted files with its wildcard.
+pub(crate) fn files_for<'a>(
+    store: &'a Store,
+    settings: &Settings,
+    host: &HostPattern,
+) -> impl Iterator<Item = &'a Arc<Secret>> + use<'a> {
+    let mut files: Vec<_> = store.pem_pairs_of(host).collect();
+    if !settings.certificate_folders.is_empty()
+        && let Some(wildcard) = host.wildcard()
+    {
+        files.extend(
+            store
+                .pem_pairs_of(&wildcard)
+                .filter(|file| file.metadata.name.is_path()),
+        );
+    }
+    files.into_iter()
+}
+
+/// Reports that only files for other namespaces cover the host of a listener or of its route.
+pub(crate) fn denial(
+    store: &Store,
+    settings: &Settings,
+    host: &HostPattern,
+    namespace: &str,
+) -> Option<Finding> {
+    let folder = denied_folder(store, settings, host, namespace)?;
+    Some(not_allowed(folder, namespace, host))
+}
+
+fn denied_folder<'a>(
+    store: &Store,
+    settings: &'a Settings,
+    host: &HostPattern,
+    namespace: &str,
+) -> Option<&'a Path> {
+    let folders = &settings.certificate_folders;
+    let mut denied = None;
+    for file in files_for(store, settings, host) {
+        let name = &file.metadata.name;
+        if !name.is_path() || allows(folders, name, namespace) {
+            return None;
+        }
+        denied = Some(Path::new(&*name.name));
+    }
+
+    let file = denied?;
+    folders
+        .iter()
+        .map(|folder| &*folder.path)
+        .find(|folder| file.starts_with(folder))
+}
+
+fn not_allowed(folder: &Path, namespace: &str, host: &HostPattern) -> Finding {
+    let message = format!(
+        "namespace {namespace} may not use the certificates in {} for the host {host}: name a \
+         Secret, or ask the operator to list the namespace in certificate-folders",
+        folder.display()
+    );
+    Finding::warning(Reason::CertificateNotAllowed, message)
+}
+
+/// Whether `host` can be served from `secret`: by the Ingresses of `namespace`, or without one, by
+/// everything that gets its handshakes.
+pub(crate) fn is_usable(
+    snapshot: &Snapshot,
+    host: &HostPattern,
+    namespace: Option<&str>,
+    secret: &ObjectName,
+    pair: &Arc<KeyPair>,
+) -> bool {
+    if !secret.is_path() {
+        return true;
+    }
+    if let Some(namespace) = namespace {
+        return allows(&snapshot.settings.certificate_folders, secret, namespace);
+    }
+
+    let certificate = &ServedCertificate::new(pair.clone(), Some(secret.clone()));
+    let name = host.to_string();
+    let mut verdicts = Vec::new();
+    for (site, _) in snapshot.gateways.0.iter().filter(|(_, site)| site.is_tls) {
+        if let Some(listener) = snapshot.listener(*site, Some(&name))
+            && listener.uses_default_certificate
+        {
+            let rules = listener.serving(Some(&name)).next();
+            // A wider listener without a route for the name has no need for a certificate.
+            let may_use = snapshot.may_use(certificate, Some(listener), rules);
+            if may_use || rules.is_some() {
+                verdicts.push(may_use);
+            }
+        }
+    }
+    if snapshot.listener(SiteKey::Https, Some(&name)).is_none()
+        && let Some(rules) = snapshot.hosts.find(&name)
+    {
+        verdicts.push(snapshot.may_use(certificate, None, Some(rules)));
+    }
+    !verdicts.is_empty() && !verdicts.contains(&false)
+}
+
+pub(crate) fn has_changed_files(changes: &Changes) -> bool {
+    changes.secrets.iter().any(ObjectName::is_path)
+}
+
+/// Whether a certificate for `host` or its wildcard has changed.
+pub(crate) fn is_affected(changes: &Changes, host: &HostPattern) -> bool {
+    changes.certificates.contains(host)
+        || host
+            .wildcard()
+            .is_some_and(|wildcard| changes.certificates.contains(&wildcard))
+}
+
+/// The names that depend on a changed wildcard file, or on the owner of a changed wider host.
+pub(crate) fn dependent_hosts(
+    store: &Store,
+    changes: &Changes,
+    previous: &Snapshot,
+) -> Vec<HostPattern> {
+    let mut hosts = Vec::new();
+    if previous.settings.certificate_folders.is_empty() {
+        return hosts;
+    }
+
+    let is_wide = |host: &HostPattern| !matches!(host, HostPattern::Exact(_));
+    if has_changed_files(changes) && changes.certificates.iter().any(is_wide) {
+        let all = store.hosts().into_iter();
+        hosts.extend(all.filter(|host| is_affected(changes, host)));
+    }
+
+    if changes.hosts.iter().any(is_wide) {
+        let names = store
+            .pem_hosts()
+            .cloned()
+            .chain(previous.certificates.patterns());
+        hosts.extend(names.filter(|name| previous.hosts.get(name).is_none()));
+    }
+    hosts
+}

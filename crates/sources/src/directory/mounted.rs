@@ -1,0 +1,55 @@
+//! Folders that provide only certificates, beside the objects of a cluster (ADR 85).
+
+use std::path::PathBuf;
+
+use tokio::sync::mpsc::{self, Sender};
+use tokio::sync::oneshot;
+
+use super::Directory;
+use crate::Batch;
+
+/// Watches the certificates in `roots`, and runs `cluster` once they have all been sent.
+///
+/// Because of that order, the cluster's `synced` also stands for the folders.
+pub async fn run_with(
+    roots: Vec<PathBuf>,
+    batches: Sender<Batch>,
+    cluster: impl Future<Output = ()>,
+) {
+    if roots.is_empty() {
+        return cluster.await;
+    }
+
+    let folders = Directory {
+        roots,
+        pem_namespace: String::new(),
+    };
+    let (sender, of_folders) = mpsc::channel(1);
+    let (listed, is_listed) = oneshot::channel();
+    tokio::join!(
+        folders.run(Vec::new(), None, sender),
+        forward(of_folders, batches, listed),
+        async {
+            if is_listed.await.is_ok() {
+                cluster.await;
+            }
+        },
+    );
+}
+
+/// Passes batches on without the state of their source. A missing folder still has its diagnostic.
+async fn forward(mut from: mpsc::Receiver<Batch>, to: Sender<Batch>, listed: oneshot::Sender<()>) {
+    let mut listed = Some(listed);
+    while let Some(mut batch) = from.recv().await {
+        let is_synced = std::mem::take(&mut batch.synced);
+        batch.health = None;
+        batch.outdated = None;
+        if to.send(batch).await.is_err() {
+            return;
+        }
+
+        if is_synced && let Some(listed) = listed.take() {
+            let _ = listed.send(());
+        }
+    }
+}
