@@ -24,7 +24,7 @@ const PINS: [(&str, &str, &str); 16] = [
         "e2e/tools/pebble/go.mod",
         "letsencrypt/pebble/v2 v",
     ),
-    ("Lexicon", "e2e/tools/lexicon/build.sh", "dns-lexicon=="),
+    ("Lexicon", "e2e/tools/lexicon/build.sh", "dns-lexicon~="),
     ("Vault", "e2e/tools/vault/build.sh", "vault="),
     (
         "oauth2-proxy",
