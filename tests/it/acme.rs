@@ -1,10 +1,14 @@
 //! ACME against Pebble, and against a CA that fails on request.
 
+mod answers;
 mod clock;
+mod dns_hook;
+mod handover;
 mod names;
 mod other_cas;
 pub mod scripted_ca;
 mod vault;
+mod wildcards;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

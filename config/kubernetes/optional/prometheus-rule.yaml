@@ -49,6 +49,20 @@ spec:
       annotations:
         summary: "A new pod would not serve the {{ $labels.fallback }} certificate of Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }}"
         description: "Repair the Secret before the next rollout. Run `portcullis problems`."
+    - alert: PortcullisCertificateNotIssued
+      expr: max(portcullis_issuance_names{state=~"failed|limited|impossible"}) > 0
+      for: 30m
+      labels: { severity: warning }
+      annotations:
+        summary: "ACME or the local CA does not issue a certificate that is due"
+        description: "Run `portcullis problems`, and `portcullis certs NAME` for one name."
+    - alert: PortcullisAcmeAskFails
+      expr: sum by (result) (increase(portcullis_acme_asks_total{result=~"failed|limited"}[10m])) > 0
+      for: 15m
+      labels: { severity: warning }
+      annotations:
+        summary: "New customer domains get no certificate ({{ $labels.result }})"
+        description: "Check the service at acme-ask-url, acme-ask-limit and acme-ask-rate. Run `portcullis problems`."
     - alert: PortcullisCertificateRejected
       # Expired and revoked certificates have their own alerts.
       expr: |

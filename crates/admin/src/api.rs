@@ -8,6 +8,7 @@ mod charts;
 pub mod expiry;
 pub mod explain;
 pub mod host;
+pub mod issuance;
 pub mod overview;
 pub mod policies;
 pub mod ports;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::object::ObjectName;
 use portcullis_settings::ChangeCounts;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use portcullis_telemetry::version;
@@ -68,6 +70,22 @@ pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
 /// `/api/v1/policies`.
 pub fn policies(state: &AdminState) -> String {
     to_json(&PoliciesResponse::of(state))
+}
+
+/// `/api/v1/grants`.
+pub fn grants(state: &AdminState) -> String {
+    #[derive(Serialize)]
+    struct Answer<'a> {
+        account: Option<&'a ObjectName>,
+        missing: Vec<&'a ObjectName>,
+        referenced: Vec<&'a ObjectName>,
+    }
+    let view = state.view();
+    to_json(&Answer {
+        account: view.grants.account.as_ref(),
+        missing: view.grants.missing().collect(),
+        referenced: view.grants.referenced.iter().collect(),
+    })
 }
 
 /// `/api/v1/diagnostics`.

@@ -12,6 +12,7 @@ mod api;
 mod fixtures;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+pub mod issuance;
 pub mod metrics;
 pub mod monitor;
 mod page;

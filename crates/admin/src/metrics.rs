@@ -73,6 +73,7 @@ pub fn render(
     write_policies(&mut out, &snapshot, state);
     certificates::write(&mut out, &snapshot, now);
     certificate_risks::write(&mut out, &view, &state.monitor);
+    write_issuance(&mut out, state);
     write_configuration(&mut out, &snapshot, &view);
     write_sources(&mut out, &view);
     write_diagnostics(&mut out, &view);
@@ -95,6 +96,23 @@ pub fn render(
         let _ = prometheus_client::encoding::prometheus_text::encode(&mut text, registry);
     }
     text
+}
+
+fn write_issuance(out: &mut Exposition, state: &AdminState) {
+    let issuance = state.monitor.configuration().issuance.clone();
+    let counts = issuance
+        .map(|issuance| issuance.counts())
+        .unwrap_or_default();
+    for (family, values) in [
+        (&family::ISSUANCE_NAMES, counts.names),
+        (&family::ACME_ORDERS, counts.orders),
+        (&family::ACME_ASKS, counts.asks),
+    ] {
+        let mut family = out.family(family);
+        for (label, value) in values {
+            family.add(&[label], value);
+        }
+    }
 }
 
 fn write_shared_limits(out: &mut Exposition, status: &SharingStatus) {

@@ -48,7 +48,7 @@ type Answer = Response<Body>;
 /// The last argument is the current time.
 type Render = fn(&AdminState, &Query, Timestamp) -> Result<String, Rejection>;
 
-pub(super) const API: [(&str, Render); 13] = [
+pub(super) const API: [(&str, Render); 15] = [
     ("/api/v1/overview", |state, _, now| {
         Ok(overview::overview(state, now))
     }),
@@ -57,6 +57,7 @@ pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/ports", ports::ports),
     ("/api/v1/problems", problems::problems),
     ("/api/v1/explain", explain::explain),
+    ("/api/v1/issuance", api::issuance::issuance),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
     ("/api/v1/status", |state, _, now| {
@@ -69,6 +70,7 @@ pub(super) const API: [(&str, Render); 13] = [
         Ok(routes::hosts(state, query))
     }),
     ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
+    ("/api/v1/grants", |state, _, _| Ok(api::grants(state))),
     ("/api/v1/diagnostics", |state, _, _| {
         Ok(api::diagnostics(state))
     }),

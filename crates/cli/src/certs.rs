@@ -13,8 +13,9 @@ use portcullis_certs::lifetime::warning_period;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::admin::encoded;
 use super::cluster::comparison::Aspect;
-use super::fields::list;
+use super::fields::{list, string};
 use super::output::{Colors, Text, Tone, colors};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
@@ -25,6 +26,9 @@ use super::table::{Cell, Table};
 pub struct CertsArgs {
     #[command(subcommand)]
     command: Option<Command>,
+    /// Show which certificate this name has, or why it has none; exits with 1 if it has none
+    #[arg(conflicts_with_all = ["ocsp", "revocation", "expiry"])]
+    name: Option<String>,
     /// Show the state of the OCSP staple of each certificate
     #[arg(long)]
     pub ocsp: bool,
@@ -107,6 +111,16 @@ impl CertsArgs {
             None => {}
         }
 
+        if let Some(name) = &self.name {
+            let report = Report {
+                path: &format!("/api/v1/issuance?name={}", encoded(name)),
+                aspect: Aspect::Issuance,
+                table: &|answer| issuance(name, answer),
+                fails: |answer| answer["served"] != true,
+            };
+            return self.target.print(&report, WatchArgs::default());
+        }
+
         let table = &|answer: &Value| self.render(answer);
         let report = Report {
             path: "/api/v1/certificates",
@@ -143,6 +157,12 @@ impl CertsArgs {
         }
         text
     }
+}
+
+fn issuance(name: &str, answer: &Value) -> Text {
+    let mut table = Table::new(["NAME", "STATE", "CERTIFICATE"]);
+    table.add([name, string(answer, "state"), string(answer, "message")].map(Cell::from));
+    table.render(colors())
 }
 
 fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {

@@ -194,7 +194,7 @@ impl Control {
                     }
                 }
                 () = self.certificates.renewal_timer.tick() => {
-                    if self.certificates.issuers.renew_local(now()) {
+                    if self.certificates.issuers.follow_clock(now()) {
                         self.publish();
                     }
                 }

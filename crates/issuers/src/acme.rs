@@ -18,6 +18,7 @@
 //! an order, and `order` runs it.
 
 mod accounts;
+mod activity;
 mod ask;
 mod certificate;
 mod chain;
@@ -46,8 +47,10 @@ mod testing;
 mod yaml;
 
 pub use accounts::is_enabled;
+pub use activity::{Activity, AskResult};
 pub use challenge::Solver;
 pub use forced::renew;
+pub use planner::CustomerOrder;
 pub use renewal::default_renewal;
 pub use storage::Storage;
 pub use subject::{Request, Subject, Wanted};

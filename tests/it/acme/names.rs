@@ -24,7 +24,7 @@ pub fn knot(records: &str) -> Knot {
     Knot::start(&required::program("knotd", "knot"), records)
 }
 
-fn with_dns(setup: Setup, knot: &Knot, mut providers: Value) -> Gateway {
+pub fn with_dns(setup: Setup, knot: &Knot, mut providers: Value) -> Gateway {
     for provider in providers.as_array_mut().unwrap() {
         (provider["resolvers"], provider["name-servers"]) =
             (json!([knot.address]), json!([knot.address]));
@@ -35,7 +35,7 @@ fn with_dns(setup: Setup, knot: &Knot, mut providers: Value) -> Gateway {
         .start()
 }
 
-fn renew(gateway: &Gateway, arguments: &str) -> Output {
+pub fn renew(gateway: &Gateway, arguments: &str) -> Output {
     let mut command = portcullis();
     command
         .args(["certs", "renew", "--state-dir"])
@@ -50,7 +50,7 @@ fn assert_fails(output: &Output, text: &str) {
     );
 }
 
-fn answering(status: impl Fn(&str) -> u16 + Send + Sync + 'static) -> Backend {
+pub fn answering(status: impl Fn(&str) -> u16 + Send + Sync + 'static) -> Backend {
     Backend::on_request(move |request, wire| {
         let _ = wire.send(format!(
             "HTTP/1.1 {} -\r\nContent-Length: 0\r\n\r\n",

@@ -22,6 +22,10 @@ tests:
   - { series: 'nginx_ingress_controller_leader_election_status{pod="q"}', values: 0x12 1x420 }
   - { series: 'portcullis_diagnostics{severity="warning",reason="A"}', values: 5x420 }
   - { series: 'portcullis_diagnostics{severity="error",reason="B"}', values: 1x20 stale }
+  - { series: 'portcullis_issuance_names{state="failed"}', values: 1x25 stale }
+  - { series: 'portcullis_issuance_names{state="covered"}', values: 9x420 }
+  - { series: 'portcullis_acme_asks_total{result="refused"}', values: 0+9x420 }
+  - { series: 'portcullis_acme_asks_total{result="failed"}', values: 0x20 1x400 }
   # Counters that rose before the test, and are reset by a restart.
   - { series: portcullis_must_staple_unstapled_total, values: 3x100 0x320 }
   - { series: portcullis_panics_total, values: 3x100 0x320 }
@@ -65,6 +69,8 @@ tests:
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="e",verdict="revocation_announced"}', values: 1x60 }
   - { series: 'portcullis_certificate_replacement_needed{namespace="shop",secret_name="f",verdict="renewal_overdue"}', values: 1x60 }
   - { series: 'portcullis_certificate_held{namespace="shop",secret_name="g",reason="StagingCertificate"}', values: 1x60 }
+  - { series: 'portcullis_issuance_names{state="failed"}', values: 1x60 }
+  - { series: 'portcullis_acme_asks_total{result="failed"}', values: 0+1x60 }
   - { series: 'portcullis_certificate_not_kept{namespace="shop",secret_name="g",fallback="held"}', values: 1x60 }
   - { series: 'portcullis_certificate_rejected{namespace="shop",secret_name="h",reason="StagingCertificate"}', values: 1x60 }
   - { series: 'portcullis_certificate_rejected{namespace="shop",secret_name="b",reason="CertificateExpired"}', values: 1x60 }
@@ -100,6 +106,16 @@ tests:
     exp_alerts:
     - exp_labels: { severity: critical, namespace: shop, secret_name: g, fallback: held }
       exp_annotations: { summary: "A new pod would not serve the held certificate of Secret shop/g" }
+  - alertname: PortcullisCertificateNotIssued
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning }
+      exp_annotations: { summary: "ACME or the local CA does not issue a certificate that is due" }
+  - alertname: PortcullisAcmeAskFails
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, result: failed }
+      exp_annotations: { summary: "New customer domains get no certificate (failed)" }
   - alertname: PortcullisCertificateRejected
     eval_time: 1h
     exp_alerts:

@@ -154,6 +154,12 @@ families! {
         "1 for each served certificate that a new replica would not serve. `fallback` is held, completed or deleted.";
     REJECTED: Gauge "portcullis_certificate_rejected" ["namespace", "secret_name", "reason"]
         "1 for each Secret because of which clients get no certificate that they accept.";
+    ISSUANCE_NAMES: Gauge "portcullis_issuance_names" ["state"]
+        "Names that request a certificate from ACME or the local CA: issued, covered, never_asked, waiting, failed, limited or impossible.";
+    ACME_ORDERS: Counter "portcullis_acme_orders_total" ["result"]
+        "Attempts to order a certificate: issued, failed, limited by the CA, or unavailable if the CA or the storage is.";
+    ACME_ASKS: Counter "portcullis_acme_asks_total" ["result"]
+        "Requests to `acme-ask-url`: approved, refused, failed, or limited if there is no room for an approved name.";
     EXPIRY: Gauge "portcullis_expiry_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]
         "Expiry of each served chain, CA certificate, CRL and client certificate, in Unix seconds.";
     EXPIRY_WARNING: Gauge "portcullis_expiry_warning_time_seconds" ["kind", "namespace", "name", "subject", "issuer"]

@@ -3,6 +3,7 @@
 mod backends;
 pub mod certificates;
 pub mod clock;
+mod issuance;
 mod limits;
 mod names;
 pub mod policies;
@@ -165,7 +166,13 @@ impl<'a> Checks<'a> {
         }
 
         let auth = host.client_auth.as_ref()?;
-        let error = self.client_ca_error(host, route);
+        let mut error = self.first_error(host, route, is_about_client_ca);
+        if error.is_none() && auth.check().is_none() {
+            // On a listener, this reason does not say what the Secret is for.
+            error = self.first_error(host, route, |found| {
+                found.reason == Reason::SecretNotGranted
+            });
+        }
         let state = match (auth.check(), error) {
             (None, _) => State::Fails,
             // Client certificates can still be verified in spite of the error.
@@ -183,8 +190,13 @@ impl<'a> Checks<'a> {
         Some(Problem { state, ..problem })
     }
 
-    /// The first error about the CA for client certificates, on the host, route or a listener.
-    fn client_ca_error(&self, host: &ServedHost, route: &ServedRoute) -> Option<&'a Diagnostic> {
+    /// The first relevant error on the host, route or a listener.
+    fn first_error(
+        &self,
+        host: &ServedHost,
+        route: &ServedRoute,
+        is_relevant: fn(&Diagnostic) -> bool,
+    ) -> Option<&'a Diagnostic> {
         let configuration = self.configuration;
         let listeners = host
             .tls_listeners
@@ -198,7 +210,7 @@ impl<'a> Checks<'a> {
             .iter()
             .chain(configuration.about(&route.owner()))
             .chain(of_listeners);
-        all.find(|diagnostic| is_error(diagnostic) && is_about_client_ca(diagnostic))
+        all.find(|diagnostic| is_error(diagnostic) && is_relevant(diagnostic))
     }
 
     /// The problem of a route that was closed because of an error in its configuration.
@@ -268,6 +280,7 @@ impl<'a> Checks<'a> {
             object: Some(object),
             since: self.now,
         }
+        .with_grant_as_repair()
     }
 }
 

@@ -14,6 +14,7 @@ use portcullis_proxy::limit_sharing::SharingStatus;
 use portcullis_snapshot::Snapshot;
 
 use super::inventory::Inventory;
+use crate::issuance::Issuance;
 
 const MAX_SEARCHED: usize = 200;
 
@@ -28,8 +29,9 @@ pub struct Configuration {
     pub is_served: bool,
     /// The message of `ClockWrong`, if there is that diagnostic.
     pub wrong_clock: Option<String>,
-    /// This field and the next two are live state: unlike the rest, their content changes.
+    /// This field and the next three are live state: unlike the rest, their content changes.
     pub last_addresses: Option<Arc<LastAddresses>>,
+    pub issuance: Option<Arc<dyn Issuance>>,
     pub providers: Option<Arc<Providers>>,
     pub limit_sharing: Option<Arc<SharingStatus>>,
 }
@@ -49,6 +51,7 @@ impl Configuration {
             is_served: true,
             wrong_clock: None,
             last_addresses: None,
+            issuance: None,
             providers: None,
             limit_sharing: None,
         }

@@ -16,7 +16,7 @@ export class Rejection extends Error {}
 export async function read(path, query = {}) {
   const response = await fetch(`api/v1/${path}${queryString(query)}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   if (response.ok) return response.json();
-  if ([400, 404].includes(response.status) || (path === "explain" && response.status === 503))
+  if ([400, 404].includes(response.status) || (["explain", "issuance"].includes(path) && response.status === 503))
     throw new Rejection(await response.text());
   throw new Error(`status ${response.status}`);
 }

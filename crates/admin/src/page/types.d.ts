@@ -240,6 +240,7 @@ interface Answers {
   host: Host;
   problems: { problems: Problem[]; diagnostics: Diagnostic[]; more: number; not_ready_because: string | null };
   explain: Explanation;
+  issuance: { served: boolean; state: string; message: string };
   changes: { changes: Change[] };
   expiry: { weeks: number[]; weeks_soon: number[]; rows: number; certificates: Certificate[]; others: Expiring[] };
   status: Status;

@@ -23,7 +23,8 @@ use crate::tickets::secret_name;
 
 /// Have a running gateway order a new ACME certificate for a host
 ///
-/// The order starts at once, also after earlier failures, unless the CA has requested a pause.
+/// The order starts at once, also after earlier failures or beside another certificate, unless the
+/// CA has requested a pause.
 /// Exits with 1 if it fails or does not end in time; the gateway then keeps trying.
 #[derive(Args, Clone, Debug)]
 pub struct RenewArgs {
@@ -79,7 +80,10 @@ impl RenewArgs {
         let api = if settings.acme_secret.is_some() {
             Some(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
         } else {
-            check_owner(&state_files::folder(settings.state_dir.as_deref())?.join("acme"))?;
+            let state = state_files::folder(settings.state_dir.as_deref())?;
+            // The folder of ACME exists only from the first order on.
+            let acme = state.join("acme");
+            check_owner(if acme.exists() { &acme } else { &state })?;
             None
         };
         let storage = Storage::new(&settings, api.as_ref())?;
@@ -95,7 +99,7 @@ impl RenewArgs {
             None if self.timeout == 0 => outln!("Requested a new certificate for {}", self.host),
             None => bail!(
                 "no order ended within {} s, and the request stays: check that a gateway serves \
-                 the host, and see portcullis problems",
+                 the host with this --state-dir or --acme-secret, and see portcullis problems",
                 self.timeout
             ),
         }

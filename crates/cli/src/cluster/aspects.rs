@@ -14,6 +14,7 @@ use crate::output::counted;
 pub enum Aspect {
     Certificates,
     Hosts,
+    Issuance,
     Routes,
     Problems,
     Status,
@@ -40,6 +41,7 @@ impl Aspect {
         match self {
             Self::Certificates => certificate_facts(answer, facts),
             Self::Hosts => host_facts(answer, facts),
+            Self::Issuance => add(facts, "served", answer["served"].to_string()),
             Self::Routes => route_facts(answer, facts),
             Self::Problems => problem_facts(answer, facts),
             Self::Status => status_facts(answer, facts),
@@ -52,7 +54,9 @@ impl Aspect {
         match self {
             Self::Problems => merge_problems(answer, other),
             Self::Hosts => merge_traffic(answer, other),
-            Self::Certificates | Self::Routes | Self::Status | Self::Steps => {}
+            // Only the replica that got the handshake has asked.
+            Self::Issuance if answer["state"] == "never_asked" => answer.clone_from(other),
+            Self::Certificates | Self::Issuance | Self::Routes | Self::Status | Self::Steps => {}
         }
     }
 }

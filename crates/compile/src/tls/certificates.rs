@@ -42,6 +42,9 @@ pub(crate) use predecessors::Predecessors;
 pub use preview::preview;
 pub(crate) use validity::{date, validity_at};
 
+use super::issued::{handover_time, issued_secret};
+use super::mounted::{self, FileAccess};
+
 /// The certificates that were selected for a host or for a reference of a listener.
 #[derive(Debug, Default)]
 pub struct Outcome {
@@ -142,11 +145,19 @@ fn select(
     // expired one.
     if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         bindings.extend(pem_pairs(host, &mut resolver));
+    } else if winner.is_some_and(|winner| hands_over(winner, sets, host, &mut resolver)) {
+        bindings.splice(..0, pem_pairs(host, &mut resolver));
     }
 
     // Nothing provides a certificate any more, but the host may still need its previous one.
     if bindings.is_empty() {
-        bindings = leftovers::keep(&mut resolver, host, winner.map(|winner| winner.set), served);
+        let by_wildcard = || {
+            sets.iter()
+                .copied()
+                .find(|set| requests_wildcard(set, host))
+        };
+        let requester = winner.map(|winner| winner.set).or_else(by_wildcard);
+        bindings = leftovers::keep(&mut resolver, host, requester, served);
     }
     if bindings.is_empty() && winner.is_none() {
         report_unmatched(&offers, host, &mut resolver.diagnostics);
@@ -163,6 +174,40 @@ fn select(
         recheck_at: resolver.recheck_at,
     };
     (outcome, alternatives)
+}
+
+/// Whether `set` lists the wildcard of `host` without a Secret.
+fn requests_wildcard(set: &RouteSet, host: &HostPattern) -> bool {
+    host.wildcard()
+        .is_some_and(|wildcard| set.requests_certificate(&wildcard))
+}
+
+/// Whether the Secrets of `winner` are about to expire, and their namespace has requested and
+/// received an issued certificate. A switch at the expiry would be too late for some clients.
+fn hands_over(
+    winner: &Offer<'_>,
+    sets: &[&Arc<RouteSet>],
+    host: &HostPattern,
+    resolver: &mut ClaimResolver<'_>,
+) -> bool {
+    let is_requested = sets.iter().any(|set| {
+        set.owner.shares_namespace_with(&winner.set.owner) && set.requests_certificate(host)
+    });
+    if !is_requested || resolver.gate.store.secret(&issued_secret(host)).is_none() {
+        return false;
+    }
+
+    let times = winner
+        .bindings
+        .iter()
+        .map(|binding| handover_time(&binding.certificate.pair));
+    match times.max() {
+        Some(at) if at > resolver.gate.now => {
+            resolver.recheck(at);
+            false
+        }
+        _ => true,
+    }
 }
 
 fn alternatives(
@@ -272,7 +317,8 @@ fn offer_of<'a>(
         .iter()
         .flat_map(|claim| resolver.resolve(claim))
         .collect();
-    let mut unmatched = explicit.is_empty() && !set.requests_certificate(host);
+    let mut unmatched =
+        explicit.is_empty() && !set.requests_certificate(host) && !requests_wildcard(set, host);
 
     if !wants_default && !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         let candidates = entries.candidates(resolver.gate.store, set, host, resolver.previous);
@@ -460,11 +506,9 @@ pub fn rank(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
 /// PEM files with this host among their DNS names, by [`rank`] and then by name. Some ACME clients
 /// write each renewal to new files.
 fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Binding> {
-    let present = resolver
-        .gate
-        .store
-        .pem_pairs_of(host)
-        .map(|secret| secret.metadata.name.clone());
+    let gate = resolver.gate;
+    let access = FileAccess::of(gate.store, gate.settings, host);
+    let present = access.files().map(|secret| secret.metadata.name.clone());
     // Deleted and unreadable files are no longer in the index.
     let before = resolver.previous_pem_pairs();
     let secrets: BTreeSet<_> = present.chain(before).collect();
@@ -480,6 +524,22 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
         if resolver.applies(&claim, is_intended) {
             bindings.extend(resolver.resolve(&claim));
         }
+    }
+
+    // As in a handshake, a mounted wildcard gives way to a certificate for the exact name.
+    let is_exact = |binding: &Binding| {
+        mounted::file_of(binding).is_none() || binding.certificate.pair.names.contains(host)
+    };
+    let is_lasting = |binding: &Binding| {
+        gate.is_good(binding)
+            && gate.rejection(binding).is_none()
+            && binding.missing_since.is_none()
+    };
+    if bindings
+        .iter()
+        .any(|binding| is_exact(binding) && is_lasting(binding))
+    {
+        bindings.retain(is_exact);
     }
 
     bindings.sort_by_key(|binding| rank(binding, resolver.gate.now));

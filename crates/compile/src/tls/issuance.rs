@@ -1,6 +1,8 @@
 //! Selection of the hosts that get a certificate from ACME or the local CA.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
@@ -9,8 +11,11 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_store::Store;
+use portcullis_store::routes::TlsSecret;
 
 use super::host_certificates::Providers;
+use super::issued::{handover_time, issued_secret};
+use super::mounted;
 use crate::Compiled;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
@@ -20,38 +25,77 @@ use crate::routing::host_ingresses::HostIngresses;
 pub struct Requester {
     pub object: ObjectRef,
     pub field: String,
-    /// The other times at which a certificate covers the host. The clock may be wrong.
+    /// The periods in which another certificate makes an issued one unnecessary.
     pub covered: Vec<Range<Timestamp>>,
 }
 
-/// Name of the Secret that represents an issued certificate. It has no namespace, so no object can
-/// refer to it.
-pub fn issued_secret(host: &HostPattern) -> ObjectName {
-    ObjectName::new("", format!("issued:{host}"))
+/// The Ingresses that list each wildcard in `spec.tls` without `secretName`, and have no rule for
+/// it. The store finds Ingresses only by the hosts that they route.
+#[derive(Default)]
+pub struct ListedWildcards {
+    by_wildcard: BTreeMap<HostPattern, BTreeSet<ObjectName>>,
+    by_ingress: BTreeMap<ObjectName, Vec<HostPattern>>,
+}
+
+impl ListedWildcards {
+    /// Reads `ingress` again. Returns the wildcards that it lists, or has listed before.
+    pub fn update(&mut self, store: &Store, ingress: &ObjectName) -> Vec<HostPattern> {
+        let mut affected = self.by_ingress.remove(ingress).unwrap_or_default();
+        for wildcard in &affected {
+            if let Some(ingresses) = self.by_wildcard.get_mut(wildcard) {
+                ingresses.remove(ingress);
+                if ingresses.is_empty() {
+                    self.by_wildcard.remove(wildcard);
+                }
+            }
+        }
+
+        let Some(set) = store.routes_of(ingress) else {
+            return affected;
+        };
+        let entries = set
+            .tls
+            .iter()
+            .filter(|entry| entry.secret == TlsSecret::Default);
+        for host in entries.flat_map(|entry| entry.hosts.iter()) {
+            if matches!(host, HostPattern::Wildcard(_)) && !set.has_host(host) {
+                self.by_wildcard
+                    .entry(host.clone())
+                    .or_default()
+                    .insert(ingress.clone());
+                self.by_ingress
+                    .entry(ingress.clone())
+                    .or_default()
+                    .push(host.clone());
+                affected.push(host.clone());
+            }
+        }
+        affected
+    }
 }
 
 impl Compiled {
-    /// The objects that have no certificate for `host`, except an issued one. Ingresses come first,
-    /// and among them those of the owner.
+    /// The objects that name no certificate for `host`. Ingresses come first, and among them those
+    /// of the owner.
     pub fn certificate_requesters(
         &self,
         store: &Store,
+        wildcards: &ListedWildcards,
         host: &HostPattern,
-        now: Timestamp,
     ) -> Vec<Requester> {
-        let mut requesters = self.requesting_ingresses(store, host, now);
-        let of_gateways = self.routing.gateways.certificate_requesters(host);
-        if !of_gateways.is_empty() && !self.has_certificate(store, host, None, now) {
-            requesters.extend(of_gateways.into_iter().map(|(object, field)| Requester {
+        let mut requesters = self.requesting_ingresses(store, wildcards, host);
+        for (object, field) in self.routing.gateways.certificate_requesters(host) {
+            let covered = self.common_coverage(store, host);
+            requesters.push(Requester {
                 object,
                 field,
-                covered: self.coverage(store, host, None),
-            }));
+                covered,
+            });
         }
         requesters
     }
 
-    /// All hosts that can have requesters; some more than once.
+    /// All routed hosts that can have requesters; some more than once.
     pub fn requestable_hosts(&self) -> impl Iterator<Item = HostPattern> {
         self.snapshot
             .hosts
@@ -59,62 +103,50 @@ impl Compiled {
             .chain(self.routing.gateways.requestable_hosts().cloned())
     }
 
-    /// The Ingresses that list `host` in a `tls` entry without `secretName`, unless its owner has a
-    /// certificate for it.
+    /// The Ingresses that list `host` in a `tls` entry without `secretName`.
     fn requesting_ingresses(
         &self,
         store: &Store,
+        wildcards: &ListedWildcards,
         host: &HostPattern,
-        now: Timestamp,
     ) -> Vec<Requester> {
-        let snapshot = &self.snapshot;
         let settings = &self.snapshot.settings;
-        if snapshot
-            .hosts
-            .get(host)
-            .is_none_or(|rules| rules.passthrough.is_some())
-        {
-            return Vec::new();
-        }
-
-        let ingresses = HostIngresses::of(store, &Classes::new(store, settings), settings, host);
+        let classes = Classes::new(store, settings);
+        let ingresses = HostIngresses::of(store, &classes, settings, host);
         let owner = ingresses.oldest.map(|set| &*set.name().namespace);
-        if self.has_certificate(store, host, owner, now) {
-            return Vec::new();
-        }
 
-        let sets = Providers::of(&ingresses)
-            .all()
-            .into_iter()
-            .filter(|set| set.requests_certificate(host));
-        sets.map(|set| Requester {
+        let mut sets = match self.snapshot.hosts.get(host) {
+            Some(rules) if rules.passthrough.is_none() => Providers::of(&ingresses).all(),
+            _ => Vec::new(),
+        };
+        sets.retain(|set| set.requests_certificate(host));
+
+        let listing = wildcards.by_wildcard.get(host).into_iter().flatten();
+        let listing = listing.filter_map(|ingress| store.routes_of(ingress));
+        sets.extend(listing.filter(|set| classes.serves_as_main(set)));
+
+        let requesters = sets.into_iter().map(|set| Requester {
             object: set.object(),
             field: "spec.tls".into(),
-            covered: self.coverage(store, host, owner),
-        })
-        .collect()
+            covered: self.coverage(store, host, owner, Some(&set.name().namespace)),
+        });
+        requesters.collect()
     }
 
-    /// Whether a valid certificate covers `host`, other than the one that was issued for it. The
+    /// Like [`Requester::covered`], by the certificates that belong to no Ingress.
+    pub fn common_coverage(&self, store: &Store, host: &HostPattern) -> Vec<Range<Timestamp>> {
+        self.coverage(store, host, None, None)
+    }
+
+    /// The periods in which the namespace `requester` needs no issued certificate for `host`. The
     /// Secret of an Ingress counts only in the namespace `owner`, or any tenant could displace an
     /// issued certificate with a wildcard.
-    pub fn has_certificate(
-        &self,
-        store: &Store,
-        host: &HostPattern,
-        owner: Option<&str>,
-        now: Timestamp,
-    ) -> bool {
-        let coverage = self.coverage(store, host, owner);
-        coverage.iter().any(|validity| validity.contains(&now))
-    }
-
-    /// The times at which [`Self::has_certificate`] is true.
     fn coverage(
         &self,
         store: &Store,
         host: &HostPattern,
         owner: Option<&str>,
+        requester: Option<&str>,
     ) -> Vec<Range<Timestamp>> {
         let certificates = &self.snapshot.certificates;
         let issued = issued_secret(host);
@@ -129,25 +161,42 @@ impl Compiled {
         .into_iter()
         .flatten();
 
+        let may_use = |secret: &ObjectName, pair: &Arc<KeyPair>| {
+            mounted::is_usable(&self.snapshot, host, owner.or(requester), secret, pair)
+        };
         let covers = |binding: &Binding| {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
             let ingress = binding.ingress.as_ref();
             let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
             let is_lasting = binding.missing_since.is_none() && !binding.is_leftover();
-            let is_configured = secret.as_ref().is_some_and(|secret| *secret != issued);
+            let is_configured = secret
+                .as_ref()
+                .is_some_and(|secret| *secret != issued && may_use(secret, pair));
             is_of_owner && is_lasting && is_configured && pair.covers(host)
         };
-        let validity = |pair: &KeyPair| pair.accepted_from..pair.accepted_until + 1;
+        let until_handover = |pair: &KeyPair| pair.accepted_from..handover_time(pair);
+        let period = |binding: &Binding| {
+            let pair = &binding.certificate.pair;
+            // A guest must not replace the owner's Secret while that is valid.
+            if binding.ingress.is_some() && requester != owner {
+                pair.accepted_from..pair.accepted_until + 1
+            } else {
+                until_handover(pair)
+            }
+        };
         let of_bindings = served
             .flat_map(|served| served.iter())
             .filter(|binding| covers(binding))
-            .map(|binding| validity(&binding.certificate.pair));
+            .map(period);
 
         // A PEM file counts even if it is not served.
-        let of_files = store
-            .pem_pairs_of(host)
+        let of_files = mounted::files_for(store, &self.snapshot.settings, host)
             .filter(|file| file.metadata.name != issued)
-            .filter_map(|file| Some(validity(file.key_pair()?)));
+            .filter(|file| {
+                file.key_pair()
+                    .is_some_and(|pair| may_use(&file.metadata.name, pair))
+            })
+            .filter_map(|file| Some(until_handover(file.key_pair()?)));
         of_bindings.chain(of_files).collect()
     }
 }

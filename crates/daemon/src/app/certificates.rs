@@ -26,7 +26,7 @@ use self::stapler::Stapler;
 use self::workload_ca::WorkloadCa;
 use super::timer::Timer;
 
-/// How often the certificates of the local CA are checked for renewal.
+/// How often the certificates of the local CA are checked for renewal, and others for a handover.
 const RENEWAL_CHECK: Duration = Duration::from_secs(10);
 
 /// The control loop's handles of the background tasks that work on certificates.

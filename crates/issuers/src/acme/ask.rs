@@ -4,6 +4,7 @@
 mod approvals;
 
 use std::cell::RefCell;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -18,6 +19,7 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::tls::unknown_names::UnknownNames;
 use tokio::sync::watch;
 
+use super::activity::{Activity, AskResult};
 use super::endpoint::Endpoint;
 use super::record::Record;
 use super::storage::Storage;
@@ -31,11 +33,12 @@ const BATCH: usize = 16;
 /// The client of `acme-ask-url`, with the answers that it has received.
 pub struct Ask {
     endpoint: Endpoint,
+    activity: Arc<Activity>,
     pub approvals: RefCell<Approvals>,
 }
 
 impl Ask {
-    pub fn new(settings: &Settings) -> Option<Self> {
+    pub fn new(settings: &Settings, activity: Arc<Activity>) -> Option<Self> {
         let endpoint = Endpoint {
             url: settings.acme_ask_url.clone()?,
             roots: None,
@@ -44,12 +47,21 @@ impl Ask {
         let approvals = Approvals::new(settings.acme_ask_limit, settings.acme_ask_rate).into();
         Some(Self {
             endpoint,
+            activity,
             approvals,
         })
     }
 
     /// An error is neither an approval nor a refusal.
     pub async fn approves(&self, name: &HostName) -> anyhow::Result<bool> {
+        let answer = self.request(name).await;
+        self.activity
+            .record_answer(name.clone(), result_of(&answer), now());
+        Ok(answer?.is_success())
+    }
+
+    /// Returns the status of an approval or a refusal.
+    async fn request(&self, name: &HostName) -> anyhow::Result<StatusCode> {
         let url = &self.endpoint.url;
         let separator = if url.path.contains('?') { '&' } else { '?' };
         // A host name needs no escaping.
@@ -66,7 +78,7 @@ impl Ask {
         if is_temporary || !(status.is_success() || status.is_client_error()) {
             bail!("{}: HTTP status {status}", url.origin());
         }
-        Ok(status.is_success())
+        Ok(status)
     }
 
     /// Has unknown names approved, and stores the approvals. Never returns.
@@ -99,12 +111,21 @@ impl Ask {
     }
 
     async fn request_approval(&self, name: HostName) {
-        let answer = self
-            .approves(&name)
-            .await
+        let answer = self.request(&name).await;
+        let mut result = result_of(&answer);
+        tracing::debug!(host = %name, ?result, "acme-ask-url answered");
+
+        let answer = answer
+            .map(|status| status.is_success())
             .map_err(|error| with_causes(&error));
-        tracing::debug!(host = %name, ?answer, "acme-ask-url answered");
-        self.approvals.borrow_mut().decide(name, answer, now());
+        let problem = self
+            .approvals
+            .borrow_mut()
+            .decide(name.clone(), answer, now());
+        if let (AskResult::Approved, Some(limit)) = (&result, problem) {
+            result = AskResult::Limited(limit);
+        }
+        self.activity.record_answer(name, result, now());
     }
 
     /// Marks the records of approved names, which is how other replicas and generations learn of an
@@ -134,5 +155,13 @@ impl Ask {
                     .await;
             }
         }
+    }
+}
+
+fn result_of(answer: &anyhow::Result<StatusCode>) -> AskResult {
+    match answer {
+        Ok(status) if status.is_success() => AskResult::Approved,
+        Ok(status) => AskResult::Refused(status.as_u16()),
+        Err(error) => AskResult::Failed(with_causes(error)),
     }
 }

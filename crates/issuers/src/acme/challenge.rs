@@ -51,6 +51,11 @@ impl Solver {
             .is_some_and(|(provider, _)| provider.permits(namespace))
     }
 
+    /// Why no challenge can prove `subject` for this request.
+    pub fn objection(&self, subject: &Subject, request: &Request) -> Option<String> {
+        Some(self.proofs(subject, request).err()?.to_string())
+    }
+
     fn provider<'a>(&'a self, subject: &'a Subject) -> Option<(&'a DnsProvider, &'a HostName)> {
         let domain = subject.domain()?;
         Some((self.dns.as_ref().ok()?.of(domain)?, domain))

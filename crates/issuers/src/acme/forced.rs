@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{anyhow, bail};
 use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPair;
 use tokio::time::{Instant, sleep};
@@ -13,6 +13,8 @@ use super::storage::Storage;
 use super::subject::Subject;
 
 const POLL: Duration = Duration::from_millis(500);
+/// Time for a gateway to remove the request for a name that it does not want.
+const REJECTION: Duration = Duration::from_secs(6);
 
 /// Marks the record of `subject` for renewal, and polls it until a gateway has run the order.
 ///
@@ -32,16 +34,24 @@ pub async fn renew(
     // After too many early renewals the planner would hold the order back, so this fails at once.
     let before = read().await?;
     check_brake(&before)?;
-    ensure!(
-        storage.request_renewal(subject).await?,
-        "ACME has no certificate or order for it there: check the name, --state-dir and \
-         --acme-secret, and see portcullis problems for a CA that does not accept its first order"
-    );
+    storage.request_renewal(subject).await?;
 
+    // Without a record, only a gateway knows whether the name is covered or mistyped.
+    let wait = if before.is_empty() {
+        timeout.max(REJECTION)
+    } else {
+        timeout
+    };
     let old_fingerprint = before.newest().map(|old| old.fingerprint);
-    while started.elapsed() < timeout {
+    while started.elapsed() < wait {
         sleep(POLL).await;
         let record = read().await?;
+        if record.is_empty() {
+            bail!(
+                "ACME has no certificate or order for it, and the gateway requests none: \
+                 portcullis certs '{subject}' says why"
+            );
+        }
         if let Some(new) = record.newest()
             && Some(new.fingerprint) != old_fingerprint
         {

@@ -1,6 +1,8 @@
 //! Runs the jobs of the planner. Each step of an order is stored before the next begins, so any
 //! process can resume it.
 
+mod customer;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -32,9 +34,6 @@ const HEARTBEAT: Duration = Duration::from_secs(LEASE.unsigned_abs() / 3);
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 /// Interruptions after which `replaces` is left out, in case the CA fails on it without saying so.
 const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
-/// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a
-/// short fault of the service costs no customer the certificate.
-const MAX_REFUSALS: usize = 6;
 /// Maximum size of the URLs and tokens of a CA that are stored, in bytes.
 const MAX_STORED_TEXT: usize = 512;
 const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or \
@@ -304,6 +303,8 @@ impl Attempt<'_> {
         let finish = |record: &mut Record| match outcome {
             Ok(pair) => {
                 let pem = Pem::split(&Zeroizing::new(pair.to_pem()));
+                let is_covered = self.job.request.covered_until(now()).is_some();
+                record.is_taken_over = is_covered && record.ignores_cover();
                 record.succeed(holder, directory, StoredCertificate::of(pair, pem), now());
                 true
             }
@@ -374,46 +375,6 @@ impl Attempt<'_> {
 
         let credentials = client.credentials(job.issuer, &job.account).await?;
         Ok((job.account.id(), credentials))
-    }
-
-    /// Has a customer domain approved again before a renewal. Its first certificate follows an
-    /// approval anyway.
-    async fn confirm_customer(&self) -> Result<(), OrderFailure> {
-        let Self { client, job, .. } = *self;
-        let is_renewal = job.request.is_customer()
-            && job
-                .seen
-                .as_ref()
-                .is_some_and(|record| record.newest().is_some());
-        if !is_renewal {
-            return Ok(());
-        }
-        let (Some(ask), Subject::Name(name)) = (&client.ask, &job.subject) else {
-            return Ok(());
-        };
-
-        let is_approved = ask
-            .approves(name)
-            .await
-            .map_err(|error| refused(error.context("acme-ask-url")))?;
-        if is_approved {
-            return Ok(());
-        }
-
-        // A short fault of the service must not cost a customer the certificate, so the approval
-        // only ends after several failed renewals.
-        let failures = self.last_failure().map_or(0, |failure| failure.count);
-        if failures < MAX_REFUSALS {
-            return Err(OrderFailure::new(
-                Cause::Refused,
-                "acme-ask-url does not approve it",
-            ));
-        }
-        self.advance(|record| record.approved = None).await?;
-        Err(OrderFailure::new(
-            Cause::Refused,
-            "acme-ask-url does not approve it: it is no longer a customer domain",
-        ))
     }
 
     /// Creates an order with a new key, stores it, and completes it.

@@ -16,6 +16,7 @@ use std::rc::Rc;
 
 use ahash::AHashMap;
 use issuer::{Issuer, Ticket, Work};
+pub use name::CustomerOrder;
 use name::{Deferral, Name, Step};
 use portcullis_base::clock::Timestamp;
 
@@ -367,6 +368,30 @@ impl Planner {
         names.filter_map(move |(subject, name)| {
             Some((subject, name.problem(subject, &self.issuers, now)?))
         })
+    }
+
+    pub fn is_limited(&self, subject: &Subject, now: Timestamp) -> bool {
+        self.names
+            .get(subject)
+            .is_some_and(|name| name.is_limited(subject, &self.issuers, now))
+    }
+
+    pub fn customer_orders(
+        &self,
+        now: Timestamp,
+    ) -> impl Iterator<Item = (Subject, CustomerOrder)> {
+        self.names.iter().filter_map(move |(subject, name)| {
+            name.customer_order(now)
+                .map(|order| (subject.clone(), order))
+        })
+    }
+
+    /// The names that an operator has had ordered, whatever else covers them.
+    pub fn forced(&self) -> impl Iterator<Item = &Subject> {
+        let is_forced = |name: &Name| name.record.as_deref().is_some_and(Record::ignores_cover);
+        self.names
+            .iter()
+            .filter_map(move |(subject, name)| is_forced(name).then_some(subject))
     }
 
     /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.

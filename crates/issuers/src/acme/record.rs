@@ -44,6 +44,9 @@ pub struct Record {
     pub challenge_turn: usize,
     #[serde(skip_serializing_if = "is_default")]
     pub is_renewal_requested: bool,
+    /// An operator had the name ordered beside another certificate, which no longer counts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_taken_over: bool,
     /// When `acme-ask-url` first approved the name as a customer domain.
     #[serde(skip_serializing_if = "is_default")]
     pub approved: Option<Timestamp>,
@@ -228,7 +231,12 @@ impl Record {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.lease.is_none() && self.entries.is_empty()
+        self.lease.is_none() && self.entries.is_empty() && !self.is_renewal_requested
+    }
+
+    /// Whether the name is ordered even while another certificate covers it.
+    pub fn ignores_cover(&self) -> bool {
+        self.is_renewal_requested || self.is_taken_over
     }
 
     /// Takes the lease. `skew` is the lead of this clock over that of the last writer.

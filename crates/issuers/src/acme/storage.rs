@@ -137,17 +137,18 @@ impl Storage {
     }
 
     /// Has the next replica that can order a new certificate, without the delay of earlier
-    /// failures. Returns `false` if nothing is stored for `subject`.
-    pub(super) async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<bool> {
+    /// failures. A name that another certificate covers may get its first record this way.
+    pub(super) async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<()> {
         self.refresh_record(subject).await?;
         let place = self.stored().home(subject);
         let request = |document: &mut Document| {
             document.change(subject, |record| {
                 record.request_renewal(now());
-                !record.is_empty()
+                true
             })
         };
-        self.update(place, request).await
+        self.update(place, request).await?;
+        Ok(())
     }
 
     /// The copy in memory. It must not be held across an `await`.
@@ -582,13 +583,7 @@ mod tests {
             .await
             .unwrap();
 
-        assert!(second.request_renewal(&name).await.unwrap());
-        assert!(
-            !second
-                .request_renewal(&subject("unknown.example"))
-                .await
-                .unwrap()
-        );
+        second.request_renewal(&name).await.unwrap();
         first.load().await;
         assert!(
             first

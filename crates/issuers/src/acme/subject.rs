@@ -19,8 +19,7 @@ pub type Wanted = BTreeMap<Subject, Request>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub namespace: Arc<str>,
-    /// The validities of other certificates for the name, such as a wildcard. This clock is outside
-    /// them, but it may be wrong.
+    /// The periods in which another certificate, such as a wildcard, makes an order unnecessary.
     pub covered: Vec<Range<Timestamp>>,
 }
 
@@ -37,6 +36,12 @@ impl Request {
 
     pub fn of_customer() -> Self {
         Self::new(Self::CUSTOMERS)
+    }
+
+    /// When the handover from another certificate is due, if that is after `now`.
+    pub fn covered_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let current = self.covered.iter().filter(|period| period.contains(&now));
+        current.map(|period| period.end).max()
     }
 
     pub fn is_customer(&self) -> bool {

@@ -17,12 +17,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::accounts::Accounts;
+use super::activity::Activity;
 use super::ask::Ask;
 use super::certificate::StoredFingerprint;
 use super::challenge::Solver;
 use super::document::{Document, Place};
 use super::order::{AccountState, Client};
-use super::planner::{Planner, Report};
+use super::planner::{CustomerOrder, Planner, Report};
 use super::renewal::Suggestion;
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
@@ -47,6 +48,15 @@ pub struct Issued {
     /// All stored certificates, also of names that are not wanted.
     pub pairs: BTreeMap<Subject, Arc<KeyPair>>,
     pub failures: BTreeMap<Subject, String>,
+    /// The names in `failures` that wait for the end of a limit.
+    pub limited: BTreeSet<Subject>,
+    /// The names that are ordered and served even while another certificate covers them.
+    pub forced: BTreeSet<Subject>,
+    /// The hosts whose order waits for their first handshake.
+    pub on_demand: BTreeSet<HostName>,
+    pub customer_orders: BTreeMap<Subject, CustomerOrder>,
+    /// Whether `problem` is that the accounts are invalid, so that no order even starts.
+    pub lacks_accounts: bool,
     /// The names that `acme-ask-url` has approved. The caller must request them.
     pub customers: BTreeSet<HostName>,
     /// Why no certificate can be ordered.
@@ -57,6 +67,7 @@ pub struct Issued {
 pub struct AcmeTask {
     client: Rc<Client>,
     planner: Planner,
+    activity: Arc<Activity>,
     invalid_accounts: Option<String>,
     requested: watch::Receiver<Wanted>,
     /// `requested` without `waiting`.
@@ -81,6 +92,7 @@ impl AcmeTask {
         holder: String,
         wanted: watch::Receiver<Wanted>,
         revocations: Revocations,
+        activity: Arc<Activity>,
     ) -> Self {
         let (accounts, invalid_accounts) = match Accounts::load(settings) {
             Ok(accounts) => (accounts, None),
@@ -98,10 +110,11 @@ impl AcmeTask {
                 storage: storage.into(),
                 holder,
                 solver: Solver::new(settings).into(),
-                ask: Ask::new(settings),
+                ask: Ask::new(settings, activity.clone()),
                 account_states,
             }),
             planner: Planner::new(accounts),
+            activity,
             invalid_accounts,
             requested: wanted,
             wanted: Rc::default(),
@@ -192,6 +205,9 @@ impl AcmeTask {
             // The planner must see what a job has stored before it gets the report.
             self.observe();
             if let Some(report) = report {
+                if let Report::Order(_, outcome) = &report {
+                    self.activity.record_order(outcome);
+                }
                 self.share_renewal_info(&report);
                 self.planner.report(report, now());
             }
@@ -243,7 +259,13 @@ impl AcmeTask {
     /// Passes the requested names to the planner, except those that wait for their first handshake.
     fn follow_requests(&mut self) {
         let mut wanted = self.requested.borrow_and_update().clone();
-        let hosts = wanted.keys().filter_map(|subject| match subject {
+
+        // A customer domain has had its handshake. Beside an old certificate, the first client
+        // could come after the expiry.
+        let can_wait = wanted
+            .iter()
+            .filter(|(_, request)| !request.is_customer() && request.covered.is_empty());
+        let hosts = can_wait.filter_map(|(subject, _)| match subject {
             Subject::Name(host) if self.on_demand && !self.wanted.contains_key(subject) => {
                 Some(host)
             }
@@ -309,6 +331,10 @@ impl AcmeTask {
         let now = now();
         let mut new = Issued {
             pairs: self.served_pairs(now),
+            forced: self.planner.forced().cloned().collect(),
+            on_demand: self.waiting.clone(),
+            customer_orders: self.planner.customer_orders(now).collect(),
+            lacks_accounts: self.invalid_accounts.is_some(),
             ..Issued::default()
         };
         // With invalid accounts, each name would only report that no account covers it.
@@ -318,6 +344,8 @@ impl AcmeTask {
                 .problems(now)
                 .map(|(subject, text)| (subject.clone(), text))
                 .collect();
+            let is_limited = |subject: &&Subject| self.planner.is_limited(subject, now);
+            new.limited = new.failures.keys().filter(is_limited).cloned().collect();
         }
 
         new.problem = self
@@ -398,6 +426,10 @@ impl Issued {
     fn equals(&self, other: &Self) -> bool {
         let mut pairs = self.pairs.iter().zip(&other.pairs);
         self.failures == other.failures
+            && self.limited == other.limited
+            && self.forced == other.forced
+            && self.on_demand == other.on_demand
+            && self.customer_orders == other.customer_orders
             && self.customers == other.customers
             && self.problem == other.problem
             && self.pairs.len() == other.pairs.len()

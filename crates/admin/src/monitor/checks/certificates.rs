@@ -132,6 +132,12 @@ impl Checks<'_> {
                     Fallback::NotFromIngress,
                     self.now,
                 );
+                certificate = snapshot.allowed_or_fallback(
+                    certificate,
+                    Some(listener),
+                    Some(name),
+                    ClientKeys::ALL,
+                );
             }
             results.push(self.check_certificate(&host.pattern, Some(certificate), Some(listener)));
         }
@@ -154,7 +160,8 @@ impl Checks<'_> {
             return Some(Tls::without_certificate(TlsState::Passthrough));
         }
 
-        let map = &self.configuration.snapshot.certificates;
+        let snapshot = &self.configuration.snapshot;
+        let map = &snapshot.certificates;
         let pattern = &host.pattern;
         // No certificate can cover the names that rules without a host serve.
         let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
@@ -163,7 +170,7 @@ impl Checks<'_> {
                 .default
                 .iter()
                 .any(|bound| bound.certificate.pair.covers(pattern));
-        let certificates = match map.find(name) {
+        let certificates = match snapshot.ingress_certificates(name) {
             Some(own) => own,
             None if uses_default => &map.default,
             None => return None,
@@ -178,6 +185,8 @@ impl Checks<'_> {
                 Fallback::Any,
                 self.now,
             );
+            let presented =
+                snapshot.allowed_or_fallback(presented, None, Some(name), ClientKeys::ALL);
             self.check_certificate(pattern, Some(presented), None)
         }))?;
         tls.problem = self.not_issued(host, None, tls.state).or(tls.problem);
@@ -237,9 +246,15 @@ impl Checks<'_> {
             .map(|route| route.owner())
             .chain(gateway.cloned());
 
-        // An object can have many hosts, and only the message says which one is meant. A listener's
-        // own name can be a wildcard that covers the host.
-        let wildcard = if gateway.is_some() {
+        // An object can have many hosts, and only the message says which one is meant. It can be a
+        // wildcard that covers the host.
+        let has_own = self
+            .configuration
+            .snapshot
+            .certificates
+            .get(&host.pattern)
+            .is_some();
+        let wildcard = if gateway.is_some() || !has_own {
             host.pattern.wildcard()
         } else {
             None
@@ -319,7 +334,10 @@ impl Checks<'_> {
             reason,
             symptom: state.symptom(),
             object: Some(ObjectRef::new(Kind::Secret, secret)),
-            message: format!("{subject} in Secret {secret} {fault}."),
+            message: format!(
+                "{subject} in {secret} {fault}.",
+                secret = secret.as_source()
+            ),
             repair: self.repairs.certificate(secret),
             since,
         })
@@ -394,7 +412,7 @@ impl Checks<'_> {
             .revocation(&certificate.pair)?
             .ari_answer()?;
 
-        let subject = format!("the certificate in Secret {secret}");
+        let subject = format!("the certificate in {secret}", secret = secret.as_source());
         let (reason, symptom, message) = match answer.verdict {
             Verdict::RevocationAnnounced => {
                 let see = answer
@@ -454,8 +472,18 @@ impl Checks<'_> {
             (Some(found), _) => (found.reason, sentence(&found.message)),
             (None, Some(secret)) => (
                 Reason::HostMismatch,
-                format!("The certificate in Secret {secret} does not cover the host."),
+                format!(
+                    "The certificate in {secret} does not cover the host.",
+                    secret = secret.as_source()
+                ),
             ),
+            (None, None) if self.configuration.snapshot.settings.issues_certificates() => {
+                let why = self.why_missing(host, listener).message;
+                (
+                    Reason::NoCertificate,
+                    format!("No certificate covers the host. {why}"),
+                )
+            }
             (None, None) => (
                 Reason::NoCertificate,
                 "No certificate covers the host.".into(),
@@ -464,6 +492,7 @@ impl Checks<'_> {
 
         let owner = diagnostic.and_then(|found| found.object.as_ref());
         let repair = match (secret, owner) {
+            (_, Some(file)) if file.id.is_path() => self.repairs.certificate(&file.id),
             (None, Some(owner)) if listener.is_some() => self
                 .repairs
                 .edit(owner, "Provide what the listener refers to, or correct it"),
@@ -476,7 +505,7 @@ impl Checks<'_> {
         let object = secret
             .map(|secret| ObjectRef::new(Kind::Secret, secret))
             .or_else(|| owner.cloned());
-        Some(Problem {
+        let problem = Problem {
             state,
             reason,
             symptom,
@@ -484,12 +513,13 @@ impl Checks<'_> {
             message,
             repair,
             since: self.now,
-        })
+        };
+        Some(problem.with_grant_as_repair())
     }
 
     /// The Secret that is configured for the host, and the most severe diagnostic about that
     /// reference.
-    fn reference(
+    pub(super) fn reference(
         &self,
         host: &HostPattern,
         listener: Option<&Listener>,
@@ -502,12 +532,17 @@ impl Checks<'_> {
                 .about(&source.owner)
                 .find(|diagnostic| diagnostic.field == source.field && is_error(diagnostic));
             return match error.map(|error| error.reason) {
-                Some(Reason::InvalidCertificateRef) => (source.secret.as_ref(), error),
+                Some(Reason::InvalidCertificateRef | Reason::SecretNotGranted) => {
+                    (source.secret.as_ref(), error)
+                }
                 // A listener that is invalid for another reason presents no certificate either.
                 Some(_) if listener.is_some_and(|listener| listener.certificates.is_empty()) => {
                     (None, error)
                 }
-                _ => (source.secret.as_ref(), None),
+                _ => (
+                    source.secret.as_ref(),
+                    listener.and_then(|listener| self.held_file(host, listener)),
+                ),
             };
         }
 
@@ -524,8 +559,9 @@ impl Checks<'_> {
         // A held update of a wildcard or of the default certificate is reported there, and not for
         // each host that uses it.
         if diagnostics.is_empty()
-            && map
-                .find(&host.to_string())
+            && configuration
+                .snapshot
+                .ingress_certificates(&host.to_string())
                 .unwrap_or(&map.default)
                 .iter()
                 .any(|bound| bound.hold.is_some())
@@ -538,6 +574,25 @@ impl Checks<'_> {
                 .iter()
                 .max_by_key(|diagnostic| diagnostic.severity),
         )
+    }
+
+    /// The error of a mounted file whose previous certificate the listener presents for `host`.
+    fn held_file(&self, host: &HostPattern, listener: &Listener) -> Option<&Diagnostic> {
+        let configuration = self.configuration;
+        let name = host.to_string();
+        let presented = configuration
+            .snapshot
+            .certificates_of(listener, &name)
+            .next()?;
+        let file = presented.secret.as_ref().filter(|name| name.is_path())?;
+
+        let mut bindings = listener.certificates.iter().map(|all| all.first());
+        if !bindings.any(|bound| bound.hold.is_some() && Arc::ptr_eq(&bound.certificate, presented))
+        {
+            return None;
+        }
+        let object = ObjectRef::new(Kind::Secret, file);
+        configuration.about(&object).find(|found| is_error(found))
     }
 }
 

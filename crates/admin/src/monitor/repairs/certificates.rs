@@ -13,7 +13,7 @@ impl Repairs<'_> {
     /// How to replace the certificate of `secret`.
     pub fn certificate(self, secret: &ObjectName) -> Repair {
         // A certificate from PEM files is named after its path.
-        if secret.namespace.is_empty() && secret.name.starts_with('/') {
+        if secret.is_path() {
             let code = format!("ls -l {}", quote(&secret.name));
             return Repair {
                 text: "Replace the certificate and its key in these files".into(),
@@ -115,10 +115,8 @@ impl Repairs<'_> {
         // Without a missing flag, an issuer that can serve the host is already enabled.
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => Repair {
-                text: "Wait until the gateway has a certificate for the host, which must be in \
-                       spec.tls. To check"
-                    .into(),
-                code: self.command("certs"),
+                text: "See whether an order is running, or what prevents it".into(),
+                code: format!("{} {}", self.command("certs"), quote(&host.to_string())),
             },
             (None, _) => Repair {
                 text: "List the host in its Ingress, so that the gateway gets a certificate for it"
@@ -178,7 +176,7 @@ impl Repairs<'_> {
         let certificates = self.0.snapshot.certificates.find(&name);
         let secret = certificates.and_then(|all| all.iter().next()?.certificate.secret.as_ref());
         // Certificates of ACME and the local CA have no real Secret, and so no namespace.
-        let has_no_secret = secret.is_some_and(|secret| secret.namespace.is_empty());
+        let has_no_secret = secret.is_some_and(is_issued);
         let is_of_local_ca =
             has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name));
         if is_of_local_ca {
@@ -225,7 +223,8 @@ impl Repairs<'_> {
 
         let text = format!(
             "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
-             that clients trust into Secret {secret}. To see the chain"
+             that clients trust into {secret}. To see the chain",
+            secret = secret.as_source()
         );
         Repair { text, ..check }
     }

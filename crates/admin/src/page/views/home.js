@@ -16,6 +16,7 @@ const RESULTS = 20;
 const SERVICES = 10;
 /** A scheme, or a name with a dot before a slash; `shop/web` is the name of an object. */
 const LOOKS_LIKE_URL = /^(https?:\/\/|[^\s/]+\.[^\s/]+\/)/i;
+const LOOKS_LIKE_NAME = /^(\*\.)?[\w-]+(\.[\w-]+)+$/;
 
 /** @type {(place: Place, overview: Overview) => Promise<Child>} */
 export async function home(place, overview) {
@@ -89,11 +90,19 @@ async function explainUrl(url) {
   return h("section", {}, titleBar("What happens to this URL", details), explainedSteps(explanation));
 }
 
+/** Says which certificate a name has, or why it has none. */
+async function certificateOf(name = "") {
+  const status = LOOKS_LIKE_NAME.test(name) && (await read("issuance", { name }).catch(rejection));
+  if (!status || status instanceof Rejection) return false;
+  return section(`${status.served ? "Certificate" : "No certificate"} for ${name}`, h("p", {}, status.message));
+}
+
 /** @param {Place} place */
 async function search(place) {
   const query = { q: place.query.q, limit: RESULTS };
-  const [table, { problems, diagnostics }, { certificates, rows }, { changes }] = await Promise.all([
+  const [table, certificate, { problems, diagnostics }, { certificates, rows }, { changes }] = await Promise.all([
     hosts(place),
+    certificateOf(query.q),
     read("problems", query),
     read("expiry", query),
     read("changes", query),
@@ -101,6 +110,7 @@ async function search(place) {
   const articles = [...problems.map(problemArticle), ...diagnostics.map(diagnosticArticle)];
   return [
     table,
+    certificate,
     articles.length > 0 && section("Problems", articles),
     rows > 0 && section(counted("Certificates", rows), certificateTable(certificates)),
     changes.length > 0 && section("Changes", changeList(changes, { full: true })),

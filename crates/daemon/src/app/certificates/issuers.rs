@@ -1,15 +1,17 @@
 //! Automatic certificates: passes the hosts without a certificate to the local CA or ACME, and adds
 //! the results to the store, where they act like certificate files.
 
+mod status;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_admin::issuance::Progress;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::{Timestamp, now};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::is_for_development;
@@ -18,7 +20,8 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
-use portcullis_compile::tls::issuance::{Requester, issued_secret};
+use portcullis_compile::tls::issuance::{ListedWildcards, Requester};
+use portcullis_compile::tls::issued::issued_secret;
 use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
 use portcullis_issuers::revocation::Update;
@@ -30,6 +33,7 @@ use portcullis_store::{Changes, Event, Store};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use self::status::IssuerStatus;
 use crate::app::config::Config;
 
 /// Time to release the leases of interrupted orders.
@@ -37,9 +41,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Certificates that the local CA issues for one namespace before the control loop handles other
 /// changes.
 const ISSUED_PER_PASS: usize = 128;
-/// Customer domains whose failures are reported. There can be thousands, and no object stands for
-/// them.
-const REPORTED_CUSTOMERS: usize = 20;
 
 /// The hosts that want an automatic certificate, and the issuers that provide them.
 #[derive(Default)]
@@ -49,6 +50,10 @@ pub(crate) struct Issuers {
     /// Why an enabled issuer is not running.
     problems: Vec<String>,
     requests: BTreeMap<HostPattern, Request>,
+    wildcards: ListedWildcards,
+    /// Hosts that are not ordered, because their namespace's wildcard is about to cover them.
+    awaiting_wildcard: BTreeSet<HostPattern>,
+    pub status: Arc<IssuerStatus>,
     /// Hosts that wait for the local CA.
     unissued: BTreeSet<HostPattern>,
     /// Hosts whose Secret in the store may be outdated.
@@ -71,23 +76,26 @@ struct Acme {
 }
 
 impl Acme {
-    /// Tells the ACME task about `request`, unless another issuer is responsible for it.
-    fn want(&self, request: &Request) {
-        let Source::Acme(subject) = &request.source else {
-            return;
-        };
+    fn want(&self, subject: &Subject, terms: &acme::Request) {
+        self.hosts.send_if_modified(|hosts| {
+            hosts.insert(subject.clone(), terms.clone()).as_ref() != Some(terms)
+        });
+    }
 
-        let new = match &request.origin {
-            Origin::Customer => acme::Request::of_customer(),
-            Origin::Address => acme::Request::new(""),
-            Origin::Object(requester) => acme::Request {
-                covered: requester.covered.clone(),
-                ..acme::Request::new(&requester.object.namespace)
-            },
-        };
+    fn forget(&self, host: &HostPattern) {
+        if let Some(subject) = Subject::of(host) {
+            self.hosts
+                .send_if_modified(|hosts| hosts.remove(&subject).is_some());
+        }
+    }
 
-        self.hosts
-            .send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
+    /// Why the first order for `subject` is not even tried. Its stored failure would delay the
+    /// namespaces that may order it. An existing certificate stays in use.
+    fn objection(&self, subject: &Subject, terms: &acme::Request) -> Option<String> {
+        if self.issued.borrow().pairs.contains_key(subject) {
+            return None;
+        }
+        self.dns.as_ref()?.objection(subject, terms)
     }
 
     fn permits_dns(&self, host: &HostPattern, requester: &Requester) -> bool {
@@ -99,7 +107,7 @@ impl Acme {
 
     /// The certificate of an address is presented to all clients without a server name, so only the
     /// operator may request one.
-    fn source_for(&self, host: &HostPattern) -> Source {
+    fn source_for(&self, host: &HostPattern, terms: &acme::Request) -> Source {
         let reason = match Subject::of(host) {
             Some(Subject::Wildcard(_)) if self.dns.is_none() => {
                 "a wildcard requires DNS-01: set acme-dns, or provide a certificate"
@@ -107,7 +115,10 @@ impl Acme {
             Some(Subject::Address(address)) if !self.addresses.contains(&address) => {
                 "add it to acme-addresses, or provide a certificate"
             }
-            Some(subject) => return Source::Acme(subject),
+            Some(subject) => match self.objection(&subject, terms) {
+                Some(objection) => return Source::Rejected(objection),
+                None => return Source::Acme(subject),
+            },
             None => "no certificate can cover all hosts: name them, or set acme-ask-url",
         };
         Source::Rejected(reason.into())
@@ -116,6 +127,9 @@ impl Acme {
 
 struct Request {
     origin: Origin,
+    terms: acme::Request,
+    /// Set while another certificate makes an issued one unnecessary.
+    covered_until: Option<Timestamp>,
     source: Source,
 }
 
@@ -129,12 +143,17 @@ enum Origin {
 }
 
 impl Origin {
-    fn namespace(&self) -> &str {
-        if let Self::Object(requester) = self {
-            &requester.object.namespace
-        } else {
-            ""
-        }
+    fn terms(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> acme::Request {
+        let mut terms = match self {
+            Self::Object(requester) => acme::Request::new(&requester.object.namespace),
+            Self::Address => acme::Request::new(""),
+            Self::Customer => acme::Request::of_customer(),
+        };
+        terms.covered = match self {
+            Self::Object(requester) => requester.covered.clone(),
+            Self::Address | Self::Customer => compiled.common_coverage(store, host),
+        };
+        terms
     }
 }
 
@@ -181,8 +200,10 @@ impl Issuers {
             pod.lease_holder(),
             hosts.subscribe(),
             revocations,
+            self.status.activity.clone(),
         )
         .await;
+        self.status.issued.get_or_init(|| task.issued());
 
         // The workers answer the challenges, and find them through the snapshot.
         config.compiled.snapshot.challenges = Some(task.challenges());
@@ -220,6 +241,8 @@ impl Issuers {
     /// Follows new results of ACME. They do not say what has changed, so all hosts are compared.
     pub fn follow_acme(&mut self, config: &Config) {
         self.follow_customers(&config.compiled, &config.store);
+        let awaiting = std::mem::take(&mut self.awaiting_wildcard);
+        self.update(awaiting, &config.compiled, &config.store);
         self.dirty.extend(self.requests.keys().cloned());
     }
 
@@ -253,7 +276,7 @@ impl Issuers {
         store: &Store,
         changes: &Changes,
     ) {
-        if self.local_ca.is_none() && self.acme.is_none() {
+        if self.local_ca.is_none() && self.acme.is_none() && self.problems.is_empty() {
             return;
         }
 
@@ -262,6 +285,10 @@ impl Issuers {
         hosts.extend(changes.certificates.iter().cloned());
         hosts.extend(compiled.recertified.iter().cloned());
         hosts.extend(compiled.changed_certificate_requests.iter().cloned());
+        hosts.append(&mut self.awaiting_wildcard);
+        for ingress in &changes.ingresses {
+            hosts.extend(self.wildcards.update(store, ingress));
+        }
 
         // A wildcard or default certificate can cover hosts that did not change themselves, so it
         // decides whether they need one of their own.
@@ -274,8 +301,17 @@ impl Issuers {
                 .iter()
                 .any(|host| matches!(host, HostPattern::Wildcard(_)));
         let has_new_settings = !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings);
+        // A mounted wildcard need not have an entry of its own in the SNI map.
+        let has_new_files = changes.secrets.iter().any(|secret| secret.is_path())
+            && changes
+                .certificates
+                .iter()
+                .any(|host| matches!(host, HostPattern::Wildcard(_)));
 
-        if changes.all_hosts || covers_others || has_new_settings {
+        if changes.all_hosts || covers_others || has_new_files || has_new_settings {
+            for set in store.routes() {
+                hosts.extend(self.wildcards.update(store, set.name()));
+            }
             hosts.extend(compiled.requestable_hosts());
             hosts.extend(self.requests.keys().cloned());
             if let Some(acme) = &self.acme {
@@ -285,7 +321,8 @@ impl Issuers {
             }
         }
 
-        self.update(hosts, compiled, store);
+        // The reverse order has wildcards first, because exact names may wait for them.
+        self.update(hosts.into_iter().rev(), compiled, store);
     }
 
     fn follow_customers(&mut self, compiled: &Compiled, store: &Store) {
@@ -306,70 +343,97 @@ impl Issuers {
         store: &Store,
     ) {
         for host in hosts {
-            let origin = self.origin_of(&host, compiled, store);
-            match (origin, self.requests.get_mut(&host)) {
-                (Some(origin), Some(request)) => {
-                    request.origin = origin;
-                    if let Some(acme) = &self.acme {
-                        acme.want(request);
-                    }
-                }
-                (Some(origin), None) => self.add(host, origin),
-                (None, Some(_)) => self.remove(host),
-                (None, None) => {}
+            if let Some(origin) = self.origin_of(&host, compiled, store) {
+                let terms = origin.terms(&host, compiled, store);
+                self.add(host, origin, terms);
+            } else if self.requests.contains_key(&host) {
+                self.remove(host);
             }
         }
     }
 
-    /// Finds what asks for a certificate for `host`. Of several objects, one that may use DNS-01
-    /// takes precedence.
+    /// Finds what asks for a certificate for `host`. Of several objects, the one that needs it first
+    /// takes precedence, and then one that may use DNS-01.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
-        let requesters = compiled.certificate_requesters(store, host, now());
+        let requesters = compiled.certificate_requesters(store, &self.wildcards, host);
         let acme = self.acme.as_ref();
-        let permitted = requesters
-            .iter()
-            .find(|requester| acme.is_some_and(|acme| acme.permits_dns(host, requester)));
-        if let Some(requester) = permitted.or(requesters.first()) {
-            return Some(Origin::Object(requester.clone()));
+        let first = requesters.into_iter().min_by_key(|requester| {
+            let ends = requester.covered.iter().map(|period| period.end);
+            let is_permitted = acme.is_some_and(|acme| acme.permits_dns(host, requester));
+            (ends.filter(|end| *end > now()).max(), !is_permitted)
+        });
+        if let Some(requester) = first {
+            return Some(Origin::Object(requester));
         }
 
-        // Without an object, only ACME can want the host, and only if no certificate covers it.
+        // Without an object, only ACME can want the host.
         let (acme, HostPattern::Exact(name)) = (acme?, host) else {
             return None;
         };
-        let origin = match name.address() {
-            Some(address) if acme.addresses.contains(&address) => Origin::Address,
-            None if acme.customers.contains(name) => Origin::Customer,
-            _ => return None,
-        };
-        (!compiled.has_certificate(store, host, None, now())).then_some(origin)
+        match name.address() {
+            Some(address) if acme.addresses.contains(&address) => Some(Origin::Address),
+            None if acme.customers.contains(name) => Some(Origin::Customer),
+            _ => None,
+        }
     }
 
-    fn add(&mut self, host: HostPattern, origin: Origin) {
-        let source = self.source_for(&host);
-        if matches!(source, Source::LocalCa(_)) {
-            self.unissued.insert(host.clone());
+    /// Adds or replaces the request of `host`, and passes it to its issuer.
+    fn add(&mut self, host: HostPattern, origin: Origin, terms: acme::Request) {
+        let covered_until = terms.covered_until(now());
+        let source = match self.requests.remove(&host).map(|known| known.source) {
+            Some(issued @ Source::LocalCa(_)) if covered_until.is_none() => issued,
+            _ => self.source_for(&host, &terms),
+        };
+
+        if covered_until.is_some() {
+            self.unissued.remove(&host);
+        }
+        match (&source, &self.acme) {
+            (Source::LocalCa(None), _) if covered_until.is_none() => {
+                self.unissued.insert(host.clone());
+            }
+            (Source::Acme(_), _)
+                if covered_until.is_none() && self.awaits_wildcard(&host, &terms) =>
+            {
+                self.awaiting_wildcard.insert(host.clone());
+            }
+            (Source::Acme(subject), Some(acme)) => acme.want(subject, &terms),
+            (_, Some(acme)) => acme.forget(&host),
+            (_, None) => {}
         }
 
-        let request = Request { origin, source };
-        if let Some(acme) = &self.acme {
-            acme.want(&request);
-        }
+        let request = Request {
+            origin,
+            terms,
+            covered_until,
+            source,
+        };
         self.requests.insert(host.clone(), request);
         self.dirty.insert(host);
     }
 
+    /// Whether the first order for the wildcard of `host` is under way. That of another namespace
+    /// does not count, because no tenant may delay the certificates of others.
+    fn awaits_wildcard(&self, host: &HostPattern, terms: &acme::Request) -> bool {
+        let wildcard = host
+            .wildcard()
+            .and_then(|wildcard| self.requests.get(&wildcard));
+        wildcard.is_some_and(|wildcard| {
+            wildcard.terms.namespace == terms.namespace
+                && self.progress(wildcard) == Progress::Waiting
+        })
+    }
+
     fn remove(&mut self, host: HostPattern) {
-        if let (Some(subject), Some(acme)) = (Subject::of(&host), &self.acme) {
-            acme.hosts
-                .send_if_modified(|hosts| hosts.remove(&subject).is_some());
+        if let Some(acme) = &self.acme {
+            acme.forget(&host);
         }
         self.requests.remove(&host);
         self.unissued.remove(&host);
         self.dirty.insert(host);
     }
 
-    fn source_for(&self, host: &HostPattern) -> Source {
+    fn source_for(&self, host: &HostPattern, terms: &acme::Request) -> Source {
         // Beside ACME, the local CA only gets the names that are meant for development.
         let is_local = if self.acme.is_some() {
             is_for_development(&host.to_string())
@@ -379,7 +443,8 @@ impl Issuers {
 
         match (&self.local_ca, &self.acme) {
             (Some(_), _) if is_local => Source::LocalCa(None),
-            (_, Some(acme)) => acme.source_for(host),
+            (_, Some(acme)) => acme.source_for(host, terms),
+            (_, None) if !self.problems.is_empty() => Source::Rejected(self.problems.join("; ")),
             (_, None) => Source::Rejected(format!(
                 "the local CA only covers names in {}: set acme-email or provide a certificate",
                 local_ca::DOMAINS.join(", ")
@@ -387,21 +452,25 @@ impl Issuers {
         }
     }
 
-    /// Returns whether certificates must be issued, or the problem of the CA changed.
-    pub fn renew_local(&mut self, now: Timestamp) -> bool {
-        let Some(ca) = &mut self.local_ca else {
-            return false;
-        };
+    /// Finds the handovers and the local renewals that are due. Returns whether there are any, or
+    /// the problem of the local CA changed.
+    pub fn follow_clock(&mut self, now: Timestamp) -> bool {
+        let changed = self.local_ca.as_mut().is_some_and(CurrentCa::refresh);
+        for (host, request) in &mut self.requests {
+            let covered_until = request.terms.covered_until(now);
+            if covered_until != request.covered_until {
+                request.covered_until = covered_until;
+                self.dirty.insert(host.clone());
+            }
 
-        let changed = ca.refresh();
-        for (host, request) in &self.requests {
-            if let Source::LocalCa(pair) = &request.source
+            if let (Source::LocalCa(pair), Some(ca)) = (&request.source, &self.local_ca)
+                && covered_until.is_none()
                 && ca.is_due(pair.as_deref(), now)
             {
                 self.unissued.insert(host.clone());
             }
         }
-        changed || self.has_unissued()
+        changed || self.has_unissued() || !self.dirty.is_empty()
     }
 
     pub fn has_unissued(&self) -> bool {
@@ -419,12 +488,12 @@ impl Issuers {
 
     fn issue_local(&mut self, per_namespace: usize) {
         let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else {
-            // Otherwise the control loop would spin. `renew_local` adds the hosts again.
+            // Otherwise the control loop would spin. `follow_clock` adds the hosts again.
             self.unissued.clear();
             return;
         };
 
-        let namespace = |host: &&HostPattern| Some(self.requests.get(*host)?.origin.namespace());
+        let namespace = |host: &&HostPattern| Some(&*self.requests.get(*host)?.terms.namespace);
         let (hosts, _) = one_pass(&self.unissued, per_namespace, namespace);
         let hosts: Vec<_> = hosts.into_iter().cloned().collect();
 
@@ -441,6 +510,12 @@ impl Issuers {
     pub fn update_store(&mut self, store: &mut Store) -> bool {
         let mut changed = false;
         for host in std::mem::take(&mut self.dirty) {
+            let progress = self
+                .requests
+                .get(&host)
+                .map(|request| self.progress(request));
+            self.status.set(&host, progress);
+
             let name = issued_secret(&host);
             let stored = store
                 .secret(&name)
@@ -463,56 +538,27 @@ impl Issuers {
     }
 
     fn pair_of(&self, host: &HostPattern) -> Option<Arc<KeyPair>> {
-        match &self.requests.get(host)?.source {
+        let request = self.requests.get(host)?;
+        if self.handover_of(request).is_some() {
+            return None;
+        }
+        match &request.source {
             Source::LocalCa(pair) => pair.clone(),
             Source::Acme(name) => self.acme.as_ref()?.issued.borrow().pairs.get(name).cloned(),
             Source::Rejected(_) => None,
         }
     }
 
-    /// Reports the issuers that cannot work at all, and then each host whose certificate failed.
-    pub fn diagnostics(&self) -> Vec<Diagnostic> {
-        let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
-        let mut found = Vec::new();
-
-        let of_acme = issued.as_ref().and_then(|issued| issued.problem.as_ref());
-        let of_local_ca = self.local_ca.as_ref().and_then(CurrentCa::problem);
-        for problem in self.problems.iter().chain(of_acme).chain(of_local_ca) {
-            let message = format!("cannot issue certificates: {problem}");
-            found.push(Diagnostic::general(
-                Severity::Error,
-                "",
-                Reason::IssuerUnavailable,
-                message,
-            ));
+    /// When the other certificate of a host stops to suffice. `None` if it needs an issued one now.
+    fn handover_of(&self, request: &Request) -> Option<Timestamp> {
+        match (&request.source, &self.acme) {
+            (Source::Acme(subject), Some(acme))
+                if acme.issued.borrow().forced.contains(subject) =>
+            {
+                None
+            }
+            _ => request.covered_until,
         }
-
-        let mut reported_customers = 0;
-        for (host, request) in &self.requests {
-            let failure = match &request.source {
-                Source::LocalCa(_) => None,
-                Source::Acme(name) => issued.as_ref().and_then(|issued| issued.failures.get(name)),
-                Source::Rejected(why) => Some(why),
-            };
-            let Some(failure) = failure else { continue };
-
-            let reason = Reason::CertificateNotIssued;
-            let message = format!("no new certificate for {host}: {failure}");
-            found.push(match &request.origin {
-                Origin::Object(Requester { object, field, .. }) => {
-                    Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
-                }
-                Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
-                // There can be thousands of customer domains, so only the first ones are reported.
-                Origin::Customer if reported_customers == REPORTED_CUSTOMERS => continue,
-                Origin::Customer => {
-                    reported_customers += 1;
-                    Diagnostic::general(Severity::Warning, "", reason, message)
-                }
-            });
-        }
-
-        found
     }
 }
 
@@ -548,11 +594,15 @@ mod tests {
             ..Issuers::default()
         };
         let host = HostPattern::parse("a.test").unwrap();
-        issuers.add(host.clone(), ingress("default"));
+        issuers.add(
+            host.clone(),
+            ingress("default"),
+            acme::Request::new("default"),
+        );
         issuers.issue_some_local();
         assert!(issuers.update_store(&mut store));
-        assert!(!issuers.renew_local(now() + 59 * DAY));
-        assert!(issuers.renew_local(now() + 61 * DAY));
+        assert!(!issuers.follow_clock(now() + 59 * DAY));
+        assert!(issuers.follow_clock(now() + 61 * DAY));
         issuers.issue_some_local();
         assert!(issuers.update_store(&mut store));
         issuers.remove(host.clone());
@@ -567,8 +617,14 @@ mod tests {
             ..Issuers::default()
         };
         let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
-        (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));
-        issuers.add(host("z"), ingress("few"));
+        (0..1000).for_each(|number| {
+            issuers.add(
+                host(&format!("a{number}")),
+                ingress("many"),
+                acme::Request::new("many"),
+            )
+        });
+        issuers.add(host("z"), ingress("few"), acme::Request::new("few"));
         issuers.issue_some_local();
         assert!(issuers.pair_of(&host("z")).is_some());
         assert_eq!(issuers.unissued.len(), 1000 - ISSUED_PER_PASS);

@@ -91,6 +91,7 @@ impl Control {
 
         let configuration = Configuration {
             last_addresses: Some(self.workers.last_addresses.clone()),
+            issuance: Some(self.certificates.issuers.status.clone()),
             providers: Some(self.workers.providers.clone()),
             limit_sharing: Some(self.workers.limit_sharing.status.clone()),
             wrong_clock: self
@@ -125,6 +126,7 @@ impl Control {
             pod: self.inputs.pod.pod(),
             diagnostics,
             fallbacks: self.certificates.fallbacks.in_use.clone(),
+            grants: self.config.store.grants().clone(),
             leader: self
                 .cluster
                 .as_ref()

@@ -93,14 +93,19 @@ impl Approvals {
         self.is_changed |= before != marked;
     }
 
-    /// `answer` is whether the service approves the name.
-    pub fn decide(&mut self, name: HostName, answer: Result<bool, String>, now: Timestamp) {
+    /// `answer` is whether the service approves the name. Returns the error or the exceeded limit.
+    pub fn decide(
+        &mut self,
+        name: HostName,
+        answer: Result<bool, String>,
+        now: Timestamp,
+    ) -> Option<String> {
         let admission = match answer {
             Ok(true) => self.check_room(&name, now),
             Ok(false) => {
                 // Refusals are ordinary, so they must not end the report of a limit.
                 self.refused.insert(name, now);
-                return;
+                return None;
             }
             Err(error) => Err(format!("acme-ask-url: {error}")),
         };
@@ -110,14 +115,16 @@ impl Approvals {
                 self.is_changed = true;
                 self.problem = None;
                 self.recent.insert(name, now);
+                None
             }
             Err(problem) => {
                 self.is_changed |= self
                     .problem
                     .as_ref()
                     .is_none_or(|(known, _)| *known != problem);
-                self.problem = Some((problem, now));
+                self.problem = Some((problem.clone(), now));
                 self.refused.insert(name, now);
+                Some(problem)
             }
         }
     }
@@ -140,13 +147,24 @@ impl Approvals {
 
         // A name that was approved before is exempt from the rate: its failures delay its own
         // orders.
-        let new = self
-            .stored
-            .values()
-            .filter(|marked| (now - HOUR..=now + HOUR).contains(&marked.approved));
-        if new.count() + self.unstored().count() >= per_hour && !self.stored.contains_key(name) {
+        let stored = self.stored.values().map(|marked| marked.approved);
+        let stored = stored.filter(|at| (now - HOUR..=now + HOUR).contains(at));
+        let unstored = self.unstored().filter_map(|name| self.recent.get(name));
+        let mut ends: Vec<_> = stored
+            .map(|at| at + HOUR)
+            .chain(unstored.map(|at| *at + HOUR))
+            .collect();
+        if ends.len() >= per_hour && !self.stored.contains_key(name) {
+            ends.sort_unstable();
+            let advice = match ends
+                .get(ends.len() - per_hour)
+                .and_then(|end| end.to_rfc3339())
+            {
+                Some(end) => format!("wait until {end}, or raise it"),
+                None => "raise it".into(),
+            };
             return Err(format!(
-                "acme-ask-rate ({per_hour} in an hour) is reached: wait, or raise it"
+                "acme-ask-rate ({per_hour} in an hour) is reached: {advice}"
             ));
         }
         Ok(())
@@ -258,10 +276,9 @@ mod tests {
         approvals.observe(&name(1), Some(&certified(0)), Timestamp::EPOCH);
         assert!(admits(&mut approvals, 2, 0) && !admits(&mut approvals, 3, 0));
         assert!(
-            approvals
-                .problem()
-                .unwrap()
-                .contains("acme-ask-rate (2 in an hour)")
+            approvals.problem().unwrap().contains(
+                "acme-ask-rate (2 in an hour) is reached: wait until 1970-01-01T01:00:00Z"
+            )
         );
         approvals.observe(&name(2), Some(&certified(0)), Timestamp::EPOCH);
         assert!(admits(&mut approvals, 3, HOUR + 1) && approvals.problem().is_none());

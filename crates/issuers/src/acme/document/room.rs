@@ -32,6 +32,7 @@ mod overhead {
     pub const LEASE: usize = 90;
     pub const KEY_AUTHORIZATION: usize = 30;
     pub const RENEWAL_REQUEST: usize = 32;
+    pub const TAKEOVER: usize = 26;
     pub const CHALLENGE_TURN: usize = 24;
     pub const APPROVAL: usize = 28;
     pub const RECORD: usize = 44;
@@ -152,6 +153,9 @@ fn head_size(subject: &Subject, record: &Record) -> usize {
     }
     if record.is_renewal_requested {
         size += overhead::RENEWAL_REQUEST;
+    }
+    if record.is_taken_over {
+        size += overhead::TAKEOVER;
     }
     if record.challenge_turn > 0 {
         size += overhead::CHALLENGE_TURN;

@@ -224,6 +224,12 @@ impl Issuer {
             .is_some_and(|pause| pause.is_outage && pause.delay.end() > now)
     }
 
+    /// Whether the account has reached a rate limit of the CA.
+    pub fn is_limited(&self, now: Timestamp) -> bool {
+        self.pause_of_account()
+            .is_some_and(|pause| !pause.is_outage && pause.delay.end() > now)
+    }
+
     fn pause_of_account(&self) -> Option<&Pause> {
         self.pauses.iter().find(|pause| pause.domain.is_none())
     }

@@ -1,15 +1,18 @@
 //! The decision for one name: whether a certificate is due, from which CA, and when.
 
+mod status;
+
 use std::ops::Range;
 use std::rc::Rc;
 
 use portcullis_base::clock::Timestamp;
 
+pub use self::status::CustomerOrder;
 use super::Arrival;
 use super::issuer::{ClockLead, Issuer, Lane, Ticket, Work};
 use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::failure::OrderFailure;
-use crate::acme::record::{CLOCK_SKEW, DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
+use crate::acme::record::{CLOCK_SKEW, DAY, Entry, Failure, Record, WEEK};
 use crate::acme::renewal::{Renewal, Suggestion};
 use crate::acme::subject::{Request, Subject};
 
@@ -17,6 +20,8 @@ use crate::acme::subject::{Request, Subject};
 const RETRY_AFTER_RESTART: i64 = 60;
 /// Seconds that an urgent order waits for its first CA before it goes to the fallback.
 const FALLBACK_AFTER: i64 = 10;
+/// Seconds for which a renewal request of an unwanted name stays, for replicas that do want it.
+const REQUEST_TERM: i64 = 3;
 /// A time that has always passed.
 const AT_ONCE: Timestamp = Timestamp::MIN;
 
@@ -367,7 +372,10 @@ impl Name {
     /// The times on the clock of the CA at which an order is premature. Each period ends a little
     /// early, so that an ordinary difference between the clocks delays nothing.
     pub fn premature_periods(&self, issuers: &[Issuer], now: Timestamp) -> Vec<Range<Timestamp>> {
-        let covered = self.request.iter().flat_map(|request| &request.covered);
+        let covered = self
+            .coverable_request()
+            .into_iter()
+            .flat_map(|request| &request.covered);
         // While this clock sees the brake, it is an obstacle, which the fallback CA can bypass.
         let skipped_brake = self.current(issuers).and_then(|current| {
             let brake = current.entry.brake.as_ref()?;
@@ -405,9 +413,27 @@ impl Name {
         }
     }
 
+    /// The request, unless an operator has overruled the other certificates for the name.
+    fn coverable_request(&self) -> Option<&Request> {
+        match &self.record {
+            Some(record) if record.ignores_cover() => None,
+            _ => self.request.as_ref(),
+        }
+    }
+
+    fn covered_until(&self, now: Timestamp) -> Option<Timestamp> {
+        self.coverable_request()?.covered_until(now)
+    }
+
     /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
     /// one.
     fn due_at(&self, issuers: &[Issuer], now: Timestamp) -> Timestamp {
+        let handover = self.covered_until(now).unwrap_or(AT_ONCE);
+        self.renewal_at(issuers, now).max(handover)
+    }
+
+    /// The same without regard to certificates from other sources.
+    fn renewal_at(&self, issuers: &[Issuer], now: Timestamp) -> Timestamp {
         let Some(fresh) = self.fresh_period(issuers) else {
             return AT_ONCE;
         };
@@ -528,6 +554,7 @@ impl Name {
             .iter()
             .filter_map(of_entry)
             .max()
+            .or(record.is_renewal_requested.then(|| after(REQUEST_TERM)))
             .unwrap_or(Timestamp::MIN)
     }
 
@@ -551,79 +578,6 @@ impl Name {
             )
         });
         best.map(|(_, certificate)| certificate)
-    }
-
-    /// Explains why a wanted name lacks the certificate that is due.
-    pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> Option<String> {
-        self.request.as_ref()?;
-        if self.issuers.is_empty() {
-            return Some(
-                "no ACME account covers it: set acme-email, or add its domain to acme-accounts"
-                    .into(),
-            );
-        }
-
-        let current = self.current(issuers);
-        if self.due_at(issuers, now) > now {
-            // Nothing is due, but a clock that is far ahead makes even a new certificate look old.
-            let Current {
-                entry, certificate, ..
-            } = current?;
-            let issued = entry.brake.as_ref()?.last;
-            return (certificate.start_of_last(3) <= issued && issued <= now)
-                .then(|| "the new certificate is already due for renewal: check the clock".into());
-        }
-
-        // The report outlasts the measurement, so that it does not change while that is repeated.
-        if let Some((_, lead)) = self.due_at_ca(issuers, now)
-            && now < lead.valid_until + CLOCK_SKEW
-        {
-            return Some("none is due by the CA's clock: check the clock of this machine".into());
-        }
-
-        if let Some(deferral) = &self.deferred
-            && let Some(reason) = &deferral.storage_error
-        {
-            return Some(reason.clone());
-        }
-
-        let first = self.problem_at(subject, &issuers[self.issuers[0]], now)?;
-        let fallback = self
-            .issuers
-            .get(1)
-            .and_then(|&fallback| self.problem_at(subject, &issuers[fallback], now));
-        match fallback {
-            Some(fallback) => Some(format!("{first}; fallback: {fallback}")),
-            None => Some(first),
-        }
-    }
-
-    /// Explains why `issuer` has not issued the certificate, and when it is tried again.
-    fn problem_at(&self, subject: &Subject, issuer: &Issuer, now: Timestamp) -> Option<String> {
-        let (held_until, obstacle) = self.obstacle(subject, issuer, now).unzip();
-        let failure = self.failure(issuer);
-        let last_error = failure.map(|failure| &*failure.message);
-        let reason = match (obstacle, last_error) {
-            (Some(Obstacle::Reported(message)), _) | (Some(Obstacle::Brake), Some(message)) => {
-                message
-            }
-            (Some(Obstacle::Brake), None) => &format!(
-                "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
-            ),
-            (None, _) => issuer.problem(now).or(last_error)?,
-        };
-
-        // The time stays after it has come, so that the message does not change while the attempt
-        // runs.
-        let retry_at = failure.map(|failure| self.retry_at(failure));
-        let next_attempt = held_until
-            .max(retry_at)
-            .unwrap_or(AT_ONCE)
-            .max(issuer.orders_from());
-        match next_attempt.to_rfc3339() {
-            Some(at) => Some(format!("{reason}; next attempt at {at}")),
-            None => Some(reason.to_owned()),
-        }
     }
 
     /// When the last stored certificate expires.

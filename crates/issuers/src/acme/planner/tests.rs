@@ -447,3 +447,30 @@ fn a_premature_renewal_is_reported_until_the_ca_is_asked_again() {
     assert!(orders(&mut planner, now + 599).is_empty());
     sole(orders(&mut planner, now + 600));
 }
+
+#[test]
+fn a_covered_name_is_ordered_at_its_handover_if_the_ca_confirms_the_time() {
+    let mut planner = planner(&[]);
+    let mut request = Request::new("shops");
+    request.covered.push(NOW - DAY..NOW + DAY);
+    planner.want(&[(subject(SHOP), request)].into());
+
+    assert!(orders(&mut planner, NOW + DAY - 1).is_empty());
+    let order = sole(orders(&mut planner, NOW + DAY));
+    assert!(order.is_premature(NOW) && !order.is_premature(NOW + DAY));
+}
+
+#[test]
+fn a_limit_of_the_ca_is_distinguished_from_a_failure() {
+    for (cause, retry_after, is_limited) in [
+        (Cause::Limit(Scope::Name), Some(HOUR), true),
+        (Cause::Limit(Scope::Account), Some(HOUR), true),
+        (Cause::Outage, Some(HOUR), false),
+        (Cause::Validation, None, false),
+    ] {
+        let mut planner = planner(&[("shops", 1)]);
+        let order = sole(orders(&mut planner, NOW));
+        fail(&mut planner, order, cause, retry_after, NOW);
+        assert_eq!(planner.is_limited(&subject(SHOP), NOW), is_limited);
+    }
+}

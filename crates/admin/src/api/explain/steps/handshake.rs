@@ -51,6 +51,7 @@ impl Steps<'_> {
                 format!("The gateway has no route for {name}."),
             ),
         }
+        self.explain_issuance(&name);
         self.add(
             Stage::Response,
             State::Fails,
@@ -111,12 +112,30 @@ impl Steps<'_> {
                 self.add_about(
                     Stage::Tls,
                     text,
-                    certificate
-                        .secret
-                        .as_ref()
-                        .map(|secret| format!("Secret {secret}")),
+                    certificate.secret.as_ref().map(|secret| secret.as_source()),
                 );
             }
+        }
+        self.explain_issuance(&name);
+    }
+
+    /// Adds to the last step why the name has no certificate from an issuer.
+    fn explain_issuance(&mut self, name: &HostPattern) {
+        let status = self.checks.name_status(name, self.listener);
+        let why = match self.checks.order_status(name, self.listener) {
+            // The step already describes these.
+            _ if matches!(status.state, "issued" | "unusable") => return,
+            None if status.served => return,
+            Some(order) => order.message,
+            None => status.message,
+        };
+
+        // The problem of a configured host has the same reason, after other first words.
+        let reason = why.split_once(": ").map_or(&*why, |(_, reason)| reason);
+        if let Some(step) = self.list.last_mut()
+            && !step.text.contains(reason)
+        {
+            step.text = format!("{} {why}", step.text);
         }
     }
 }

@@ -1,0 +1,75 @@
+//! What the admin port knows of ACME and the local CA. The control loop provides it.
+
+use portcullis_base::clock::Timestamp;
+use portcullis_base::names::HostPattern;
+
+/// The live state of the issuers.
+pub trait Issuance: Send + Sync {
+    /// `None` if nothing requests a certificate for exactly this name.
+    fn progress(&self, name: &HostPattern) -> Option<Progress>;
+
+    /// The same for a customer domain that is not, or no longer, requested in this process.
+    fn progress_of_customer(&self, name: &HostPattern) -> Option<Progress>;
+
+    fn counts(&self) -> IssuanceCounts;
+}
+
+/// The values of the metrics, by their label.
+#[derive(Default)]
+pub struct IssuanceCounts {
+    pub orders: Vec<(&'static str, u64)>,
+    pub asks: Vec<(&'static str, u64)>,
+    /// Requested names by [`Progress::state`].
+    pub names: Vec<(&'static str, u64)>,
+}
+
+/// How far the certificate of a name has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    Issued,
+    /// Another certificate serves the name. `objection` would prevent the order at `handover`.
+    Covered {
+        handover: Timestamp,
+        objection: Option<String>,
+    },
+    OnDemand,
+    Waiting,
+    /// The reason, with the time of the next attempt.
+    Failed(String),
+    Limited(String),
+    /// The configuration allows no order.
+    Impossible(String),
+    /// A customer domain whose order only a handshake starts again.
+    CustomerFailed {
+        message: String,
+        retry_at: Timestamp,
+    },
+    AskApproved {
+        at: Timestamp,
+    },
+    AskRefused {
+        status: u16,
+        at: Timestamp,
+    },
+    AskFailed {
+        error: String,
+        at: Timestamp,
+    },
+}
+
+impl Progress {
+    /// The word for it in the API and in metrics.
+    pub fn state(&self) -> &'static str {
+        match self {
+            Self::Issued => "issued",
+            Self::Covered { .. } => "covered",
+            Self::OnDemand => "never_asked",
+            Self::Waiting | Self::AskApproved { .. } => "waiting",
+            Self::Failed(_) | Self::CustomerFailed { .. } => "failed",
+            Self::Limited(_) => "limited",
+            Self::Impossible(_) => "impossible",
+            Self::AskRefused { .. } => "ask_refused",
+            Self::AskFailed { .. } => "ask_failed",
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Which certificate a name has, or why it has none. The name need not be configured.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::ClientKeys;
+use portcullis_certs::map::{Fallback, ServedCertificate};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
+use serde::Serialize;
+
+use super::Checks;
+use super::certificates::TlsState;
+use crate::issuance::Progress;
+use crate::monitor::problem::{date, sentence};
+
+/// The answer for one name.
+#[derive(Serialize)]
+pub struct NameStatus {
+    /// Whether clients get a valid certificate, or that of the backend.
+    pub served: bool,
+    pub state: &'static str,
+    pub message: String,
+}
+
+impl NameStatus {
+    fn missing(state: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            served: false,
+            state,
+            message: message.into(),
+        }
+    }
+}
+
+impl Checks<'_> {
+    /// Describes what `listener`, or else the port of Ingresses, presents for `name`, and what the
+    /// issuers do about it.
+    pub fn name_status(&self, name: &HostPattern, listener: Option<&Listener>) -> NameStatus {
+        if self.is_passed_through(name, listener) {
+            let message = "The backend terminates TLS (passthrough).".into();
+            return NameStatus {
+                served: true,
+                state: "passthrough",
+                message,
+            };
+        }
+
+        let certificate = self.presented_for_name(name, listener);
+        let tls = self.check_certificate(name, certificate.as_ref(), listener);
+        let order = self.order_status(name, listener);
+        let served = tls.state == TlsState::Valid;
+        let secret = certificate.as_ref().and_then(|found| found.secret.as_ref());
+
+        let (state, message) = match (secret, tls.problem) {
+            (Some(secret), _) if served => {
+                let until = date(tls.valid_until);
+                (
+                    "covered",
+                    format!("The certificate {secret} covers it until {until}."),
+                )
+            }
+            (_, Some(problem))
+                if problem.object.is_some() && self.names_secret(name, listener, tls.state) =>
+            {
+                ("unusable", problem.message)
+            }
+            _ => return self.why_missing(name, listener),
+        };
+        match order {
+            Some(order) if served || order.state != "issued" => NameStatus {
+                served,
+                state: order.state,
+                message: format!("{message} {}", order.message),
+            },
+            _ => NameStatus {
+                served,
+                state,
+                message,
+            },
+        }
+    }
+
+    /// Why no issuer has provided a certificate for a name that has no other.
+    pub fn why_missing(&self, name: &HostPattern, listener: Option<&Listener>) -> NameStatus {
+        if let Some(order) = self.order_status(name, listener) {
+            return order;
+        }
+
+        let settings = &self.configuration.snapshot.settings;
+        if !settings.issues_certificates() {
+            return NameStatus::missing(
+                "no_issuer",
+                "No issuer is configured: set acme-email or local-ca, or provide a certificate.",
+            );
+        }
+        if name.address().is_some() {
+            return NameStatus::missing("not_listed", "It is not in acme-addresses: add it there.");
+        }
+        if settings.acme_ask_url.is_some() && matches!(name, HostPattern::Exact(_)) {
+            return NameStatus::missing(
+                "never_asked",
+                "It is not listed in spec.tls, and this process remembers no request to \
+                 acme-ask-url for it. A handshake causes one: check its DNS record, and connect once.",
+            );
+        }
+        NameStatus::missing(
+            "not_listed",
+            "Nothing requests a certificate for it: list it in spec.tls, without secretName, of \
+             an Ingress that has a rule for it.",
+        )
+    }
+
+    /// The progress of the name's own certificate, or else of its wildcard.
+    pub fn order_status(
+        &self,
+        name: &HostPattern,
+        listener: Option<&Listener>,
+    ) -> Option<NameStatus> {
+        // A listener that names its Secrets presents no issued certificate.
+        if listener.is_some_and(|listener| !listener.uses_default_certificate) {
+            return None;
+        }
+
+        let issuance = self.configuration.issuance.as_ref()?;
+        if let Some(own) = issuance.progress(name) {
+            return Some(NameStatus::missing(own.state(), describe(&own)));
+        }
+
+        // Neither the wildcard nor an earlier answer matters beside a certificate for this name.
+        if self
+            .configuration
+            .snapshot
+            .certificates
+            .get(name)
+            .is_some_and(|own| !own.first().is_leftover())
+        {
+            return None;
+        }
+        if let Some(wildcard) = name.wildcard()
+            && let Some(progress) = issuance.progress(&wildcard)
+        {
+            let message = format!("It depends on {wildcard}. {}", describe(&progress));
+            return Some(NameStatus::missing(progress.state(), message));
+        }
+
+        let progress = issuance.progress_of_customer(name)?;
+        Some(NameStatus::missing(progress.state(), describe(&progress)))
+    }
+
+    /// Whether a certificate is configured for the name, however unusable.
+    fn names_secret(&self, name: &HostPattern, listener: Option<&Listener>, tls: TlsState) -> bool {
+        let (secret, diagnostic) = self.reference(name, listener);
+        !matches!(tls, TlsState::Fake | TlsState::WrongName)
+            || secret.is_some()
+            || diagnostic.is_some_and(|found| found.reason != Reason::HostMismatch)
+    }
+
+    fn is_passed_through(&self, name: &HostPattern, listener: Option<&Listener>) -> bool {
+        if let Some(listener) = listener {
+            return listener.mode == ListenerMode::TlsPassthrough;
+        }
+        let hosts = &self.configuration.snapshot.hosts;
+        hosts
+            .find_named(&name.to_string())
+            .is_some_and(|host| host.passthrough.is_some())
+    }
+
+    /// The certificate for a client that supports all keys.
+    fn presented_for_name(
+        &self,
+        name: &HostPattern,
+        listener: Option<&Listener>,
+    ) -> Option<Arc<ServedCertificate>> {
+        let snapshot = &self.configuration.snapshot;
+        let map = &snapshot.certificates;
+        let name = name.to_string();
+
+        let (chosen, fallback) = if let Some(listener) = listener {
+            let all = snapshot.certificates_of(listener, &name);
+            let chosen = all.min_by_key(|found| !found.pair.is_accepted_at(self.now))?;
+            if !listener.uses_default_certificate {
+                return Some(chosen.clone());
+            }
+            (chosen, Fallback::NotFromIngress)
+        } else {
+            let bound = snapshot.ingress_certificates(&name).unwrap_or(&map.default);
+            (&bound.first().certificate, Fallback::Any)
+        };
+        let valid = map.valid_or_fallback(chosen, Some(&name), ClientKeys::ALL, fallback, self.now);
+        Some(
+            snapshot
+                .allowed_or_fallback(valid, listener, Some(&name), ClientKeys::ALL)
+                .clone(),
+        )
+    }
+}
+
+/// The text does not repeat the name, so that hosts with the same cause form one problem.
+fn describe(progress: &Progress) -> String {
+    const ASKS_AGAIN: &str = "A later handshake asks again.";
+    match progress {
+        Progress::Issued => "The gateway renews it.".into(),
+        Progress::Covered {
+            handover,
+            objection: None,
+        } => format!(
+            "Unless that certificate is renewed, the gateway orders its own from {}.",
+            date(*handover)
+        ),
+        Progress::Covered {
+            objection: Some(reason),
+            ..
+        }
+        | Progress::Impossible(reason) => {
+            sentence(&format!("the gateway cannot order a certificate: {reason}"))
+        }
+        Progress::OnDemand => "With acme-on-demand, the order starts at the first handshake, and \
+                               this process has seen none: connect once."
+            .into(),
+        Progress::Waiting => "The order is queued or running.".into(),
+        Progress::Failed(reason) => sentence(&format!("the order failed: {reason}")),
+        Progress::Limited(reason) => sentence(&format!("a limit holds the order back: {reason}")),
+        Progress::CustomerFailed { message, retry_at } => format!(
+            "The order failed: {message}; next attempt from {}, if clients still connect.",
+            date(*retry_at)
+        ),
+        Progress::AskApproved { at } => format!(
+            "acme-ask-url approved it at {}, but no order has ended. {ASKS_AGAIN}",
+            date(*at)
+        ),
+        Progress::AskRefused { status, at } => format!(
+            "acme-ask-url refused it with status {status} at {}. {ASKS_AGAIN}",
+            date(*at)
+        ),
+        Progress::AskFailed { error, at } => format!(
+            "The request to acme-ask-url failed at {}: {error}. {ASKS_AGAIN}",
+            date(*at)
+        ),
+    }
+}

@@ -1,0 +1,174 @@
+//! Reports the state of the issuers: as diagnostics, and for each name to the admin port.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use portcullis_admin::issuance::{Issuance, IssuanceCounts, Progress};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_compile::tls::issuance::Requester;
+use portcullis_issuers::acme::{Activity, AskResult, CustomerOrder, Issued, Subject};
+use portcullis_issuers::local_ca::CurrentCa;
+use tokio::sync::watch;
+
+use super::{Issuers, Origin, Request, Source};
+
+/// Customer domains whose failures are reported. There can be thousands, and no object stands for
+/// them.
+const REPORTED_CUSTOMERS: usize = 20;
+
+/// The state that the control loop shares with the thread of the admin port.
+#[derive(Default)]
+pub(crate) struct IssuerStatus {
+    requested: Mutex<BTreeMap<HostPattern, Progress>>,
+    pub(super) activity: Arc<Activity>,
+    /// Set if ACME is running.
+    pub(super) issued: OnceLock<watch::Receiver<Issued>>,
+}
+
+impl IssuerStatus {
+    pub(super) fn set(&self, host: &HostPattern, progress: Option<Progress>) {
+        match progress {
+            Some(progress) => self.requested().insert(host.clone(), progress),
+            None => self.requested().remove(host),
+        };
+    }
+
+    fn requested(&self) -> MutexGuard<'_, BTreeMap<HostPattern, Progress>> {
+        self.requested
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Issuance for IssuerStatus {
+    fn progress(&self, name: &HostPattern) -> Option<Progress> {
+        self.requested().get(name).cloned()
+    }
+
+    fn progress_of_customer(&self, name: &HostPattern) -> Option<Progress> {
+        let HostPattern::Exact(name) = name else {
+            return None;
+        };
+        let subject = Subject::Name(name.clone());
+        let order = self
+            .issued
+            .get()?
+            .borrow()
+            .customer_orders
+            .get(&subject)
+            .cloned();
+
+        Some(match (self.activity.last_answer(name), order) {
+            (_, Some(CustomerOrder::Running)) => Progress::Waiting,
+            // Another replica may have got an approval since this one asked.
+            (answer, Some(CustomerOrder::Failed { message, retry_at }))
+                if answer.as_ref().is_none_or(|(result, at)| {
+                    *result == AskResult::Approved || *at < retry_at
+                }) =>
+            {
+                Progress::CustomerFailed { message, retry_at }
+            }
+            (Some((AskResult::Approved, at)), _) => Progress::AskApproved { at },
+            (Some((AskResult::Refused(status), at)), _) => Progress::AskRefused { status, at },
+            (Some((AskResult::Failed(error), at)), _) => Progress::AskFailed { error, at },
+            (Some((AskResult::Limited(limit), _)), _) => Progress::Limited(limit),
+            (None, _) => return None,
+        })
+    }
+
+    fn counts(&self) -> IssuanceCounts {
+        // The series of the alert exist from the start.
+        let mut names = BTreeMap::from(["failed", "limited", "impossible"].map(|state| (state, 0)));
+        for progress in self.requested().values() {
+            *names.entry(progress.state()).or_default() += 1;
+        }
+        IssuanceCounts {
+            orders: self.activity.orders(),
+            asks: self.activity.asks(),
+            names: names.into_iter().collect(),
+        }
+    }
+}
+
+fn progress_of_order(issued: &Issued, subject: &Subject) -> Progress {
+    match (issued.failures.get(subject), &issued.problem, subject) {
+        (_, Some(problem), _) if issued.lacks_accounts => Progress::Impossible(problem.clone()),
+        (Some(limit), ..) if issued.limited.contains(subject) => Progress::Limited(limit.clone()),
+        (Some(failure), ..) => Progress::Failed(failure.clone()),
+        _ if issued.pairs.contains_key(subject) => Progress::Issued,
+        (.., Subject::Name(name)) if issued.on_demand.contains(name) => Progress::OnDemand,
+        _ => Progress::Waiting,
+    }
+}
+
+impl Issuers {
+    pub(super) fn progress(&self, request: &Request) -> Progress {
+        let local_problem = self.local_ca.as_ref().and_then(CurrentCa::problem);
+        let progress = match (&request.source, &self.acme, local_problem) {
+            (Source::Acme(subject), Some(acme), _) => {
+                progress_of_order(&acme.issued.borrow(), subject)
+            }
+            (Source::LocalCa(Some(_)), ..) => Progress::Issued,
+            (Source::Rejected(why), ..) | (_, _, Some(why)) => Progress::Impossible(why.clone()),
+            _ => Progress::Waiting,
+        };
+
+        let Some(handover) = self.handover_of(request) else {
+            return progress;
+        };
+        let objection = match progress {
+            Progress::Impossible(why) => Some(why),
+            _ => None,
+        };
+        Progress::Covered {
+            handover,
+            objection,
+        }
+    }
+
+    /// Reports the issuers that cannot work at all, and then each host whose certificate failed.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
+        let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
+        let mut found = Vec::new();
+
+        let of_acme = issued.as_ref().and_then(|issued| issued.problem.as_ref());
+        let of_local_ca = self.local_ca.as_ref().and_then(CurrentCa::problem);
+        for problem in self.problems.iter().chain(of_acme).chain(of_local_ca) {
+            let message = format!("cannot issue certificates: {problem}");
+            found.push(Diagnostic::general(
+                Severity::Error,
+                "",
+                Reason::IssuerUnavailable,
+                message,
+            ));
+        }
+
+        let mut reported_customers = 0;
+        for (host, request) in &self.requests {
+            let failure = match &request.source {
+                Source::LocalCa(_) => None,
+                Source::Acme(name) => issued.as_ref().and_then(|issued| issued.failures.get(name)),
+                Source::Rejected(why) => request.covered_until.is_none().then_some(why),
+            };
+            let Some(failure) = failure else { continue };
+
+            let reason = Reason::CertificateNotIssued;
+            let message = format!("no new certificate for {host}: {failure}");
+            found.push(match &request.origin {
+                Origin::Object(Requester { object, field, .. }) => {
+                    Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
+                }
+                Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
+                // There can be thousands of customer domains, so only the first ones are reported.
+                Origin::Customer if reported_customers == REPORTED_CUSTOMERS => continue,
+                Origin::Customer => {
+                    reported_customers += 1;
+                    Diagnostic::general(Severity::Warning, "", reason, message)
+                }
+            });
+        }
+
+        found
+    }
+}

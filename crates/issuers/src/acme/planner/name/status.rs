@@ -1,0 +1,132 @@
+//! Why a name lacks its certificate, in words for the operator.
+
+use portcullis_base::clock::Timestamp;
+
+use super::{AT_ONCE, Current, Name, Obstacle};
+use crate::acme::planner::issuer::Issuer;
+use crate::acme::record::{CLOCK_SKEW, EARLY_PER_WEEK};
+use crate::acme::subject::Subject;
+
+/// The stored order of a customer domain that this process does not request: another replica has
+/// received the approval, or that has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CustomerOrder {
+    Running,
+    Failed {
+        message: String,
+        retry_at: Timestamp,
+    },
+}
+
+impl Name {
+    /// Explains why a wanted name lacks the certificate that is due.
+    pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> Option<String> {
+        self.request.as_ref()?;
+        if self.covered_until(now).is_some() {
+            return None;
+        }
+        if self.issuers.is_empty() {
+            return Some(
+                "no ACME account covers it: set acme-email, or add its domain to acme-accounts"
+                    .into(),
+            );
+        }
+
+        let current = self.current(issuers);
+        if self.due_at(issuers, now) > now {
+            // Nothing is due, but a clock that is far ahead makes even a new certificate look old.
+            let Current {
+                entry, certificate, ..
+            } = current?;
+            let issued = entry.brake.as_ref()?.last;
+            return (certificate.start_of_last(3) <= issued && issued <= now)
+                .then(|| "the new certificate is already due for renewal: check the clock".into());
+        }
+
+        // The report outlasts the measurement, so that it does not change while that is repeated.
+        if let Some((_, lead)) = self.due_at_ca(issuers, now)
+            && now < lead.valid_until + CLOCK_SKEW
+        {
+            return Some("none is due by the CA's clock: check the clock of this machine".into());
+        }
+
+        if let Some(deferral) = &self.deferred
+            && let Some(reason) = &deferral.storage_error
+        {
+            return Some(reason.clone());
+        }
+
+        let first = self.problem_at(subject, &issuers[self.issuers[0]], now)?;
+        let fallback = self
+            .issuers
+            .get(1)
+            .and_then(|&fallback| self.problem_at(subject, &issuers[fallback], now));
+        match fallback {
+            Some(fallback) => Some(format!("{first}; fallback: {fallback}")),
+            None => Some(first),
+        }
+    }
+
+    /// Explains why `issuer` has not issued the certificate, and when it is tried again.
+    fn problem_at(&self, subject: &Subject, issuer: &Issuer, now: Timestamp) -> Option<String> {
+        let (held_until, obstacle) = self.obstacle(subject, issuer, now).unzip();
+        let failure = self.failure(issuer);
+        let last_error = failure.map(|failure| &*failure.message);
+        let reason = match (obstacle, last_error) {
+            (Some(Obstacle::Reported(message)), _) | (Some(Obstacle::Brake), Some(message)) => {
+                message
+            }
+            (Some(Obstacle::Brake), None) => &format!(
+                "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
+            ),
+            (None, _) => issuer.problem(now).or(last_error)?,
+        };
+
+        // The time stays after it has come, so that the message does not change while the attempt
+        // runs.
+        let retry_at = failure.map(|failure| self.retry_at(failure));
+        let next_attempt = held_until
+            .max(retry_at)
+            .unwrap_or(AT_ONCE)
+            .max(issuer.orders_from());
+        match next_attempt.to_rfc3339() {
+            Some(at) => Some(format!("{reason}; next attempt at {at}")),
+            None => Some(reason.to_owned()),
+        }
+    }
+
+    /// Whether a limit holds the order back, which neither a repair nor a command can end.
+    pub fn is_limited(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> bool {
+        let Some(issuer) = self.issuers.first().map(|first| &issuers[*first]) else {
+            return false;
+        };
+        match self.obstacle(subject, issuer, now) {
+            Some((_, Obstacle::Brake)) => true,
+            Some(_) => self
+                .failure(issuer)
+                .is_none_or(|failure| failure.is_retry_after),
+            None => issuer.is_limited(now),
+        }
+    }
+
+    pub fn customer_order(&self, now: Timestamp) -> Option<CustomerOrder> {
+        let record = self.record.as_ref()?;
+        if self.request.is_some() || record.approved.is_none() {
+            return None;
+        }
+
+        match record
+            .entries
+            .iter()
+            .find_map(|entry| entry.failure.as_ref())
+        {
+            Some(failure) => Some(CustomerOrder::Failed {
+                message: failure.message.clone(),
+                retry_at: self.retry_at(failure),
+            }),
+            None => record
+                .is_leased(now - self.skew)
+                .then_some(CustomerOrder::Running),
+        }
+    }
+}

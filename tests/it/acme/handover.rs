@@ -1,0 +1,121 @@
+//! Orders for hosts that still have a certificate from elsewhere.
+
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::eventually;
+use portcullis::testing::pebble::served;
+use portcullis_base::clock::now;
+use serde_json::json;
+
+use super::answers::until_answer;
+use super::names::renew;
+use super::{certificate, ingress, pebble, setup};
+use crate::manifests::Ingress;
+
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+
+fn old(name: &str, left: i64, lifetime: i64) -> PemPair {
+    let end = now() + left;
+    Authority::new("old")
+        .leaf(&[name])
+        .valid(end - lifetime, end)
+        .issue()
+}
+
+fn file(pair: &PemPair) -> String {
+    pair.certificates_pem() + &pair.key_pem
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn a_certificate_is_replaced_after_its_own_renewal_time_and_before_its_expiry() {
+    let mut pebble = pebble();
+    let with_secret = |name, host| {
+        Ingress::new(name, host)
+            .path("Prefix", "/old", "web")
+            .tls(name)
+            .created("2020-01-01T00:00:00Z")
+    };
+    let guest = ingress("owned.example")
+        .created("2021-01-01T00:00:00Z")
+        .yaml();
+    let mut setup = setup(&pebble)
+        .setting("default-ssl-certificate: default/fallback\nacme-on-demand: true")
+        .secret("fallback", &old("default.example", DAY, 90 * DAY))
+        .secret("old", &old("secret.example", DAY, 90 * DAY))
+        .ingress(&with_secret("old", "secret.example"))
+        .secret("owned", &old("owned.example", DAY, 90 * DAY))
+        .ingress(&with_secret("owned", "owned.example"))
+        .manifest(guest.replace("namespace: default", "namespace: guest"));
+    for (name, left, lifetime) in [
+        ("late.example", 14 * DAY, 90 * DAY),
+        ("crossing.example", 15 * DAY + 4, 90 * DAY),
+        ("*.wild.example", DAY, 6 * DAY),
+        ("usual.example", 28 * DAY, 90 * DAY),
+        ("short.example", 45 * HOUR, 6 * DAY),
+        ("long.example", 28 * DAY, 398 * DAY),
+    ] {
+        let path = format!("{}.pem", name.replace('*', "any"));
+        setup = setup.named(&path, &file(&old(name, left, lifetime)));
+    }
+    let due =
+        ["late", "crossing", "a.wild", "default", "secret"].map(|label| format!("{label}.example"));
+    let early = ["usual", "short", "long"].map(|label| format!("{label}.example"));
+    for host in due.iter().chain(&early) {
+        setup = setup.ingress(&ingress(host));
+    }
+
+    let gateway = setup.start();
+    pebble.start(gateway.http, gateway.https, json!({}));
+    eventually("the orders, without a handshake", || {
+        pebble.issued() >= due.len()
+    });
+    let issued = due.each_ref().map(|host| Some(certificate(&gateway, host)));
+    let gateway = gateway.stop_and_start();
+    assert_eq!(
+        due.each_ref().map(|host| served(gateway.https, host)),
+        issued
+    );
+    for host in early.iter().map(String::as_str).chain(["owned.example"]) {
+        until_answer(&gateway, host, "covered", "orders its own from");
+    }
+    assert_eq!(pebble.issued(), due.len());
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn certs_renew_takes_over_a_covered_name() {
+    let mut pebble = pebble();
+    let gateway = setup(&pebble)
+        .named("old.pem", &file(&old("a.example", 60 * DAY, 90 * DAY)))
+        .ingress(&ingress("a.example"))
+        .start();
+    pebble.start(gateway.http, gateway.https, json!({}));
+    until_answer(&gateway, "a.example", "covered", "covers it until");
+
+    let output = renew(&gateway, "a.example");
+    assert!(output.status.success(), "{output:?}");
+    let issued = certificate(&gateway, "a.example");
+    let gateway = gateway.stop_and_start();
+    assert_eq!(served(gateway.https, "a.example"), Some(issued));
+    assert_eq!(pebble.issued(), 1);
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn a_host_that_moves_to_a_wildcard_keeps_its_secret_until_that_is_issued() {
+    let pebble = pebble();
+    let gateway = setup(&pebble)
+        .secret("old", &old("www.a.example", 60 * DAY, 90 * DAY))
+        .named("site.yaml", &ingress("www.a.example").tls("old").yaml())
+        .start();
+
+    let moved = ingress("www.a.example").yaml().replace("[\"www.", "[\"*.");
+    gateway.until_applied(|| gateway.write("site.yaml", &moved));
+    until_answer(
+        &gateway,
+        "www.a.example",
+        "impossible",
+        "default/old covers it until",
+    );
+}
