@@ -94,7 +94,7 @@ impl Reply {
     }
 }
 
-const PATHS: [&str; 17] = [
+const PATHS: [&str; 18] = [
     "/",
     "/healthz",
     "/readyz",
@@ -103,6 +103,7 @@ const PATHS: [&str; 17] = [
     "/api/v1/certificates",
     "/api/v1/hosts",
     "/api/v1/policies",
+    "/api/v1/grants",
     "/api/v1/diagnostics",
     "/api/v1/overview",
     "/api/v1/verdicts",

@@ -12,6 +12,7 @@ use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_settings::{ChangeClass, ChangeCounts, SettingChange};
+use portcullis_store::grants::Grants;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use serde::Serialize;
 
@@ -51,6 +52,7 @@ pub struct View {
     pub diagnostics: DiagnosticSet,
     pub sources: Vec<SourceStatus>,
     pub fallbacks: Arc<FallbacksInUse>,
+    pub grants: Arc<Grants>,
 }
 
 /// The served certificates that today's objects do not provide, by Secret and chain.

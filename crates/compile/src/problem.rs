@@ -52,10 +52,11 @@ pub(super) fn required_secret<'a>(
     name: &ObjectName,
 ) -> Result<&'a Arc<Secret>, Problem> {
     let missing = || {
+        let absence = store.absence_of(name);
         Problem::closing(
             annotation,
-            Reason::SecretNotFound,
-            format!("Secret {name} does not exist"),
+            absence.reason(),
+            format!("Secret {name} {absence}"),
         )
     };
     store.secret(name).ok_or_else(missing)

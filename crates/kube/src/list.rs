@@ -19,6 +19,8 @@ const PAGE_SIZE: usize = 200;
 pub struct List {
     pub(super) api: Api,
     pub(super) collection: Collection,
+    /// See [`Self::one_of_many`].
+    pub(super) is_one_of_many: bool,
     /// Time limit for the first list.
     first_list_timeout: Option<Duration>,
     /// The current list; `None` between two lists.
@@ -57,6 +59,7 @@ impl List {
         Self {
             api,
             collection,
+            is_one_of_many: false,
             first_list_timeout: None,
             progress: None,
             text: Zeroizing::default(),
@@ -71,6 +74,39 @@ impl List {
             first_list_timeout: Some(first_list_timeout),
             ..self
         }
+    }
+
+    /// Makes its watch cheap: it is renewed less often, and by one request. It then does not notice
+    /// that etcd was restored, so the caller must restart it when another watch does.
+    pub fn one_of_many(self) -> Self {
+        Self {
+            is_one_of_many: true,
+            ..self
+        }
+    }
+
+    /// Checks that the collection may be listed and watched.
+    ///
+    /// # Errors
+    /// One of the two requests failed.
+    pub async fn check_access(&self) -> Result<(), ApiError> {
+        let text = self
+            .api
+            .get(&self.collection.path(&[("limit", "1")]))
+            .await?;
+        let page: PageText = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
+
+        let path = self.collection.path(&[
+            ("watch", "1"),
+            ("timeoutSeconds", "1"),
+            ("resourceVersion", page.metadata.version(&page.kind)?),
+        ]);
+        self.api.watch(&path).await.map(drop)
+    }
+
+    /// Wipes and frees the last page, which can have Secrets that nobody needs.
+    pub(super) fn drop_page(&mut self) {
+        self.text = Zeroizing::default();
     }
 
     /// Reads the next page; after the last one, the first page of a new list.

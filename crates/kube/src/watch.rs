@@ -29,7 +29,7 @@ const LIFETIME: Lifetime = Lifetime {
     shortest: Duration::from_secs(25),
     spread: Duration::from_secs(10),
 };
-/// Lifetime of the watch of a single object.
+/// Lifetime of the watch of a single object, and of others of which there can be many.
 const SINGLE_OBJECT_LIFETIME: Lifetime = Lifetime {
     shortest: Duration::from_secs(45),
     spread: Duration::from_secs(45),
@@ -139,6 +139,7 @@ impl Watch {
             match &mut self.step {
                 Step::List => return Ok(None),
                 Step::Open(version) => {
+                    self.list.drop_page();
                     self.step = Step::Read(OpenWatch::open(&self.list, version).await?);
                     return Ok(Some(WatchEvent::Opened));
                 }
@@ -161,7 +162,9 @@ impl Watch {
                     sleep_until(*after).await;
                     // A watch would stay silent after a restore of etcd, so that is ruled out
                     // first.
-                    self.list.check_version().await?;
+                    if !self.list.is_one_of_many {
+                        self.list.check_version().await?;
+                    }
                     let version = std::mem::take(version);
                     self.step = Step::Open(version.clone());
                     return Ok(Some(WatchEvent::Confirmed(version)));
@@ -201,7 +204,7 @@ impl OpenWatch {
     async fn open(list: &List, version: &str) -> Result<Self, ApiError> {
         let opened = Instant::now();
         // There can be many watches of single objects, and each end costs two requests.
-        let Lifetime { shortest, spread } = if list.collection.is_single {
+        let Lifetime { shortest, spread } = if list.collection.is_single || list.is_one_of_many {
             SINGLE_OBJECT_LIFETIME
         } else {
             LIFETIME

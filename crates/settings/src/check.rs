@@ -8,9 +8,9 @@ use portcullis_base::names::canonical_host;
 use portcullis_snippets::places::Place;
 use portcullis_snippets::{geoip, places};
 
-use super::Settings;
-use super::choices::{ForwardClientCert, TlsVersion};
+use super::choices::{ForwardClientCert, SecretAccess, TlsVersion};
 use super::schema::{FIELDS, field};
+use super::{Settings, certificate_folders};
 
 /// A setting whose value is valid for its type, but out of range or at odds with another setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,11 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
     check_workload_ca(settings, &mut rules);
     check_single_words(settings, &mut rules);
     check_distinct_ports(settings, &mut rules);
+    rules.require(
+        "certificate-folders",
+        !certificate_folders::overlap(&settings.certificate_folders),
+        "must not name a folder twice, or one within another",
+    );
     rules.broken
 }
 
@@ -311,6 +316,12 @@ fn check_addresses_and_urls(settings: &Settings, rules: &mut Rules) {
 
 fn check_workload_ca(settings: &Settings, rules: &mut Rules) {
     rules.require(
+        "ca",
+        !settings.ca || settings.secret_access == SecretAccess::All,
+        "must be false with `secret-access: granted`, because the workload CA needs the Secrets of \
+         all namespaces: run it as a separate installation, with its own ServiceAccount",
+    );
+    rules.require(
         "ca-secret-cert-ttl",
         settings.ca_secret_cert_ttl >= Duration::from_secs(3600),
         "must be 1h or more, because certificates are renewed after half of their lifetime, and \
@@ -487,6 +498,8 @@ const KUBERNETES_ONLY: &[&str] = &[
     "kubeconfig",
     "watch-namespace",
     "watch-namespace-selector",
+    "secret-access",
+    "certificate-folders",
     "validating-webhook",
     "validating-webhook-configuration",
     "validating-webhook-certificate",

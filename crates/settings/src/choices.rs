@@ -76,6 +76,16 @@ impl Scalar for OnOff {
 }
 
 choice! {
+    /// Which Secrets the gateway may read.
+    SecretAccess {
+        /// All Secrets in the watched namespaces.
+        All = "all",
+        /// Only those that their namespace grants.
+        Granted = "granted",
+    }
+}
+
+choice! {
     /// How much an annotation lets its author do.
     Risk {
         /// Switches and numbers.

@@ -126,9 +126,9 @@ fn documentation_is_up_to_date() {
 fn examples_are_valid_in_a_settings_file() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("settings.yaml");
-    // These two exclude each other.
-    for omitted in ["share-ports", "use-http3"] {
-        let fields = FIELDS.iter().filter(|field| field.key != omitted);
+    // Each setting of the first list excludes one of the second.
+    for omitted in [["share-ports", "ca"], ["use-http3", "secret-access"]] {
+        let fields = FIELDS.iter().filter(|field| !omitted.contains(&field.key));
         let examples: String = fields
             .map(|field| format!("{}: {}\n", field.key, field.example))
             .collect();
@@ -140,6 +140,9 @@ fn examples_are_valid_in_a_settings_file() {
         .load()
         .unwrap()
         .settings;
-        assert_eq!(Settings::default().diff(&settings).len(), FIELDS.len() - 1);
+        assert_eq!(
+            Settings::default().diff(&settings).len(),
+            FIELDS.len() - omitted.len()
+        );
     }
 }

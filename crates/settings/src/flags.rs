@@ -32,6 +32,8 @@ pub const FLAGS: &[&str] = &[
     "kubeconfig",
     "watch-namespace",
     "watch-namespace-selector",
+    "secret-access",
+    "certificate-folders",
     "configmap",
     "tcp-services-configmap",
     "udp-services-configmap",

@@ -27,9 +27,10 @@ use portcullis_base::names::object::ObjectName;
 
 use self::generate::{settings, table};
 use super::buckets::Bound;
+use super::certificate_folders::CertificateFolder;
 use super::choices::{
     AcmeChallenge, AcmeKeyType, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel,
-    NextUpstream, OnOff, RestartMode, Risk, Sampler, Source, TlsVersion,
+    NextUpstream, OnOff, RestartMode, Risk, Sampler, SecretAccess, Source, TlsVersion,
 };
 use super::field::{ChangeClass, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};

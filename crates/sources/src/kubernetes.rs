@@ -3,7 +3,8 @@
 //! Each kind in `RESOURCES` has one `watch::TargetWatch` task on the control runtime. All report to
 //! one `aggregator::Aggregator`, which tracks the initial sync and the referenced objects that no
 //! watch covers. While the API server is unavailable, the last known objects stay in use; the
-//! on-disk cache preserves them across restarts.
+//! on-disk cache preserves them across restarts. With `secret-access: granted`, the module `grants`
+//! reads the Secrets.
 
 mod aggregator;
 mod cache;
@@ -13,9 +14,11 @@ mod cluster_issuer;
 mod config_map;
 mod decoder;
 mod feed;
+mod grants;
 mod named;
 mod poller;
 mod references;
+mod secret_users;
 mod statuses;
 mod target;
 #[cfg(test)]
@@ -28,7 +31,7 @@ use std::sync::{Arc, LazyLock};
 
 use portcullis_kube::{Api, Collection};
 use portcullis_settings::Settings;
-use portcullis_store::annotations::AnnotationOptions;
+use portcullis_settings::choices::SecretAccess;
 use portcullis_store::objects::Kind;
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch::Receiver;
@@ -187,8 +190,7 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Sends all objects and then their changes, until the receiver is dropped.
     pub async fn run(self, batches: Sender<Batch>) {
-        let options = AnnotationOptions::new(&self.settings.borrow());
-        let aggregator = Rc::new(Aggregator::new(batches, options));
+        let aggregator = Rc::new(Aggregator::new(batches, &self.settings.borrow()));
         let cache_handle = self
             .cache_options
             .as_ref()
@@ -219,6 +221,13 @@ impl Kubernetes {
             ));
         }
 
+        watches.spawn_local(grants::follow(
+            self.api.clone(),
+            aggregator.clone(),
+            self.settings.clone(),
+            cache_handle.clone(),
+        ));
+
         tokio::select! {
             () = aggregator.closed() => {}
             () = named::follow(&self.api, &aggregator, self.settings, cache_handle.as_ref()) => {}
@@ -236,7 +245,10 @@ fn follows_mesh(settings: &Settings) -> bool {
 fn targets(settings: &Settings) -> Vec<WatchTarget> {
     let wanted = RESOURCES
         .iter()
-        .filter(|resource| follows_mesh(settings) || !resource.mesh);
+        .filter(|resource| follows_mesh(settings) || !resource.mesh)
+        .filter(|resource| {
+            resource.kind != Kind::Secret || settings.secret_access == SecretAccess::All
+        });
     let mut targets = Vec::new();
     for resource in wanted {
         let only = settings.watch_namespace.as_deref();

@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::object_status::ObjectStatus;
 use portcullis_base::text::SecretText;
 
+use crate::grants::GrantChange;
 use crate::objects::{Kind, ObjectName};
 use crate::{Event, Unreadable};
 
@@ -32,6 +33,8 @@ pub struct Batch {
     pub outdated: Option<Vec<LastGood>>,
     /// Replaces the earlier value.
     pub unreadable: Option<Unreadable>,
+    /// News about the rights on Secrets.
+    pub grants: Vec<GrantChange>,
     /// Names of watches that have stopped.
     pub ended: Vec<Arc<str>>,
     /// The source has listed all objects at least once.

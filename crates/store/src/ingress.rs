@@ -305,7 +305,8 @@ pub fn named_objects(
         .collect()
 }
 
-pub(crate) fn class(ingress: &Ingress) -> Class {
+/// The class that an Ingress states.
+pub fn class(ingress: &Ingress) -> Class {
     match (
         &ingress.class,
         ingress.metadata.annotations.get(CLASS_ANNOTATION),

@@ -13,9 +13,11 @@ pub mod annotations;
 pub mod batch;
 pub mod budget;
 mod changes;
+pub mod classes;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;
+pub mod grants;
 mod guard_annotations;
 mod index;
 pub mod ingress;
@@ -168,6 +170,7 @@ pub struct Store {
     intermediates: intermediates::Intermediates,
     downloads: list_downloads::Downloads,
     unreadable: Unreadable,
+    grants: Arc<grants::Grants>,
     services: Table<Service>,
     staples: HashMap<Fingerprint, Arc<OcspStatus>>,
     revocations: HashMap<Fingerprint, Arc<RevocationStatus>>,
@@ -588,6 +591,11 @@ impl Store {
         self.pem_pairs_by_name
             .get(host)
             .filter_map(|name| self.secrets.get(name))
+    }
+
+    /// The DNS names of all PEM files, in no particular order.
+    pub fn pem_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.pem_pairs_by_name.keys()
     }
 
     /// All hosts of route sets and PEM files.

@@ -2,6 +2,7 @@
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_store::grants::split_command;
 use serde::{Deserialize, Serialize};
 use time::macros::format_description;
 
@@ -40,6 +41,21 @@ pub struct Repair {
 }
 
 impl Problem {
+    /// If a Secret is not granted, makes the command in the message the repair.
+    #[must_use]
+    pub fn with_grant_as_repair(mut self) -> Self {
+        if self.reason == Reason::SecretNotGranted
+            && let Some((message, command)) = split_command(&self.message)
+        {
+            self.repair = Repair {
+                text: "Let the gateway read the Secret".into(),
+                code: command.replace("; ", "\n"),
+            };
+            self.message = message;
+        }
+        self
+    }
+
     /// Equal for all hosts that the same fault affects.
     pub fn cause(&self) -> String {
         match &self.object {

@@ -289,6 +289,8 @@ topics! {
         CertificateInvalid: "A certificate cannot be decoded.", "Replace it.";
         CertificateLoaded: "A Normal Event: a Secret that was missing or invalid is served.", "Nothing.";
         CertificateMissing: "There is a key, but no certificate.", "Add the certificate in PEM.";
+        CertificateNotAllowed: "A mounted certificate covers the host, but its folder is for other namespaces.",
+            "Name a Secret, or list the namespace in [`certificate-folders`](certificate-folders.md).";
         CertificateNotIssued: "An automatic certificate could not be issued.",
             "Remove the cause in the message; see [ACME](acme.md).";
         CertificateNotYetValid: "The certificate is not valid yet.", "Check the clock, or wait.";
@@ -356,6 +358,8 @@ topics! {
         RevocationAnnounced: "The CA has revoked the certificate, or is about to.", "Replace it now.";
         SecondKey: "There is more than one private key.", "Remove the others.";
         SecretNotFound: "A Secret does not exist in the namespace.", "Create it, or correct the name.";
+        SecretNotGranted: "The namespace does not let the gateway read a Secret.",
+            "Run the command in the message; see [Secrets by grant](secret-grants.md).";
         TlsHostWithoutRule: "A host in `spec.tls` has no rule.", "Add a rule, or remove the host.";
         TlsIgnored: "The rules have no host, so the Secret in `spec.tls` is not used.", "Add a host.";
         TlsNotRequested: "The local CA is enabled, but the Ingress has no `spec.tls`.", "List the host there.";

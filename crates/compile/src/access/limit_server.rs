@@ -8,6 +8,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::server_url::ServerUrl;
 use portcullis_snapshot::access::limit_server::{ConfiguredServer, LimitServer};
 use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 use portcullis_store::objects::{Kind, Secret};
 use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
 use portcullis_tls::client_auth::AuthoritiesError;
@@ -21,8 +22,8 @@ const MAX_INTERMEDIATES: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
 enum SecretError {
-    #[error("does not exist")]
-    NotFound,
+    #[error("{0}")]
+    Absent(Absence),
     #[error("has none of password, ca.crt and tls.crt")]
     Empty,
     #[error("has certificates, but rate-limit-server has no TLS: start it with rediss://")]
@@ -38,7 +39,7 @@ enum SecretError {
 impl SecretError {
     fn reason(&self) -> Reason {
         match self {
-            Self::NotFound => Reason::SecretNotFound,
+            Self::Absent(absence) => absence.reason(),
             _ => Reason::InvalidServerSecret,
         }
     }
@@ -77,7 +78,10 @@ fn resolve(
 ) -> Result<LimitServer, SecretError> {
     let name = settings.rate_limit_server_secret.as_ref();
     let secret: Option<&Secret> = match name {
-        Some(name) => Some(store.secret(name).ok_or(SecretError::NotFound)?),
+        Some(name) => {
+            let absent = || SecretError::Absent(store.absence_of(name));
+            Some(store.secret(name).ok_or_else(absent)?)
+        }
         None => None,
     };
 

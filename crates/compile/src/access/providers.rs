@@ -8,6 +8,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::providers::{KeySource, Provider};
 use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 use portcullis_store::routes::effects::StatedProvider;
 use portcullis_store::routes::references::SecretNameError;
 use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
@@ -28,8 +29,8 @@ pub(crate) enum ProviderError {
     Server(#[from] ExternalNameError),
     #[error("The name of the Secret {0}")]
     CaName(SecretNameError),
-    #[error("Secret {0} does not exist")]
-    CaNotFound(ObjectName),
+    #[error("Secret {0} {1}")]
+    CaNotFound(ObjectName, Absence),
     #[error("Secret {0} has no ca.crt to verify the issuer with")]
     CaMissing(ObjectName),
     #[error("Secret {0} cannot be used to verify the issuer with: {1}")]
@@ -44,7 +45,7 @@ impl ProviderError {
             Self::Url(_) | Self::Tls(_) => Reason::InvalidAnnotation,
             Self::Server(_) => Reason::ExternalNameRefused,
             Self::CaName(_) => Reason::InvalidSecretName,
-            Self::CaNotFound(_) => Reason::SecretNotFound,
+            Self::CaNotFound(_, absence) => absence.reason(),
             Self::CaMissing(_) => Reason::BackendCaMissing,
             Self::Ca(..) => Reason::InvalidBackendCa,
         }
@@ -100,7 +101,7 @@ pub(crate) fn resolve(
 fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> {
     let secret = store
         .secret(name)
-        .ok_or_else(|| ProviderError::CaNotFound(name.clone()))?;
+        .ok_or_else(|| ProviderError::CaNotFound(name.clone(), store.absence_of(name)))?;
     let ca = secret
         .client_ca
         .as_ref()

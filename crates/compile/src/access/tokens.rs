@@ -8,6 +8,7 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::access::providers::KeySource;
 use portcullis_snapshot::access::tokens::TokenIssuer;
 use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 use portcullis_store::routes::tokens::{
     CLUSTER, KEY_SET_KEYS, StatedIssuer, StatedProvider, StatedToken, StoredKeys,
 };
@@ -35,8 +36,8 @@ pub(crate) enum TokenError {
          the issuer cluster"
     )]
     SeveralSources,
-    #[error("Secret {0} does not exist")]
-    SecretNotFound(ObjectName),
+    #[error("Secret {0} {1}")]
+    SecretNotFound(ObjectName, Absence),
     #[error("ConfigMap {0} does not exist")]
     ConfigMapNotFound(ObjectName),
     #[error("{0} has no key jwks.json with the key set of the issuer")]
@@ -67,7 +68,7 @@ pub(crate) enum TokenError {
 impl TokenError {
     pub fn reason(&self) -> Reason {
         match self {
-            Self::SecretNotFound(_) => Reason::SecretNotFound,
+            Self::SecretNotFound(_, absence) => absence.reason(),
             Self::ConfigMapNotFound(_) => Reason::ConfigMapNotFound,
             Self::NoKeys(_) | Self::Keys(..) | Self::ClusterUnavailable(_) => {
                 Reason::UnusableKeySet
@@ -204,7 +205,7 @@ fn read_key_set(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, Token
         StoredKeys::Secret(name) => {
             let secret = store
                 .secret(name)
-                .ok_or_else(|| TokenError::SecretNotFound(name.clone()))?;
+                .ok_or_else(|| TokenError::SecretNotFound(name.clone(), store.absence_of(name)))?;
             let keys = secret
                 .users
                 .as_ref()

@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_settings::locations::TrustLocation;
+use portcullis_store::grants::Absence;
 use portcullis_store::list_downloads::ANNOTATION;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store};
@@ -44,7 +45,9 @@ pub(crate) fn compile_trust(
             (Some(trust), finding)
         }
         // Without a mesh, no root certificates are needed.
-        Err(RootsError::NotFound) if settings.mesh_port.or(settings.hbone_port).is_none() => {
+        Err(RootsError::NotFound | RootsError::NotGranted(_))
+            if settings.mesh_port.or(settings.hbone_port).is_none() =>
+        {
             (previous, None)
         }
         // Expired roots are no fallback for later.
@@ -71,6 +74,8 @@ pub(crate) fn compile_trust(
 enum RootsError {
     #[error("there are no root certificates, so clients of the mesh ports cannot be verified")]
     NotFound,
+    #[error("the Secret with the root certificates {0}")]
+    NotGranted(Absence),
     #[error(
         "the mesh downloads no revocation lists, so these roots are not used: remove \
          {ANNOTATION}, and store the lists in {REVOCATION_LISTS}"
@@ -84,6 +89,7 @@ impl RootsError {
     fn reason(&self) -> Reason {
         match self {
             Self::NotFound => Reason::TrustBundleNotFound,
+            Self::NotGranted(absence) => absence.reason(),
             Self::RequestsDownloads | Self::Invalid(_) => Reason::InvalidTrustBundle,
         }
     }
@@ -97,7 +103,12 @@ fn load_roots(
     now: Timestamp,
 ) -> Result<Arc<MeshTrust>, RootsError> {
     let (kind, name) = location(settings);
-    let bundle = find_bundle(store, settings, kind, &name).ok_or(RootsError::NotFound)?;
+    let Some(bundle) = find_bundle(store, settings, kind, &name) else {
+        return Err(match (kind, store.absence_of(&name)) {
+            (Kind::Secret, absence @ Absence::NotGranted { .. }) => RootsError::NotGranted(absence),
+            _ => RootsError::NotFound,
+        });
+    };
 
     // To ignore the annotation would accept certificates that the operator believes revoked.
     let has_no_urls = store
@@ -205,10 +216,13 @@ pub(crate) fn compile_own_certificate(
             Reason::NoCertificate,
             format!("is missing: the {source} has no certificate and key"),
         ),
-        None => (
-            Reason::SecretNotFound,
-            format!("is missing: the {source} does not exist"),
-        ),
+        None => {
+            let absence = store.absence_of(&name);
+            (
+                absence.reason(),
+                format!("is missing: the {source} {absence}"),
+            )
+        }
     };
 
     let mut message = format!("the mesh certificate of the gateway {problem}");

@@ -1,15 +1,9 @@
-//! Ingress classes: which route sets the gateway serves.
-//!
-//! 1. `spec.ingressClassName`: the IngressClass must have the controller of this gateway. If it
-//!    does not exist, as is usual with manifests on one machine, the name itself must be the class
-//!    of this gateway. With the setting `ingress-class-by-name`, the name is enough in any case.
-//! 2. The legacy annotation must be the class of this gateway.
-//! 3. An Ingress without a class is served if this gateway has the default IngressClass, if a
-//!    setting allows it, and always with the directory source.
+//! Which route sets the gateway serves, and diagnostics for the others.
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
+use portcullis_store::classes::{ClassFilter, NotServed};
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::{Class, RouteSet};
 
@@ -17,67 +11,25 @@ use crate::report::Finding;
 
 /// Decides by its class whether the gateway serves an Ingress.
 pub(crate) struct Classes<'a> {
-    store: &'a Store,
     settings: &'a Settings,
-    serve_classless: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NotServed {
-    /// Its class belongs to another controller.
-    Foreign,
-    /// The IngressClass does not exist, and its name is not the class of this gateway.
-    Unknown,
-    Classless,
+    filter: ClassFilter<'a>,
 }
 
 impl<'a> Classes<'a> {
     pub fn new(store: &'a Store, settings: &'a Settings) -> Self {
-        let ours = |controller: &str| controller == settings.controller_class;
-        let default_is_ours = store
-            .ingress_classes()
-            .any(|class| class.default && ours(&class.controller));
-        let serve_classless = default_is_ours
-            || settings.watch_ingress_without_class
-            || !settings.source.capabilities().shared;
         Self {
-            store,
             settings,
-            serve_classless,
+            filter: ClassFilter::new(store, settings),
         }
     }
 
     pub fn serves(&self, set: &RouteSet) -> bool {
-        self.refusal(set).is_none()
+        self.filter.refusal(&set.class).is_none()
     }
 
     /// Like [`Self::serves`], without canaries, which have no routes and certificates of their own.
     pub fn serves_as_main(&self, set: &RouteSet) -> bool {
         self.serves(set) && !set.is_canary()
-    }
-
-    fn refusal(&self, set: &RouteSet) -> Option<NotServed> {
-        match &set.class {
-            Class::Named(class) => self.refusal_of_class(class),
-            Class::Annotated(class) if **class == *self.settings.ingress_class => None,
-            Class::Annotated(_) => Some(NotServed::Foreign),
-            Class::None if self.serve_classless => None,
-            Class::None => Some(NotServed::Classless),
-        }
-    }
-
-    fn refusal_of_class(&self, name: &str) -> Option<NotServed> {
-        match self.store.ingress_class(name) {
-            Some(class) if class.controller == self.settings.controller_class => None,
-            Some(_)
-                if self.settings.ingress_class_by_name && name == self.settings.ingress_class =>
-            {
-                None
-            }
-            Some(_) => Some(NotServed::Foreign),
-            None if name == self.settings.ingress_class => None,
-            None => Some(NotServed::Unknown),
-        }
     }
 
     /// Reports why a set is not served. In a cluster, classes of other controllers are normal and
@@ -90,7 +42,7 @@ impl<'a> Classes<'a> {
         let ours = &self.settings.ingress_class;
         let is_cluster = self.settings.source.capabilities().shared;
 
-        let finding = match self.refusal(set)? {
+        let finding = match self.filter.refusal(&set.class)? {
             NotServed::Foreign if is_cluster => return None,
             NotServed::Foreign => Finding::info(
                 Reason::OtherIngressClass,

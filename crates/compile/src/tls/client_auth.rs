@@ -302,10 +302,8 @@ impl Builder<'_> {
             }
         };
         let Some(secret) = store.secret(name) else {
-            refuse(
-                Reason::SecretNotFound,
-                format!("Secret {name} does not exist"),
-            );
+            let absence = store.absence_of(name);
+            refuse(absence.reason(), format!("Secret {name} {absence}"));
             return None;
         };
 

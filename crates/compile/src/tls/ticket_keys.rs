@@ -43,11 +43,11 @@ fn read_keys(
                 ("type", Reason::WrongSecretType, problem)
             }
         },
-        None => (
-            "",
-            Reason::SecretNotFound,
-            format!("Secret {name} with session ticket keys does not exist"),
-        ),
+        None => {
+            let absence = store.absence_of(name);
+            let problem = format!("Secret {name} with session ticket keys {absence}");
+            ("", absence.reason(), problem)
+        }
     };
 
     let meanwhile = match previous {

@@ -14,6 +14,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::{Compiled, compile, is_served};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::grants::split_command;
 use portcullis_store::ingress::translate;
 use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries,
@@ -158,8 +159,23 @@ fn judge_ingress(
         .collect();
     AdmissionDecision {
         refusals: sentences(refused, &about),
-        warnings: sentences(warned, &about),
+        warnings: with_separate_commands(sentences(warned, &about)),
     }
+}
+
+/// Makes each command for a grant a warning of its own, because long warnings are cut.
+fn with_separate_commands(sentences: Vec<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for sentence in sentences {
+        match split_command(&sentence) {
+            Some((problem, commands)) => {
+                warnings.push(format!("{problem} To grant it:"));
+                warnings.extend(commands.split("; ").map(str::to_owned));
+            }
+            None => warnings.push(sentence),
+        }
+    }
+    warnings
 }
 
 /// Whether a new diagnostic of the compiler denies `ingress`.

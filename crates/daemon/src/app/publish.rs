@@ -62,6 +62,9 @@ impl Control {
         for event in batch.events {
             self.apply_event(event);
         }
+        for change in batch.grants {
+            self.config.store.change_grants(change);
+        }
         if let Some(unreadable) = batch.unreadable {
             self.config.store.set_unreadable(unreadable);
         }

@@ -578,3 +578,10 @@ proptest! {
         let _ = document::parse(Path::new("settings.yaml"), &content);
     }
 }
+
+#[test]
+fn the_workload_ca_is_refused_with_secrets_by_grant() {
+    let error = load_file("settings.yaml", "secret-access: granted\nca: true").unwrap_err();
+    assert!(error.contains("with its own ServiceAccount"), "{error}");
+    load_file("settings.yaml", "secret-access: granted").unwrap();
+}

@@ -7,6 +7,11 @@ super::generate::topic! {
     /// Folders with manifests and PEM files, for the directory source.
     manifests: Vec<PathBuf> = Vec::new(),
         Restart("sources are started with the process"), None, "/etc/portcullis/manifests";
+    /// Folders with certificate files for the Kubernetes source, each with the namespaces that may
+    /// use it: `FOLDER=NAMESPACE+NAMESPACE`, or `FOLDER=*` for all. See
+    /// `docs/certificate-folders.md`.
+    certificate_folders: Vec<CertificateFolder> = Vec::new(),
+        Restart("sources are started with the process"), None, "/certs/shop=shop+blog";
     /// Kubeconfig file. Default: the Service Account of the pod, otherwise `~/.kube/config`.
     /// Changed credentials are reloaded.
     kubeconfig: Option<PathBuf> = None,
@@ -17,6 +22,10 @@ super::generate::topic! {
     /// Watches only namespaces that match this label selector. Default: all.
     watch_namespace_selector: Option<String> = None,
         Restart("the watch scope is fixed when a source starts"), None, "ingress=public";
+    /// With `granted`, the gateway needs no cluster-wide right on Secrets, and reads only those
+    /// that their namespace grants. See `docs/secret-grants.md`.
+    secret_access: SecretAccess = SecretAccess::All,
+        Restart("the watch scope is fixed when a source starts"), None, "granted";
     /// ConfigMap (namespace/name) with settings, for the Kubernetes source. Flags, environment and
     /// settings file take precedence.
     configmap: Option<ObjectName> = None,

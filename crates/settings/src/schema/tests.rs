@@ -131,6 +131,8 @@ fn lists_settings_that_require_a_restart() {
         "validating-webhook",
         "validating-webhook-certificate",
         "validating-webhook-key",
+        "secret-access",
+        "certificate-folders",
         "watch-namespace",
         "watch-namespace-selector",
         "workers",

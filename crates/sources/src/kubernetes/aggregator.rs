@@ -5,14 +5,17 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use portcullis_kube::ObjectStatus;
+use portcullis_settings::Settings;
 use portcullis_store::Event;
-use portcullis_store::annotations::AnnotationOptions;
-use portcullis_store::objects::ObjectName;
+use portcullis_store::grants::{GrantChange, in_namespace};
+use portcullis_store::objects::{Object, ObjectName};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::{Notify, watch};
 
 use super::cache::ObjectJson;
-use super::references::{NamedObject, References};
+use super::references::{NamedObject, References, named_by};
+use super::secret_users::NeededSecrets;
+use super::target::GrantScope;
 use crate::{Batch, ObjectDiagnostics, WatchState};
 
 pub(super) type WatchId = usize;
@@ -31,6 +34,16 @@ pub(super) struct Aggregator {
     /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have
     /// been listed.
     namespaces: watch::Sender<Option<BTreeSet<Arc<str>>>>,
+    /// Changes when a watch finds that etcd was restored from a backup.
+    pub rewinds: watch::Sender<()>,
+
+    /// What holds back the initial sync after all kinds were listed.
+    sync_hold: watch::Sender<Option<WatchId>>,
+    secret_users_changed: Notify,
+    /// The Secrets that were read by grant, and that the store or the diagnostics have.
+    granted_secrets: RefCell<BTreeSet<ObjectName>>,
+    /// Those of them that have had a certificate.
+    granted_certificates: RefCell<HashSet<ObjectName>>,
 }
 
 /// Changes that a watch sends together.
@@ -39,6 +52,7 @@ pub(super) struct Delta {
     pub events: Vec<Event>,
     pub diagnostics: Vec<ObjectDiagnostics>,
     pub statuses: Vec<ObjectStatus>,
+    pub grants: Vec<GrantChange>,
     /// Updates for the on-disk cache. `None` deletes the entry.
     pub cache_updates: Vec<(ObjectName, Option<ObjectJson>)>,
     /// Objects that cannot be decoded, or exceed their budget.
@@ -52,15 +66,20 @@ impl Delta {
 }
 
 impl Aggregator {
-    pub fn new(batches: Sender<Batch>, annotation_options: AnnotationOptions) -> Self {
+    pub fn new(batches: Sender<Batch>, settings: &Settings) -> Self {
         Self {
             batches,
             unlisted: RefCell::default(),
             next_id: Cell::default(),
             restored: Cell::default(),
-            references: References::new(annotation_options).into(),
+            references: References::new(settings).into(),
             referenced: Notify::new(),
             namespaces: watch::channel(None).0,
+            rewinds: watch::channel(()).0,
+            sync_hold: watch::channel(None).0,
+            secret_users_changed: Notify::new(),
+            granted_secrets: RefCell::default(),
+            granted_certificates: RefCell::default(),
         }
     }
 
@@ -121,6 +140,9 @@ impl Aggregator {
         if self.references.borrow_mut().observe(&delta.events) {
             self.referenced.notify_one();
         }
+        if std::mem::take(&mut self.references.borrow_mut().have_users_changed) {
+            self.secret_users_changed.notify_one();
+        }
 
         // Clears the diagnostics of single-object watches that this watch has taken over.
         let to_clear = self.references.borrow_mut().take_to_clear();
@@ -170,6 +192,7 @@ impl Aggregator {
             events: delta.events,
             object_diagnostics: delta.diagnostics,
             statuses: delta.statuses,
+            grants: delta.grants,
             states: state.into_iter().collect(),
             synced: self.is_synced(),
             ..Batch::default()
@@ -229,5 +252,112 @@ impl Aggregator {
     /// Resolves when the receiver is dropped.
     pub async fn closed(&self) {
         self.batches.closed().await;
+    }
+}
+
+/// For the module `grants`.
+impl Aggregator {
+    /// Reports that all kinds are listed. The caller of [`Self::kinds_listed`] releases `hold`.
+    pub fn pass_on_sync_hold(&self, hold: WatchId) {
+        self.sync_hold.send_replace(Some(hold));
+    }
+
+    /// Waits until all references to Secrets are known. The result holds back the initial sync.
+    pub async fn kinds_listed(&self) -> WatchId {
+        let mut passed_on = self.sync_hold.subscribe();
+        loop {
+            if let Some(hold) = *passed_on.borrow_and_update() {
+                return hold;
+            }
+            // This cannot fail, because `self` has the sender.
+            let _ = passed_on.changed().await;
+        }
+    }
+
+    pub async fn secret_users_changed(&self) {
+        self.secret_users_changed.notified().await;
+    }
+
+    pub fn needed_secrets(&self, settings: &Settings) -> NeededSecrets {
+        self.references
+            .borrow()
+            .secret_users
+            .needed(settings, &named_by(settings))
+    }
+
+    pub async fn send_grants(&self, changes: impl IntoIterator<Item = GrantChange>) {
+        let grants = Vec::from_iter(changes);
+        if !grants.is_empty() {
+            self.forward(
+                Delta {
+                    grants,
+                    ..Delta::default()
+                },
+                None,
+            )
+            .await;
+        }
+    }
+
+    /// Sends changes of Secrets that are read by grant.
+    pub async fn send_granted(&self, delta: Delta, state: Option<WatchState>) {
+        for event in &delta.events {
+            if let Event::Apply(Object::Secret(secret)) = event
+                && secret.pair.is_some()
+            {
+                self.granted_certificates
+                    .borrow_mut()
+                    .insert(secret.metadata.name.clone());
+            }
+        }
+
+        // An unusable Secret has only diagnostics.
+        let reported = delta.diagnostics.iter();
+        let mut changes: Vec<_> = reported
+            .map(|found| (found.about.id.clone(), true))
+            .collect();
+        changes.extend(delta.events.iter().filter_map(|event| match event {
+            Event::Apply(secret) | Event::Close(secret) => {
+                Some((secret.metadata().name.clone(), true))
+            }
+            Event::Delete(_, name) => Some((name.clone(), false)),
+            _ => None,
+        }));
+        if changes.is_empty() && delta.grants.is_empty() && state.is_none() {
+            return;
+        }
+        self.forward(delta, state).await;
+
+        // This is only recorded after the send, which may be cancelled.
+        let mut sent = self.granted_secrets.borrow_mut();
+        for (name, exists) in changes {
+            if exists {
+                sent.insert(name);
+            } else {
+                sent.remove(&name);
+                self.granted_certificates.borrow_mut().remove(&name);
+            }
+        }
+    }
+
+    /// The Secrets in `scope` that were sent.
+    pub fn granted_secrets(&self, scope: &GrantScope) -> Vec<ObjectName> {
+        let sent = self.granted_secrets.borrow();
+        match scope {
+            GrantScope::Namespace(namespace) => in_namespace(&sent, namespace).cloned().collect(),
+            GrantScope::Name(name) => sent.get(name).into_iter().cloned().collect(),
+        }
+    }
+
+    pub fn has_granted_secret(&self, name: &ObjectName) -> bool {
+        self.granted_secrets.borrow().contains(name)
+    }
+
+    pub fn has_granted_certificate(&self, name: &ObjectName) -> bool {
+        self.granted_certificates.borrow().contains(name)
+    }
+
+    pub fn all_granted_secrets(&self) -> HashSet<ObjectName> {
+        self.granted_secrets.borrow().iter().cloned().collect()
     }
 }

@@ -130,6 +130,18 @@ impl ObjectCache {
         }
     }
 
+    /// Deletes partitions with their marks, so that they count as never written.
+    pub fn delete_partitions(&self, is_obsolete: fn(&str) -> bool) {
+        for folder in visible_entries(&self.root) {
+            if let Some(name) = folder.file_name().and_then(|name| name.to_str())
+                && is_obsolete(name)
+            {
+                let _ = self.partition(name).filled_mark().remove();
+                delete_cache(&folder);
+            }
+        }
+    }
+
     /// The label is absent if the partition has never had objects, or those of another API server.
     pub fn label(&self, partition: &Partition) -> Loaded<Label> {
         let stored = partition.label();

@@ -52,7 +52,7 @@ pub(super) struct CacheHandle {
 /// Handle to the cache of one target.
 #[derive(Clone)]
 pub(super) struct TargetCache {
-    cache_handle: CacheHandle,
+    pub cache_handle: CacheHandle,
     partition: Arc<str>,
 }
 
@@ -103,6 +103,13 @@ impl CacheHandle {
             updates,
             losses,
         }
+    }
+
+    /// Deletes partitions that this process does not write.
+    pub async fn delete_partitions(&self, is_obsolete: fn(&str) -> bool) {
+        let cache = self.cache.clone();
+        // The cache logs its failures.
+        let _ = spawn_blocking(move || cache.delete_partitions(is_obsolete)).await;
     }
 
     pub fn of(&self, partition: String) -> TargetCache {

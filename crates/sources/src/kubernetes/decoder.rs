@@ -9,9 +9,9 @@ use portcullis_store::Event;
 use portcullis_store::budget::is_over_budget;
 use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
 
+use super::Resource;
 use super::aggregator::Delta;
 use super::cache::{refused_version_of, to_cached_json};
-use super::references::MAX_WATCHED;
 use super::statuses::object_status;
 use crate::ObjectDiagnostics;
 use crate::refusals::{self, Salvaged};
@@ -33,6 +33,18 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
+    pub fn new(resource: &Resource) -> Self {
+        Self {
+            kind: resource.kind,
+            api_version: resource.api_version(),
+            has_status: resource.has_status,
+            is_polled: false,
+            is_cached: false,
+            with_problems: HashSet::new(),
+            retries: HashMap::new(),
+        }
+    }
+
     /// Adds an object and its diagnostics to `delta`. A later event in the same burst must be able
     /// to clear these diagnostics before they are sent.
     pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
@@ -169,9 +181,7 @@ impl Decoder {
 }
 
 fn polling_warning(about: ObjectRef) -> Diagnostic {
-    let message = format!(
-        "More than {MAX_WATCHED} referenced objects need a watch of their own. This one is polled \
-         instead, so changes apply with a delay."
-    );
+    let message = "Too many referenced objects need a watch of their own. This one is polled \
+                   instead, so changes apply with a delay.";
     Diagnostic::new(Severity::Warning, about, "", Reason::SeenLate, message)
 }

@@ -29,7 +29,7 @@ const BURST: usize = 500;
 pub(super) struct Feed {
     pub target: WatchTarget,
     aggregator: Rc<Aggregator>,
-    id: WatchId,
+    pub id: WatchId,
     /// The namespaces that match `watch-namespace-selector`.
     pub selection: Receiver<Option<BTreeSet<Arc<str>>>>,
     decoder: Decoder,
@@ -81,13 +81,8 @@ impl Feed {
             stale_since: None,
         };
         let decoder = Decoder {
-            kind: target.resource.kind,
-            api_version: target.resource.api_version(),
-            has_status: target.resource.has_status,
-            is_polled: false,
             is_cached: cache_handle.is_some(),
-            with_problems: HashSet::new(),
-            retries: HashMap::new(),
+            ..Decoder::new(target.resource)
         };
 
         Self {
@@ -110,15 +105,25 @@ impl Feed {
     /// Records that another watch has already sent this single object, so that the next list
     /// updates or deletes it.
     pub fn assume(&mut self, was_sent: bool) {
-        if was_sent && let Some(name) = &self.target.object {
-            self.known.insert(name.clone(), Box::default());
-            self.decoder.with_problems.insert(name.clone());
+        if was_sent {
+            self.take_over(self.target.object.clone());
         }
     }
 
-    /// Marks the target as polled instead of watched.
-    pub fn set_polled(&mut self) {
-        self.decoder.is_polled = true;
+    /// Like [`Self::assume`], for any objects of the target.
+    pub fn take_over(&mut self, names: impl IntoIterator<Item = ObjectName>) {
+        for name in names {
+            self.known.insert(name.clone(), Box::default());
+            self.decoder.with_problems.insert(name);
+        }
+    }
+
+    /// Sets whether the target is polled instead of watched. Its objects then have a warning.
+    pub fn set_polled(&mut self, is_polled: bool) {
+        if self.decoder.is_polled != is_polled {
+            self.decoder.is_polled = is_polled;
+            self.forget_versions();
+        }
     }
 
     pub fn is_listed(&self) -> bool {
@@ -188,6 +193,7 @@ impl Feed {
             self.listing = Listing::default();
         }
         if page.is_rewound {
+            self.aggregator.rewinds.send_replace(());
             self.forget_versions();
         }
 
@@ -198,9 +204,12 @@ impl Feed {
         }
         self.restore_unusable().await;
 
-        // Written per page, to avoid a second copy of the whole list in memory.
-        let cache_updates = std::mem::take(&mut self.listing.delta.cache_updates);
-        self.write_cache(cache_updates).await;
+        // Written per page, to avoid a second copy of the whole list in memory. A granted Secret
+        // is written after it is sent, because its partition is pruned to those that were sent.
+        if !self.target.is_granted() {
+            let cache_updates = std::mem::take(&mut self.listing.delta.cache_updates);
+            self.write_cache(cache_updates).await;
+        }
         if let Some(version) = page.completes {
             self.finish(&version).await;
         }
@@ -257,7 +266,7 @@ impl Feed {
         if self.decoder.is_polled {
             // Polling would flood the log.
             tracing::debug!(what = %self.target.name, "polled");
-        } else {
+        } else if !self.target.is_granted() {
             tracing::info!(what = %self.target.name, objects = self.known.len(), "listed");
         }
 
@@ -307,6 +316,7 @@ impl Feed {
                     .send_named(&(kind, name.clone()), delta, state)
                     .await
             }
+            None if self.target.is_granted() => self.aggregator.send_granted(delta, None).await,
             None => self.aggregator.send(delta, state).await,
         }
         self.write_cache(cache_updates).await;

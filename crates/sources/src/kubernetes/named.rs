@@ -10,6 +10,7 @@ use std::time::Duration;
 use portcullis_base::fair_queue::in_turns;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
+use portcullis_settings::choices::SecretAccess;
 use portcullis_store::objects::Kind;
 use tokio::sync::watch::Receiver;
 use tokio::task::JoinSet;
@@ -62,8 +63,9 @@ pub(super) async fn follow(
         let started = Instant::now();
         named.reconcile(listed).await;
         if is_newly_listed {
-            named.prune_cache().await;
-            aggregator.mark_listed(sync_hold);
+            let secret_access = settings.borrow().secret_access;
+            named.prune_cache(secret_access).await;
+            aggregator.pass_on_sync_hold(sync_hold);
         }
 
         if !announced && aggregator.is_synced() {
@@ -176,7 +178,7 @@ impl Named<'_> {
         }
         for (reference, mut watch) in to_poll {
             watch.feed.assume(self.aggregator.is_found(&reference));
-            watch.feed.set_polled();
+            watch.feed.set_polled(true);
             self.poller.add(reference, watch);
         }
     }
@@ -226,13 +228,14 @@ impl Named<'_> {
     }
 
     /// Deletes cached objects that nothing refers to any more.
-    async fn prune_cache(&self) {
+    async fn prune_cache(&self, secret_access: SecretAccess) {
         let Some(cache_handle) = self.cache_handle else {
             return;
         };
         let named = self.aggregator.missing();
         for resource in [Kind::Secret, Kind::ConfigMap]
             .into_iter()
+            .filter(|kind| *kind != Kind::Secret || secret_access == SecretAccess::All)
             .filter_map(Resource::of)
         {
             let names = named.iter().filter(|(kind, _)| *kind == resource.kind);

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_settings::Settings;
+use portcullis_settings::choices::SecretAccess;
 use portcullis_settings::locations::{KeyPairLocation, TrustLocation};
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::ingress::named_objects;
@@ -12,6 +13,7 @@ use portcullis_store::objects::{Kind, Object, ObjectName};
 use portcullis_store::{Event, gateways};
 
 use super::follows_mesh;
+use super::secret_users::SecretUsers;
 
 /// Limit for watches of single objects, each of which needs a connection.
 pub(super) const MAX_WATCHED: usize = 256;
@@ -46,12 +48,18 @@ pub(super) struct References {
     taken_over: HashSet<NamedObject>,
     /// Objects that were taken over, and whose diagnostics must still be removed.
     to_clear: Vec<NamedObject>,
+    /// No Secret counts as missing, because the module `grants` reads all of them.
+    has_secrets_by_grant: bool,
+    pub secret_users: SecretUsers,
+    /// Set when `secret_users` changes.
+    pub have_users_changed: bool,
 }
 
 impl References {
-    pub fn new(annotation_options: AnnotationOptions) -> Self {
+    pub fn new(settings: &Settings) -> Self {
         Self {
-            annotation_options,
+            annotation_options: AnnotationOptions::new(settings),
+            has_secrets_by_grant: settings.secret_access == SecretAccess::Granted,
             ..Self::default()
         }
     }
@@ -71,6 +79,7 @@ impl References {
         let before = self.missing.len();
         let mut changed = false;
         for event in events {
+            self.have_users_changed |= self.secret_users.observe(event);
             changed |= self.observe_one(event);
         }
         changed || self.missing.len() != before
@@ -84,10 +93,11 @@ impl References {
             Event::Close(object) if self.by_object.contains_key(&id_of(object)) => false,
             // A closed Ingress still has the certificates and the client authentication of its
             // hosts, so it needs their Secrets.
-            Event::Apply(Object::Ingress(ingress)) | Event::Close(Object::Ingress(ingress)) => {
+            Event::Apply(object @ Object::Ingress(ingress))
+            | Event::Close(object @ Object::Ingress(ingress)) => {
                 let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
                 let named = named_objects(ingress, &self.annotation_options);
-                self.set((Kind::Ingress, ingress.metadata.name.clone()), named)
+                self.set_of_object(object, named)
             }
 
             // These events come from the watch of all TLS Secrets. A Secret needs no watch of its
@@ -111,12 +121,17 @@ impl References {
             }
 
             Event::Apply(object) => match gateways::named_objects(object) {
-                Some(named) => self.set(id_of(object), named),
+                Some(named) => self.set_of_object(object, named),
                 None => false,
             },
             Event::Delete(kind, name) => self.set((*kind, name.clone()), BTreeSet::new()),
             _ => false,
         }
+    }
+
+    fn set_of_object(&mut self, object: &Object, named: BTreeSet<NamedObject>) -> bool {
+        self.have_users_changed |= self.secret_users.set(object, &named);
+        self.set(id_of(object), named)
     }
 
     /// Replaces the references of `referrer`. Returns whether they changed.
@@ -142,6 +157,9 @@ impl References {
     }
 
     fn add(&mut self, reference: NamedObject) {
+        if self.has_secrets_by_grant && reference.0 == Kind::Secret {
+            return;
+        }
         if !self.is_watched(&reference) {
             self.missing.insert(reference.clone());
         }

@@ -8,6 +8,18 @@ use portcullis_store::objects::{Kind, ObjectName};
 
 use super::{Follow, Requirement, Resource};
 
+/// Folder in the on-disk cache for all Secrets that are read by grant.
+pub(super) const GRANTED_PARTITION: &str = "secrets.granted";
+/// Helm releases are Secrets of up to a megabyte each.
+const WITHOUT_HELM_RELEASES: &str = "type!=helm.sh/release.v1";
+
+/// The Secrets that one grant covers.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum GrantScope {
+    Namespace(Arc<str>),
+    Name(ObjectName),
+}
+
 /// The objects that one watch covers.
 pub(super) struct WatchTarget {
     pub resource: &'static Resource,
@@ -99,6 +111,35 @@ impl WatchTarget {
             in_selected: false,
             selects: false,
         }
+    }
+
+    /// The Secrets of one grant. That of a namespace has all types, so that passwords and CAs need
+    /// no further watches.
+    pub fn granted(secrets: &'static Resource, scope: &GrantScope) -> Self {
+        let all = secrets.collection();
+        let (collection, name) = match scope {
+            GrantScope::Namespace(namespace) => (
+                all.in_namespace(namespace)
+                    .with_fields(WITHOUT_HELM_RELEASES),
+                format!("secrets of {namespace}"),
+            ),
+            GrantScope::Name(name) => (all.single(name), format!("secrets/{name}")),
+        };
+        Self {
+            resource: secrets,
+            collection,
+            object: None,
+            name: name.into(),
+            partition: GRANTED_PARTITION.into(),
+            requirement: Requirement::Optional,
+            in_selected: false,
+            selects: false,
+        }
+    }
+
+    /// Whether it shares its state and its partition with the other targets of grants.
+    pub fn is_granted(&self) -> bool {
+        self.partition == GRANTED_PARTITION
     }
 
     /// The [`receipt_partition`] of a required single object.

@@ -2,6 +2,7 @@
 
 mod cache;
 mod failures;
+mod grants;
 mod named;
 mod scope;
 mod server;
@@ -42,6 +43,9 @@ impl Seen {
                 let events: Vec<_> = std::mem::take(&mut batch.events);
                 batch.events = events.iter().map(copy).collect();
                 events.into_iter().for_each(|event| self.store.apply(event));
+                for change in &batch.grants {
+                    self.store.change_grants(change.clone());
+                }
                 self.synced = batch.synced;
                 let states = batch.states.iter();
                 for state in &batch.states {

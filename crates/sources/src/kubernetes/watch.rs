@@ -12,7 +12,7 @@ use super::feed::Feed;
 use super::target::WatchTarget;
 
 /// Timeout for the first list if there are cached objects.
-const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The requests for one target, and the feed that gets their results.
 pub(super) struct TargetWatch {
@@ -121,7 +121,7 @@ impl TargetWatch {
     }
 }
 
-async fn next_loss(losses: Option<&mut Losses>) {
+pub(super) async fn next_loss(losses: Option<&mut Losses>) {
     match losses {
         Some(losses) => losses.next().await,
         None => std::future::pending().await,

@@ -31,6 +31,8 @@ pub struct Condition {
     pub holds: bool,
     /// `None` if nothing is wrong.
     pub reason: Option<Reason>,
+    /// The reason for diagnostics, if the one that the Gateway API prescribes says too little.
+    pub cause: Option<Reason>,
     pub message: String,
 }
 
@@ -40,6 +42,7 @@ impl Condition {
             name,
             holds: true,
             reason: None,
+            cause: None,
             message: String::new(),
         }
     }
@@ -55,6 +58,7 @@ impl Condition {
             name,
             holds: true,
             reason: Some(reason),
+            cause: None,
             message: message.into(),
         }
     }
@@ -64,6 +68,7 @@ impl Condition {
             name,
             holds: false,
             reason: Some(reason),
+            cause: None,
             message: message.into(),
         }
     }
@@ -73,7 +78,10 @@ impl Condition {
 pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condition {
     match outcome {
         Ok(()) => Condition::holds(name),
-        Err(problem) => Condition::fails(name, problem.reason, problem.message.clone()),
+        Err(problem) => Condition {
+            cause: problem.cause,
+            ..Condition::fails(name, problem.reason, &problem.message)
+        },
     }
 }
 
@@ -81,6 +89,8 @@ pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condit
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GatewayProblem {
     pub reason: Reason,
+    /// See [`Condition::cause`].
+    pub cause: Option<Reason>,
     pub message: String,
 }
 
@@ -96,6 +106,7 @@ impl GatewayProblem {
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
+            cause: None,
             message: message.into(),
         }
     }

@@ -43,7 +43,9 @@ impl AuthServices<'_> {
 
         let resolved = match &services {
             Ok(_) => Ok(()),
-            Err(GatewayProblem { reason, message }) => {
+            Err(GatewayProblem {
+                reason, message, ..
+            }) => {
                 let message = format!("{message} Requests get 500, because ExternalAuth needs it.");
                 Err(GatewayProblem::new(*reason, message))
             }

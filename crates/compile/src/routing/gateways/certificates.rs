@@ -10,6 +10,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
 use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities, ClientCa};
@@ -161,9 +162,18 @@ pub(super) fn key_pair(
         Some(Some(Ok(pair))) => return Ok(pair.clone()),
         Some(Some(Err(error))) => format!("Secret {name} is invalid: {error}."),
         Some(None) => format!("Secret {name} has no certificate: tls.crt and tls.key are missing."),
-        None => format!("Secret {name} does not exist."),
+        None => return Err(absent_secret(store, secret, reason)),
     };
     Err(GatewayProblem::new(reason, message))
+}
+
+fn absent_secret(store: &Store, secret: &Referent, reason: Reason) -> GatewayProblem {
+    let absence = store.absence_of(&secret.name);
+    let mut problem = GatewayProblem::new(reason, format!("Secret {} {absence}.", secret.name));
+    if matches!(absence, Absence::NotGranted { .. }) {
+        problem.cause = Some(absence.reason());
+    }
+    problem
 }
 
 /// Checks the kind of the target, and that a ReferenceGrant permits the reference. `wrong_kind` is
@@ -201,7 +211,10 @@ pub(super) fn authorities(
     ConditionResult,
 ) {
     let without_authorities = |problem: GatewayProblem| {
-        let unusable = GatewayProblem::new(Reason::NoValidCACertificate, &problem.message);
+        let unusable = GatewayProblem {
+            reason: Reason::NoValidCACertificate,
+            ..problem.clone()
+        };
         (Err(unusable), Err(problem))
     };
     if references.len() > MAX_BUNDLES {
@@ -258,6 +271,14 @@ fn read_bundle(
             name.name
         );
         return Err(invalid_bundle(message));
+    }
+
+    if kind == Kind::Secret && store.secret(name).is_none() {
+        return Err(absent_secret(
+            store,
+            reference,
+            Reason::InvalidCACertificateRef,
+        ));
     }
 
     let of_text = |pem: &String| ClientCa::new(pem.as_bytes(), None);

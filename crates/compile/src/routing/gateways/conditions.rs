@@ -151,7 +151,10 @@ impl GatewayState {
         ];
 
         // The other conditions are present only while they hold.
-        if let Some(GatewayProblem { reason, message }) = conflict_of(listener) {
+        if let Some(GatewayProblem {
+            reason, message, ..
+        }) = conflict_of(listener)
+        {
             conditions.push(Condition::notice("Conflicted", *reason, message));
         }
         if listener.overlaps {

@@ -426,7 +426,7 @@ fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> O
         severity,
         object.clone(),
         field,
-        first.reason?,
+        first.cause.or(first.reason)?,
         first.message.clone(),
     ))
 }

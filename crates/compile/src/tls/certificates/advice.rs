@@ -6,6 +6,7 @@
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
+use portcullis_store::grants::Absence;
 use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
 
 use super::gate::{RenewalGate, is_issued};
@@ -16,7 +17,13 @@ impl RenewalGate<'_> {
         if is_issued(name) {
             return "correct the settings of its issuer, and run portcullis certs renew".into();
         }
+        if name.is_path() {
+            return "replace the file".into();
+        }
         let Some(secret) = self.store.secret(name) else {
+            if matches!(self.store.absence_of(name), Absence::NotGranted { .. }) {
+                return "grant the Secret".into();
+            }
             return "create the Secret, or if cert-manager writes it, check its Certificate".into();
         };
 

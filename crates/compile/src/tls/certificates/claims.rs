@@ -58,6 +58,10 @@ impl Claim<'_> {
         matches!(self.claimant, Claimant::PemPair)
     }
 
+    fn is_mounted(&self) -> bool {
+        self.secret.as_ref().is_some_and(ObjectName::is_path)
+    }
+
     fn ingress(&self) -> Option<&ObjectName> {
         match self.claimant {
             Claimant::Routes { set, .. } => Some(set.name()),
@@ -86,7 +90,7 @@ impl Claim<'_> {
 impl fmt::Display for Claim<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.secret {
-            Some(secret) => write!(f, "Secret {secret}"),
+            Some(secret) => f.write_str(&secret.as_source()),
             None => f.write_str("Secret with this name"),
         }
     }
@@ -406,12 +410,12 @@ impl<'a> ClaimResolver<'a> {
     ) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), LookupError> {
         let store = self.gate.store;
         let Some(secret) = claim.secret.as_ref().and_then(|name| store.secret(name)) else {
-            return Err(LookupError::missing(claim));
+            return Err(LookupError::missing(claim, store));
         };
         // By now, a Secret from a manifest may have this name, but it is not used for its DNS
         // names.
         if claim.is_pem_pair() && secret.origin != SecretOrigin::PemPair {
-            return Err(LookupError::missing(claim));
+            return Err(LookupError::missing(claim, store));
         }
 
         let pair = match &secret.pair {
@@ -597,9 +601,10 @@ impl<'a> ClaimResolver<'a> {
 }
 
 /// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the
-/// wildcard host only.
+/// wildcard host only, unless it is mounted.
 fn covers(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     match claim.claimant {
+        Claimant::PemPair if claim.is_mounted() => pair.covers(host),
         Claimant::PemPair => {
             pair.names.contains(host) || pair.names.is_empty() && pair.covers(host)
         }

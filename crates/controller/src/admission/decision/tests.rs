@@ -2,6 +2,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_settings::choices::Source;
 use portcullis_store::Event;
+use portcullis_store::grants::GrantChange;
 use portcullis_store::objects::ObjectName;
 use portcullis_tls::tickets::Tickets;
 use serde_json::{Value, json};
@@ -404,5 +405,30 @@ fn a_secret_gets_warnings_that_name_nothing_of_another_namespace_and_leaves_no_t
             "{text}"
         );
         assert!(world.store.take_changes().is_empty());
+    }
+}
+
+#[test]
+fn a_missing_grant_is_a_warning_with_its_commands() {
+    let mut world = World::new();
+    world.store.change_grants(GrantChange::Required);
+    let mut new = ingress("new", "b.example.com", "/", "2026-01-02T00:00:00Z");
+    new["spec"]["tls"] = json!([{ "hosts": ["b.example.com"], "secretName": "tls" }]);
+
+    for (answer, expected) in [
+        (None, "may not be granted"),
+        (Some(false), "is not granted"),
+    ] {
+        let secret = ObjectName::new("shop", "tls");
+        world.store.change_grants(GrantChange::Name(secret, answer));
+        let AdmissionDecision { refusals, warnings } = world.judge(None, &new);
+        assert!(refusals.is_empty());
+
+        let at = warnings
+            .iter()
+            .position(|warning| warning.contains(expected))
+            .unwrap();
+        assert!(warnings[at + 1].starts_with("kubectl -n shop create role "));
+        assert!(warnings[at + 2].starts_with("kubectl -n shop create rolebinding "));
     }
 }

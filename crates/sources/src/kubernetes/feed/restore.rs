@@ -23,6 +23,10 @@ impl Feed {
         let Some(cache_handle) = &self.cache_handle else {
             return;
         };
+        // One target cannot speak for a partition that it shares with other grants.
+        if self.target.is_granted() {
+            return;
+        }
 
         if !self.pruned {
             match &self.target.object {

@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::objects::{Decoded, Diagnostics, Element};
 
 use super::references::{NamedObject, References};
@@ -109,7 +108,7 @@ fn secrets_beyond_the_watch_limit_are_polled() {
 
 #[test]
 fn existing_objects_have_priority_and_namespaces_alternate() {
-    let mut references = References::new(AnnotationOptions::default());
+    let mut references = References::new(&Settings::default());
     let named = |namespace: &str, secret: &str| {
         let mut object = ingress(&format!("for-{secret}"), secret, 1);
         object["metadata"]["namespace"] = namespace.into();
@@ -152,7 +151,7 @@ fn the_watch_of_all_tls_secrets_takes_precedence() {
         .unwrap();
     runtime.block_on(async {
         let (sender, mut batches) = mpsc::channel(8);
-        let aggregator = Aggregator::new(sender, AnnotationOptions::default());
+        let aggregator = Aggregator::new(sender, &Settings::default());
         let name = ObjectName::new("shop", "real");
         let reference: NamedObject = (Kind::Secret, name.clone());
         let apply = |kind, object: Value| Event::Apply(decoded(kind, &object));

@@ -5,6 +5,8 @@ use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
+use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 
 use super::{Claim, ClaimResolver, Claimant};
 use crate::tls::certificates::gate::{RECHECK, is_issued};
@@ -29,17 +31,23 @@ pub(super) enum Cause {
 }
 
 impl LookupError {
-    pub fn missing(claim: &Claim<'_>) -> Self {
+    pub fn missing(claim: &Claim<'_>, store: &Store) -> Self {
+        let absence = match &claim.secret {
+            Some(name) if !is_issued(name) && !name.is_path() && !claim.is_pem_pair() => {
+                store.absence_of(name)
+            }
+            _ => Absence::NotFound,
+        };
         let message = if claim.secret.as_ref().is_some_and(is_issued) {
             "the host no longer needs an issued certificate".into()
-        } else if claim.is_pem_pair() {
+        } else if claim.is_pem_pair() && !claim.is_mounted() {
             format!("the PEM pair of {claim} does not exist")
         } else {
-            format!("the {claim} does not exist")
+            format!("the {claim} {absence}")
         };
         Self {
             cause: Cause::Missing,
-            reason: Reason::SecretNotFound,
+            reason: absence.reason(),
             message,
         }
     }
@@ -147,7 +155,7 @@ impl ClaimResolver<'_> {
         // Deleting a file is no problem, and problems of existing files are reported for the Secret
         // itself.
         let mut message = format!("{}; {consequence}", error.message);
-        if matches!(claim.claimant, Claimant::PemPair) {
+        if matches!(claim.claimant, Claimant::PemPair) || claim.is_mounted() {
             if until.is_some() {
                 self.report(claim, Severity::Info, error.reason, message);
             }

@@ -1,0 +1,116 @@
+//! Secrets by grant (`docs/adr/0084-secrets-by-grant.md`).
+//!
+//! [`follow`] reports which Secrets the gateway needs. With `secret-access: granted` it also runs a
+//! task for each of their namespaces (`namespace`). That task has one `reader` for the namespace,
+//! or else one for each name. All of them send their requests within one `budget`.
+
+mod account;
+mod budget;
+mod namespace;
+mod reader;
+mod shared;
+mod watches;
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_kube::Api;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::SecretAccess;
+use portcullis_store::grants::GrantChange;
+use portcullis_store::objects::{Kind, ObjectName};
+use tokio::sync::watch::Receiver;
+use tokio::time::{Instant, sleep_until};
+
+use self::shared::Shared;
+use self::watches::GrantedWatches;
+use super::Resource;
+use super::aggregator::Aggregator;
+use super::cache_handle::CacheHandle;
+use super::secret_users::NeededSecrets;
+use super::target::GRANTED_PARTITION;
+
+/// Delay to combine several changes.
+const PAUSE: Duration = Duration::from_millis(20);
+/// A pass over all references is followed by a pause that is this many times as long.
+const PAUSE_FACTOR: u32 = 20;
+
+/// Follows the needed Secrets until it is dropped.
+pub(super) async fn follow(
+    api: Api,
+    aggregator: Rc<Aggregator>,
+    settings: Receiver<Arc<Settings>>,
+    cache_handle: Option<CacheHandle>,
+) {
+    let at_start = settings.borrow().clone();
+    let mut demand = Demand {
+        aggregator: aggregator.clone(),
+        settings,
+        referenced: Arc::default(),
+        next_pass: Instant::now(),
+    };
+
+    let sync_hold = aggregator.kinds_listed().await;
+    let account = account::of_token(&api.bearer_token());
+    aggregator
+        .send_grants(account.map(GrantChange::Account))
+        .await;
+
+    if at_start.secret_access == SecretAccess::Granted
+        && let Some(secrets) = Resource::of(Kind::Secret)
+    {
+        aggregator.send_grants([GrantChange::Required]).await;
+        let cache = cache_handle.map(|handle| handle.of(GRANTED_PARTITION.into()));
+        let shared = Shared::new(api, secrets, aggregator, cache, &at_start);
+        GrantedWatches::new(shared).run(demand, sync_hold).await;
+        return;
+    }
+
+    demand.update().await;
+    aggregator.mark_listed(sync_hold);
+    if let Some(cache_handle) = cache_handle {
+        cache_handle
+            .delete_partitions(|name| name == GRANTED_PARTITION)
+            .await;
+    }
+    loop {
+        demand.changed().await;
+        demand.update().await;
+    }
+}
+
+/// Keeps the store informed about the referenced Secrets.
+struct Demand {
+    aggregator: Rc<Aggregator>,
+    settings: Receiver<Arc<Settings>>,
+    referenced: Arc<BTreeSet<ObjectName>>,
+    next_pass: Instant,
+}
+
+impl Demand {
+    /// Waits until an update is due. Cancel-safe.
+    async fn changed(&mut self) {
+        sleep_until(self.next_pass).await;
+        tokio::select! {
+            () = self.aggregator.secret_users_changed() => {}
+            Ok(()) = self.settings.changed() => {}
+        }
+    }
+
+    async fn update(&mut self) -> NeededSecrets {
+        let started = Instant::now();
+        let needed = self
+            .aggregator
+            .needed_secrets(&self.settings.borrow_and_update());
+        self.next_pass = started + PAUSE.max(started.elapsed() * PAUSE_FACTOR);
+
+        if *self.referenced != needed.referenced {
+            self.referenced = Arc::new(needed.referenced.clone());
+            let change = GrantChange::Referenced(self.referenced.clone());
+            self.aggregator.send_grants([change]).await;
+        }
+        needed
+    }
+}

@@ -1,0 +1,91 @@
+//! Limits on the requests and connections for granted Secrets.
+
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{sleep, timeout};
+
+/// Lists that are in flight at one time.
+const MAX_REQUESTS: usize = 32;
+/// Each watch needs a connection. Further Secrets are polled.
+const MAX_WATCHES: usize = 8192;
+/// The workers leave one in this many descriptors to the control plane.
+const SHARE_OF_FILES: u64 = 8;
+
+/// The pause between any two repeated requests, unless one of them is overdue.
+const SPACING: Duration = Duration::from_millis(200);
+/// The shortest and the longest time after which one request is repeated.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const MAX_INTERVAL: Duration = Duration::from_secs(240);
+
+/// What all readers of Secrets may use together.
+pub(super) struct Budget {
+    pub requests: Semaphore,
+    pub watches: Semaphore,
+    /// Its waiters are served in order.
+    repetitions: Mutex<()>,
+}
+
+impl Budget {
+    pub fn new() -> Self {
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let watches = usize::try_from(files / SHARE_OF_FILES).unwrap_or(usize::MAX);
+        Self {
+            requests: Semaphore::new(MAX_REQUESTS),
+            watches: Semaphore::new(watches.min(MAX_WATCHES)),
+            repetitions: Mutex::new(()),
+        }
+    }
+
+    /// Waits until the caller may ask again for something that it cannot watch.
+    pub async fn next_turn(&self) {
+        let turn = async {
+            sleep(MIN_INTERVAL).await;
+            let _first_in_line = self.repetitions.lock().await;
+            sleep(SPACING).await;
+        };
+        // The bound on the delay of a grant outranks the rate.
+        let _ = timeout(MAX_INTERVAL, turn).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::task::JoinSet;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// The longest wait in seconds, and the requests per second, while grants are `missing`.
+    async fn simulate(missing: u64) -> (u64, u64) {
+        const ROUNDS: u64 = 3;
+        let budget = Arc::new(Budget::new());
+        let started = Instant::now();
+
+        let mut tasks = JoinSet::new();
+        for _ in 0..missing {
+            let budget = budget.clone();
+            tasks.spawn(async move {
+                let mut longest = 0;
+                for _ in 0..ROUNDS {
+                    let asked = Instant::now();
+                    budget.next_turn().await;
+                    longest = longest.max(asked.elapsed().as_secs());
+                }
+                longest
+            });
+        }
+        let longest = tasks.join_all().await.into_iter().max().unwrap();
+        (longest, missing * ROUNDS / started.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_missing_grant_is_asked_for_within_five_minutes() {
+        assert_eq!(simulate(3).await, (5, 0));
+        assert_eq!(simulate(1000).await, (205, 4));
+        assert_eq!(simulate(5000).await, (240, 20));
+    }
+}

@@ -1,0 +1,184 @@
+//! Reads the Secrets of one namespace with the widest watch that is granted.
+//!
+//! Each reader takes over the Secrets of its predecessor, so a wider or narrower grant interrupts
+//! nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_store::objects::ObjectName;
+use tokio::sync::watch::Receiver;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::budget::MAX_INTERVAL;
+use super::reader::{Context, REVOCATION_DELAY, Reader, Wanted};
+use super::shared::Shared;
+use crate::kubernetes::target::GrantScope;
+
+/// The lists of one namespace that are in flight at one time.
+const MAX_REQUESTS: usize = 8;
+/// The Secrets of one namespace that are read by name. More need a grant of the namespace.
+const MAX_NAMES: usize = 1024;
+/// How long a denial must last before a Secret is reported that is not in use.
+const DENIAL_DELAY: Duration = Duration::from_millis(500);
+
+/// Starts the task of a namespace, which ends when the result is dropped.
+pub(super) fn start(shared: &Rc<Shared>, name: Arc<str>, wanted: Receiver<Wanted>) -> JoinSet<()> {
+    let namespace = Namespace {
+        name,
+        context: Context {
+            shared: shared.clone(),
+            wanted,
+            requests: Rc::new(Semaphore::new(MAX_REQUESTS)),
+        },
+        by_name: BTreeMap::new(),
+        newly_granted: Rc::default(),
+    };
+
+    // The reader is created here, so that the initial sync waits for it from now on.
+    let reader = namespace.new_reader();
+    let mut task = JoinSet::new();
+    task.spawn_local(namespace.run(reader));
+    task
+}
+
+struct Namespace {
+    name: Arc<str>,
+    context: Context,
+    /// One task for each Secret, while the namespace is not granted as a whole.
+    by_name: BTreeMap<ObjectName, JoinSet<()>>,
+    /// Notified when a missing grant has arrived, which may be one for the namespace.
+    newly_granted: Rc<Notify>,
+}
+
+impl Namespace {
+    fn scope(&self) -> GrantScope {
+        GrantScope::Namespace(self.name.clone())
+    }
+
+    /// It needs no patience at first: if it is denied by mistake, the names are still read.
+    fn new_reader(&self) -> Reader {
+        Reader::new(&self.context, self.scope(), Duration::ZERO)
+    }
+
+    async fn run(mut self, mut reader: Reader) {
+        loop {
+            reader.read_until_denied().await;
+
+            // After a revocation, the delay has passed already.
+            let patience = if reader.has_listed() {
+                tracing::info!(namespace = %self.name, "no longer grants all Secrets: reading them by name");
+                DENIAL_DELAY
+            } else {
+                REVOCATION_DELAY
+            };
+            self.update_names(patience).await;
+            drop(reader);
+
+            self.read_names_until_granted().await;
+            self.by_name.clear();
+            reader = self.new_reader();
+        }
+    }
+
+    async fn read_names_until_granted(&mut self) {
+        loop {
+            tokio::select! {
+                Ok(()) = self.context.wanted.changed() => self.update_names(REVOCATION_DELAY).await,
+                _ = timeout(MAX_INTERVAL, self.newly_granted.notified()) => {}
+            }
+            if self.context.is_granted(&self.scope()).await {
+                return;
+            }
+        }
+    }
+
+    /// Starts and stops the readers of single names. `patience` applies to Secrets in use.
+    async fn update_names(&mut self, patience: Duration) {
+        let wanted = self.context.wanted.borrow_and_update().clone();
+        let shared = &self.context.shared;
+        let in_use = BTreeSet::from_iter(shared.aggregator.granted_secrets(&self.scope()));
+
+        let names = names_to_read(&wanted, &in_use);
+        if names.len() < wanted.len() {
+            tracing::warn!(
+                namespace = %self.name,
+                "only {MAX_NAMES} Secrets are read by name: grant the whole namespace"
+            );
+        }
+        self.by_name.retain(|name, _| names.contains(name));
+        shared.narrow(&self.name, &names).await;
+
+        for name in names {
+            if self.by_name.contains_key(&name) {
+                continue;
+            }
+            let patience = if in_use.contains(&name) {
+                patience
+            } else {
+                DENIAL_DELAY
+            };
+            let reader = Reader::new(&self.context, GrantScope::Name(name.clone()), patience);
+            let mut task = JoinSet::new();
+            task.spawn_local(read_name(
+                self.context.clone(),
+                name.clone(),
+                reader,
+                self.newly_granted.clone(),
+            ));
+            self.by_name.insert(name, task);
+        }
+    }
+}
+
+/// Reads one Secret while it is granted, and otherwise asks for it at intervals.
+async fn read_name(context: Context, name: ObjectName, mut reader: Reader, granted: Rc<Notify>) {
+    let scope = GrantScope::Name(name.clone());
+    loop {
+        reader.read_until_denied().await;
+        context.shared.report_denied(&name).await;
+        drop(reader);
+
+        loop {
+            context.shared.budget.next_turn().await;
+            if context.is_granted(&scope).await {
+                break;
+            }
+        }
+        granted.notify_one();
+        reader = Reader::new(&context, scope.clone(), DENIAL_DELAY);
+    }
+}
+
+/// New references must not displace a Secret that is in use.
+fn names_to_read(
+    wanted: &BTreeSet<ObjectName>,
+    in_use: &BTreeSet<ObjectName>,
+) -> BTreeSet<ObjectName> {
+    let by_priority = wanted.intersection(in_use).chain(wanted.difference(in_use));
+    by_priority.take(MAX_NAMES).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_on_names_spares_those_in_use() {
+        let names = |prefix: &str| -> BTreeSet<_> {
+            (0..1000)
+                .map(|number| ObjectName::new("shop", format!("{prefix}{number}")))
+                .collect()
+        };
+        let old = names("old");
+        assert_eq!(names_to_read(&old, &BTreeSet::new()), old);
+
+        let read = names_to_read(&(&old | &names("new")), &old);
+        assert_eq!(read.len(), MAX_NAMES);
+        assert!(read.is_superset(&old));
+    }
+}

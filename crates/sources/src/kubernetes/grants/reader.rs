@@ -1,0 +1,319 @@
+//! Watches the Secrets of one grant, until the API server denies them.
+//!
+//! An open watch survives a revocation, so that is noticed when the watch is renewed.
+
+use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock::now;
+use portcullis_kube::{ApiError, ApiObject, List, Retries, Watch, WatchEvent};
+use portcullis_store::objects::ObjectName;
+use tokio::sync::Semaphore;
+use tokio::sync::watch::Receiver;
+use tokio::time::{Instant, sleep};
+
+use super::shared::Shared;
+use crate::kubernetes::cache_handle::{Losses, TargetCache};
+use crate::kubernetes::feed::Feed;
+use crate::kubernetes::target::{GrantScope, WatchTarget};
+use crate::kubernetes::watch::next_loss;
+
+/// How long the denial of Secrets in use must last. A restarted API server loads its kinds of roles
+/// one by one, and a deployment tool may delete a binding before it creates the next.
+pub(super) const REVOCATION_DELAY: Duration = Duration::from_secs(20);
+
+/// The delay after a failure grows by its usual length for this many failing readers.
+const READERS_PER_DELAY: u32 = 200;
+const MAX_DELAY_FACTOR: u32 = 10;
+
+/// The Secrets that the gateway needs in one namespace.
+pub(super) type Wanted = Arc<BTreeSet<ObjectName>>;
+
+/// What the readers of one namespace share.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub shared: Rc<Shared>,
+    pub wanted: Receiver<Wanted>,
+    /// Its share of the requests, so that a namespace with many names delays only itself.
+    pub requests: Rc<Semaphore>,
+}
+
+impl Context {
+    /// Asks once whether `scope` is granted now.
+    pub async fn is_granted(&self, scope: &GrantScope) -> bool {
+        let _share = self.requests.acquire().await;
+        let _request = self.shared.budget.requests.acquire().await;
+        self.list_of(scope).check_access().await.is_ok()
+    }
+
+    fn list_of(&self, scope: &GrantScope) -> List {
+        let target = WatchTarget::granted(self.shared.secrets, scope);
+        List::new(self.shared.api.clone(), target.collection).one_of_many()
+    }
+}
+
+/// The watch of a namespace or of one name. The initial sync waits until it lists or is dropped.
+pub(super) struct Reader {
+    context: Context,
+    scope: GrantScope,
+    feed: Feed,
+    filter: Filter,
+    losses: Option<Losses>,
+    rewinds: Receiver<()>,
+    denial: Denial,
+    retries: Retries,
+}
+
+impl Reader {
+    /// Until its first list, a denial counts after `patience`.
+    pub fn new(context: &Context, scope: GrantScope, patience: Duration) -> Self {
+        let shared = &context.shared;
+        let target = WatchTarget::granted(shared.secrets, &scope);
+        let mut feed = Feed::new(target, shared.aggregator.clone(), shared.cache.clone());
+        feed.release_sync();
+        feed.take_over(shared.aggregator.granted_secrets(&scope));
+        shared
+            .unanswered
+            .borrow_mut()
+            .insert(feed.id, scope.clone());
+
+        Self {
+            context: context.clone(),
+            scope,
+            feed,
+            filter: Filter {
+                wanted: context.wanted.borrow().clone(),
+                without_tls_type: HashMap::new(),
+            },
+            losses: shared.cache.as_ref().map(TargetCache::losses),
+            rewinds: shared.aggregator.rewinds.subscribe(),
+            denial: Denial {
+                patience,
+                since: None,
+            },
+            retries: Retries::default(),
+        }
+    }
+
+    pub fn has_listed(&self) -> bool {
+        self.feed.is_listed()
+    }
+
+    /// Returns when the grant is surely missing. Its Secrets are then still in the store.
+    pub async fn read_until_denied(&mut self) {
+        let shared = self.context.shared.clone();
+        loop {
+            let Err(error) = self.list_and_watch().await else {
+                continue;
+            };
+            let ApiError::Refused {
+                code: 403, message, ..
+            } = &error
+            else {
+                self.wait_after(&error).await;
+                continue;
+            };
+            if let Err(outage) = shared.check_authorizer().await {
+                self.wait_after(&outage).await;
+                continue;
+            }
+
+            shared.learn_account(message).await;
+            if self.denial.is_confirmed() {
+                return;
+            }
+            if !self.denial.patience.is_zero() {
+                sleep(self.retries.delay_after(&error)).await;
+            }
+        }
+    }
+
+    /// Reports a failure that says nothing about the grant, and delays the next attempt.
+    async fn wait_after(&mut self, error: &ApiError) {
+        let shared = &self.context.shared;
+        self.denial.since = None;
+        if !matches!(error, ApiError::Expired) {
+            shared
+                .errors
+                .borrow_mut()
+                .insert(self.feed.id, error.to_string());
+            shared.progressed.notify_one();
+        }
+
+        // With many readers, a longer delay keeps their sum bearable for the API server.
+        let failing = u32::try_from(shared.errors.borrow().len()).unwrap_or(u32::MAX);
+        let factor = (1 + failing / READERS_PER_DELAY).min(MAX_DELAY_FACTOR);
+        sleep(self.retries.delay_after(error) * factor).await;
+    }
+
+    /// Returns `Ok` if a new list is needed.
+    async fn list_and_watch(&mut self) -> Result<(), ApiError> {
+        let Context {
+            shared, requests, ..
+        } = self.context.clone();
+        let share = requests.acquire().await;
+        let request = shared.budget.requests.acquire().await;
+        let connection = shared.budget.watches.try_acquire();
+        self.feed.set_polled(connection.is_err());
+
+        let mut watch = Watch::new(self.context.list_of(&self.scope));
+        self.list(&mut watch).await?;
+        if connection.is_ok() {
+            // This opens the watch, which is a right of its own.
+            self.handle(watch.next().await).await?;
+        }
+        drop((share, request));
+        self.denial.since = None;
+        self.report_progress();
+
+        if connection.is_ok() {
+            return self.follow(&mut watch).await;
+        }
+        drop(watch);
+        shared.budget.next_turn().await;
+        Ok(())
+    }
+
+    async fn list(&mut self, watch: &mut Watch) -> Result<(), ApiError> {
+        let is_first = !self.has_listed();
+        self.filter.wanted = self.context.wanted.borrow_and_update().clone();
+        self.filter.without_tls_type.clear();
+
+        self.feed.prepare_retries();
+        let is_rewound = self.rewinds.borrow_and_update().has_changed();
+        if self.losses.as_mut().is_some_and(Losses::take) || is_rewound {
+            self.feed.forget_versions();
+        }
+
+        loop {
+            let event = watch.next().await;
+            let is_last = matches!(&event, WatchEvent::Page(page) if page.completes.is_some());
+            self.handle(event).await?;
+            if is_last {
+                break;
+            }
+        }
+
+        if is_first {
+            self.denial.patience = REVOCATION_DELAY;
+            self.context.shared.report_granted(&self.scope).await;
+            self.report_progress();
+        }
+        Ok(())
+    }
+
+    /// Passes on the changes, until a new list is needed.
+    async fn follow(&mut self, watch: &mut Watch) -> Result<(), ApiError> {
+        let is_namespace = matches!(self.scope, GrantScope::Namespace(_));
+        loop {
+            let retry = self.feed.next_retry().map(|at| at.duration_since(now()));
+            tokio::select! {
+                event = watch.next() => self.handle(event).await?,
+                Ok(()) = self.context.wanted.changed(), if is_namespace => {
+                    self.filter.wanted = self.context.wanted.borrow().clone();
+                    if self.filter.is_outdated() {
+                        break;
+                    }
+                }
+                Ok(()) = self.rewinds.changed() => {
+                    self.feed.forget_versions();
+                    break;
+                }
+                () = next_loss(self.losses.as_mut()) => {
+                    self.feed.forget_versions();
+                    break;
+                }
+                () = sleep(retry.unwrap_or_default()), if retry.is_some() => break,
+            }
+        }
+
+        // This sends the changes that the feed has collected.
+        self.handle(WatchEvent::Idle).await
+    }
+
+    async fn handle(&mut self, mut event: WatchEvent<'_>) -> Result<(), ApiError> {
+        if let WatchEvent::Failed(error) = event {
+            self.feed.handle(WatchEvent::Idle).await;
+            return Err(error);
+        }
+
+        let is_kept = match &mut event {
+            WatchEvent::Page(page) => {
+                page.objects.retain(|secret| self.filter.keeps(secret));
+                true
+            }
+            WatchEvent::Applied(secret) => self.filter.keeps(secret),
+            WatchEvent::Deleted(secret) => self.filter.forget(&secret.name),
+            WatchEvent::Confirmed(_) => {
+                self.retries.reset();
+                true
+            }
+            _ => true,
+        };
+        if is_kept {
+            self.feed.handle(event).await;
+        }
+        Ok(())
+    }
+
+    fn report_progress(&self) {
+        let shared = &self.context.shared;
+        shared.unanswered.borrow_mut().remove(&self.feed.id);
+        shared.errors.borrow_mut().remove(&self.feed.id);
+        shared.progressed.notify_one();
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.report_progress();
+    }
+}
+
+/// Keeps the same Secrets as `secret-access: all`: those of the TLS type, and referenced ones.
+struct Filter {
+    wanted: Wanted,
+    /// The other Secrets that exist, and whether each one was kept.
+    without_tls_type: HashMap<ObjectName, bool>,
+}
+
+impl Filter {
+    fn keeps(&mut self, secret: &ApiObject<'_>) -> bool {
+        if secret.document.get_str("type") == Some("kubernetes.io/tls") {
+            return true;
+        }
+        let is_wanted = self.wanted.contains(&secret.name);
+        self.without_tls_type.insert(secret.name.clone(), is_wanted);
+        is_wanted
+    }
+
+    /// Returns whether the deleted Secret was kept.
+    fn forget(&mut self, name: &ObjectName) -> bool {
+        self.without_tls_type.remove(name).unwrap_or(true)
+    }
+
+    /// Whether a new list would keep other Secrets.
+    fn is_outdated(&self) -> bool {
+        let mut decisions = self.without_tls_type.iter();
+        decisions.any(|(name, was_kept)| *was_kept != self.wanted.contains(name))
+    }
+}
+
+/// An unbroken series of 403 responses from an API server that allows other requests.
+struct Denial {
+    patience: Duration,
+    since: Option<Instant>,
+}
+
+impl Denial {
+    /// Counts a response. The first is never enough, as it precedes the check of the server.
+    fn is_confirmed(&mut self) -> bool {
+        let Some(since) = self.since else {
+            self.since = Some(Instant::now());
+            return false;
+        };
+        since.elapsed() >= self.patience
+    }
+}

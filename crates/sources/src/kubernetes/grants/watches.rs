@@ -1,0 +1,228 @@
+//! Runs the tasks of all namespaces. To the initial sync, the status and the on-disk cache, they
+//! are one watch.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock::now;
+use portcullis_kube::ApiObject;
+use portcullis_store::objects::{Kind, ObjectName};
+use tokio::sync::watch::{self, Sender};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::reader::Wanted;
+use super::shared::Shared;
+use super::{Demand, namespace};
+use crate::WatchState;
+use crate::kubernetes::aggregator::{Delta, WatchId};
+use crate::kubernetes::decoder::Decoder;
+use crate::kubernetes::secret_users::NeededSecrets;
+use crate::kubernetes::target::{GRANTED_PARTITION, GrantScope};
+use crate::kubernetes::watch::FIRST_LIST_TIMEOUT;
+
+/// How often the on-disk cache is marked as current.
+const CONFIRM_INTERVAL: Duration = Duration::from_secs(30);
+
+/// All watches of granted Secrets.
+pub(super) struct GrantedWatches {
+    shared: Rc<Shared>,
+    namespaces: BTreeMap<Arc<str>, NamespaceTask>,
+    state: WatchState,
+    /// When the cache was last marked as current.
+    confirmed: Option<Instant>,
+}
+
+struct NamespaceTask {
+    wanted: Sender<Wanted>,
+    task: JoinSet<()>,
+}
+
+impl GrantedWatches {
+    pub fn new(shared: Rc<Shared>) -> Self {
+        Self {
+            shared,
+            namespaces: BTreeMap::new(),
+            state: WatchState {
+                name: Kind::Secret.plural().into(),
+                synced: false,
+                absent: false,
+                is_requested: false,
+                last_error: None,
+                since: now(),
+                stale_since: None,
+            },
+            confirmed: None,
+        }
+    }
+
+    /// Releases `sync_hold` once each Secret is read, denied or restored from the cache.
+    pub async fn run(mut self, mut demand: Demand, sync_hold: WatchId) {
+        let shared = self.shared.clone();
+        self.send_state().await;
+        self.reconcile(demand.update().await).await;
+
+        let mut may_restore = true;
+        let mut is_unavailable = shared.aggregator.is_restored();
+        loop {
+            self.update_state().await;
+            is_unavailable |= self.state.last_error.is_some();
+            if is_unavailable && may_restore && !self.state.synced {
+                may_restore = false;
+                self.restore().await;
+            }
+            if self.state.synced || self.state.stale_since.is_some() {
+                shared.aggregator.mark_listed(sync_hold);
+            }
+            self.confirm_cache().await;
+
+            tokio::select! {
+                () = demand.changed() => self.reconcile(demand.update().await).await,
+                progress = timeout(FIRST_LIST_TIMEOUT, shared.progressed.notified()) => {
+                    is_unavailable = progress.is_err();
+                }
+            }
+        }
+    }
+
+    /// Gives each namespace with a needed Secret a task, and ends the others.
+    async fn reconcile(&mut self, needed: NeededSecrets) {
+        let aggregator = &self.shared.aggregator;
+        let replaced = needed.replaced.into_iter();
+        let still_read = replaced.filter(|name| aggregator.has_granted_certificate(name));
+        let mut by_namespace = BTreeMap::<Arc<str>, BTreeSet<ObjectName>>::new();
+        for name in needed.referenced.into_iter().chain(still_read) {
+            by_namespace
+                .entry(name.namespace.clone())
+                .or_default()
+                .insert(name);
+        }
+
+        let mut unused: Vec<_> = self.namespaces.keys().cloned().collect();
+        unused.retain(|name| !by_namespace.contains_key(name));
+        for name in unused {
+            if let Some(mut ended) = self.namespaces.remove(&name) {
+                ended.task.shutdown().await;
+            }
+            self.shared.narrow(&name, &BTreeSet::new()).await;
+        }
+
+        for (name, secrets) in by_namespace {
+            match self.namespaces.get(&name) {
+                Some(running) if **running.wanted.borrow() == secrets => {}
+                Some(running) => _ = running.wanted.send_replace(secrets.into()),
+                None => {
+                    let (wanted, receiver) = watch::channel(secrets.into());
+                    let task = namespace::start(&self.shared, name.clone(), receiver);
+                    self.namespaces.insert(name, NamespaceTask { wanted, task });
+                }
+            }
+        }
+    }
+
+    async fn update_state(&mut self) {
+        let before = self.state.clone();
+        let state = &mut self.state;
+        if !state.synced && self.shared.unanswered.borrow().is_empty() {
+            tracing::info!(what = %state.name, namespaces = self.namespaces.len(), "listed");
+            state.synced = true;
+            state.stale_since = None;
+        }
+
+        state.last_error = self.shared.errors.borrow().values().next().cloned();
+        if let (None, Some(error)) = (&before.last_error, &state.last_error) {
+            tracing::info!(what = %state.name, "{error}: the last known objects stay in use");
+        }
+
+        if state.synced != before.synced
+            || state.last_error.is_some() != before.last_error.is_some()
+        {
+            state.since = now();
+        }
+        if *state != before {
+            self.send_state().await;
+        }
+    }
+
+    async fn send_state(&self) {
+        let state = Some(self.state.clone());
+        self.shared
+            .aggregator
+            .send_granted(Delta::default(), state)
+            .await;
+    }
+
+    /// Serves the cached version of each Secret that the API server has not answered for. A lost
+    /// file is a missing Secret, which can only close routes.
+    async fn restore(&mut self) {
+        let shared = self.shared.clone();
+        let Some(cache) = &shared.cache else {
+            return;
+        };
+        let Some(cached) = cache.restore(None).await.whole() else {
+            return;
+        };
+
+        // The readers start again afterwards, so that no cached version replaces a newer one.
+        let unanswered: BTreeSet<_> = shared.unanswered.borrow().values().cloned().collect();
+        for running in self.namespaces.values_mut() {
+            running.task.shutdown().await;
+        }
+
+        let mut decoder = Decoder::new(shared.secrets);
+        let mut delta = Delta::default();
+        for secret in cached
+            .objects
+            .iter()
+            .filter_map(|text| ApiObject::parse(text).ok())
+        {
+            let name = &secret.name;
+            let is_unanswered = unanswered.contains(&GrantScope::Name(name.clone()))
+                || unanswered.contains(&GrantScope::Namespace(name.namespace.clone()));
+            if is_unanswered && !shared.aggregator.has_granted_secret(name) {
+                decoder.apply(&mut delta, &secret);
+            }
+        }
+        tracing::warn!(
+            what = %self.state.name,
+            objects = delta.events.len(),
+            "the API server is unavailable: serving objects from the on-disk cache"
+        );
+        self.state.stale_since = Some(cached.label.confirmed);
+        shared
+            .aggregator
+            .send_granted(delta, Some(self.state.clone()))
+            .await;
+
+        for (name, running) in &mut self.namespaces {
+            running.task = namespace::start(&shared, name.clone(), running.wanted.subscribe());
+        }
+    }
+
+    /// Removes all Secrets from the cache that the store lacks, and marks it as current.
+    async fn confirm_cache(&mut self) {
+        let Some(cache) = &self.shared.cache else {
+            return;
+        };
+        let is_due = self
+            .confirmed
+            .is_none_or(|at| at.elapsed() >= CONFIRM_INTERVAL);
+        if !is_due || !self.state.synced || self.state.last_error.is_some() {
+            return;
+        }
+
+        cache
+            .retain(self.shared.aggregator.all_granted_secrets())
+            .await;
+        cache.confirm("").await;
+        self.confirmed = Some(Instant::now());
+
+        // A generation with `secret-access: all` leaves keys that this one may not read. This is
+        // repeated, because that generation writes until it drains.
+        let is_of_other_mode =
+            |name: &str| name.starts_with(Kind::Secret.plural()) && name != GRANTED_PARTITION;
+        cache.cache_handle.delete_partitions(is_of_other_mode).await;
+    }
+}

@@ -1,0 +1,208 @@
+//! The Secrets that this gateway needs: those of its settings, and of the objects of its classes.
+//!
+//! Operators grant what is listed here. So it must not contain the Secrets of other controllers,
+//! nor those that an object may not refer to.
+
+use std::collections::{BTreeSet, HashMap};
+
+use portcullis_settings::Settings;
+use portcullis_store::classes::ClassFilter;
+use portcullis_store::grants::is_api_name;
+use portcullis_store::objects::reference_grant::Referent;
+use portcullis_store::objects::{Kind, Object, ObjectName};
+use portcullis_store::routes::Class;
+use portcullis_store::routes::gateway::ObjectKey;
+use portcullis_store::{Event, Store, ingress};
+
+/// The replaced Secrets that an object keeps, beyond one for each of its references.
+const EXTRA_REPLACED: usize = 4;
+
+/// The objects that refer to Secrets, with all that decides whether the gateway serves them.
+#[derive(Default)]
+pub(super) struct SecretUsers {
+    users: HashMap<ObjectKey, User>,
+    /// Has only classes and ReferenceGrants.
+    rules: Store,
+}
+
+/// The result of [`SecretUsers::needed`].
+#[derive(Default)]
+pub(super) struct NeededSecrets {
+    pub referenced: BTreeSet<ObjectName>,
+    /// Secrets that an object has replaced, by others or by an automatic certificate. The gate may
+    /// still serve them.
+    pub replaced: BTreeSet<ObjectName>,
+}
+
+struct User {
+    membership: Membership,
+    /// Sorted.
+    secrets: Box<[ObjectName]>,
+    /// The most recent first.
+    replaced: Box<[ObjectName]>,
+}
+
+/// What assigns an object to a controller.
+#[derive(PartialEq)]
+enum Membership {
+    IngressClass(Class),
+    GatewayClass(Box<str>),
+    Parents(Box<[ObjectKey]>),
+    /// A BackendTLSPolicy has no class.
+    AnyGateway,
+    Mesh,
+}
+
+impl Membership {
+    fn of(object: &Object) -> Self {
+        match object {
+            Object::Ingress(object) => Self::IngressClass(ingress::class(object)),
+            Object::Gateway(gateway) => Self::GatewayClass(gateway.class.as_str().into()),
+            Object::ListenerSet(set) => {
+                Self::Parents([(Kind::Gateway, set.parent.name.clone())].into())
+            }
+            Object::GatewayRoute(object) => {
+                let route = &object.route;
+                let parents = route.parents.iter();
+                Self::Parents(
+                    parents
+                        .filter_map(|parent| route.parent_key(parent))
+                        .collect(),
+                )
+            }
+            Object::BackendTlsPolicy(_) => Self::AnyGateway,
+            _ => Self::Mesh,
+        }
+    }
+}
+
+impl SecretUsers {
+    /// Records that `object` refers to `named`. Returns whether anything changed.
+    pub fn set(&mut self, object: &Object, named: &BTreeSet<ObjectKey>) -> bool {
+        let secrets: Box<[_]> = secrets_among(named).cloned().collect();
+        let id = (object.kind(), object.metadata().name.clone());
+        if secrets.is_empty() && !is_parent(id.0) && !self.users.contains_key(&id) {
+            return false;
+        }
+
+        let membership = Membership::of(object);
+        let mut replaced = Box::default();
+        if let Some(old) = self.users.get(&id) {
+            if old.membership == membership && old.secrets == secrets {
+                return false;
+            }
+            let earlier = old.secrets.iter().chain(&old.replaced);
+            replaced = earlier
+                .filter(|name| secrets.binary_search(name).is_err())
+                .take(secrets.len() + EXTRA_REPLACED)
+                .cloned()
+                .collect();
+        }
+
+        self.users.insert(
+            id,
+            User {
+                membership,
+                secrets,
+                replaced,
+            },
+        );
+        true
+    }
+
+    /// Follows deletions, classes and ReferenceGrants. Returns whether anything may have changed.
+    pub fn observe(&mut self, event: &Event) -> bool {
+        let is_rule = |kind| {
+            matches!(
+                kind,
+                Kind::IngressClass | Kind::GatewayClass | Kind::ReferenceGrant
+            )
+        };
+        let copy = match event {
+            Event::Apply(object) if is_rule(object.kind()) => Event::Apply(object.clone()),
+            Event::Delete(kind, name) if is_rule(*kind) => Event::Delete(*kind, name.clone()),
+            Event::Delete(kind, name) => {
+                return self.users.remove(&(*kind, name.clone())).is_some();
+            }
+            _ => return false,
+        };
+
+        self.rules.apply(copy);
+        // Nothing compiles this store, so its changes would pile up.
+        self.rules.take_changes();
+        true
+    }
+
+    pub fn needed(&self, settings: &Settings, of_settings: &BTreeSet<ObjectKey>) -> NeededSecrets {
+        let classes = ClassFilter::new(&self.rules, settings);
+        let has_gateway = self.users.iter().any(|((kind, _), user)| {
+            *kind == Kind::Gateway && self.is_of_own_gateway(user, settings)
+        });
+
+        let mut needed = NeededSecrets::default();
+        needed
+            .referenced
+            .extend(secrets_among(of_settings).cloned());
+        for (id, user) in &self.users {
+            let is_own = match &user.membership {
+                Membership::IngressClass(class) => classes.refusal(class).is_none(),
+                Membership::GatewayClass(_) | Membership::Parents(_) => {
+                    self.is_of_own_gateway(user, settings)
+                }
+                Membership::AnyGateway => has_gateway,
+                Membership::Mesh => true,
+            };
+            if is_own {
+                let is_permitted = |name: &&ObjectName| self.permits(id, name, settings);
+                needed
+                    .referenced
+                    .extend(user.secrets.iter().filter(is_permitted).cloned());
+                needed
+                    .replaced
+                    .extend(user.replaced.iter().filter(is_permitted).cloned());
+            }
+        }
+        needed
+    }
+
+    /// The recursion ends, because the parent of a ListenerSet is always a Gateway.
+    fn is_of_own_gateway(&self, user: &User, settings: &Settings) -> bool {
+        match &user.membership {
+            Membership::GatewayClass(name) => {
+                let class = self.rules.gateways().class(name);
+                class.is_some_and(|class| class.controller == settings.gateway_controller)
+            }
+            Membership::Parents(parents) => parents
+                .iter()
+                .filter_map(|parent| self.users.get(parent))
+                .any(|parent| self.is_of_own_gateway(parent, settings)),
+            _ => false,
+        }
+    }
+
+    fn permits(&self, user: &ObjectKey, secret: &ObjectName, settings: &Settings) -> bool {
+        let needs_reference_grant = match user.0 {
+            // With this setting, its annotations may name any Secret.
+            Kind::Gateway => !settings.allow_cross_namespace_resources,
+            Kind::ListenerSet | Kind::BackendTlsPolicy => true,
+            // Other kinds lose a forbidden reference when they are decoded.
+            _ => false,
+        };
+        !needs_reference_grant
+            || self
+                .rules
+                .gateways()
+                .permits(user, &Referent::secret(secret.clone()))
+    }
+}
+
+fn is_parent(kind: Kind) -> bool {
+    matches!(kind, Kind::Gateway | Kind::ListenerSet)
+}
+
+fn secrets_among(named: &BTreeSet<ObjectKey>) -> impl Iterator<Item = &ObjectName> {
+    named
+        .iter()
+        .filter(|(kind, name)| *kind == Kind::Secret && is_api_name(name))
+        .map(|(_, name)| name)
+}

@@ -1,0 +1,71 @@
+//! Ingress classes: which route sets the gateway serves.
+//!
+//! 1. `spec.ingressClassName`: the IngressClass must have the controller of this gateway. If it
+//!    does not exist, as is usual with manifests on one machine, the name itself must be the class
+//!    of this gateway. With the setting `ingress-class-by-name`, the name is enough in any case.
+//! 2. The legacy annotation must be the class of this gateway.
+//! 3. An Ingress without a class is served if this gateway has the default IngressClass, if a
+//!    setting allows it, and always with the directory source.
+
+use portcullis_settings::Settings;
+
+use crate::Store;
+use crate::routes::Class;
+
+/// Decides by its class whether the gateway serves an Ingress.
+pub struct ClassFilter<'a> {
+    store: &'a Store,
+    settings: &'a Settings,
+    serve_classless: bool,
+}
+
+/// Why the gateway does not serve an Ingress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotServed {
+    /// Its class belongs to another controller.
+    Foreign,
+    /// The IngressClass does not exist, and its name is not the class of this gateway.
+    Unknown,
+    Classless,
+}
+
+impl<'a> ClassFilter<'a> {
+    pub fn new(store: &'a Store, settings: &'a Settings) -> Self {
+        let ours = |controller: &str| controller == settings.controller_class;
+        let default_is_ours = store
+            .ingress_classes()
+            .any(|class| class.default && ours(&class.controller));
+        let serve_classless = default_is_ours
+            || settings.watch_ingress_without_class
+            || !settings.source.capabilities().shared;
+        Self {
+            store,
+            settings,
+            serve_classless,
+        }
+    }
+
+    pub fn refusal(&self, class: &Class) -> Option<NotServed> {
+        match class {
+            Class::Named(class) => self.refusal_of_class(class),
+            Class::Annotated(class) if **class == *self.settings.ingress_class => None,
+            Class::Annotated(_) => Some(NotServed::Foreign),
+            Class::None if self.serve_classless => None,
+            Class::None => Some(NotServed::Classless),
+        }
+    }
+
+    fn refusal_of_class(&self, name: &str) -> Option<NotServed> {
+        match self.store.ingress_class(name) {
+            Some(class) if class.controller == self.settings.controller_class => None,
+            Some(_)
+                if self.settings.ingress_class_by_name && name == self.settings.ingress_class =>
+            {
+                None
+            }
+            Some(_) => Some(NotServed::Foreign),
+            None if name == self.settings.ingress_class => None,
+            None => Some(NotServed::Unknown),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Which Secrets the gateway may read with `secret-access: granted`, and so why one is absent
+//! (`docs/adr/0084-secrets-by-grant.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::object::{is_label, is_subdomain};
+
+use crate::Store;
+use crate::objects::ObjectName;
+
+/// These enclose the command in a message.
+const COMMAND_START: &str = " (to grant it: `";
+const COMMAND_END: &str = "`)";
+
+/// What the Kubernetes source has found out about its rights on Secrets.
+#[derive(Clone, Debug, Default)]
+pub struct Grants {
+    /// The ServiceAccount of the gateway, if it is known.
+    pub account: Option<ObjectName>,
+    /// The Secrets that the gateway's own objects and settings refer to.
+    pub referenced: Arc<BTreeSet<ObjectName>>,
+    are_required: bool,
+    /// Namespaces that grant all their Secrets.
+    namespaces: BTreeSet<Arc<str>>,
+    /// Whether a Secret of another namespace is granted by its name.
+    names: BTreeMap<ObjectName, bool>,
+}
+
+/// An update of [`Grants`].
+#[derive(Clone, Debug)]
+pub enum GrantChange {
+    /// The source reads only what is granted. This precedes the first compile.
+    Required,
+    Account(ObjectName),
+    Referenced(Arc<BTreeSet<ObjectName>>),
+    /// Whether the namespace is known to grant all its Secrets.
+    Namespace(Arc<str>, bool),
+    /// Whether the Secret is granted. `None` if the source no longer asks for it by name.
+    Name(ObjectName, Option<bool>),
+}
+
+impl Grants {
+    /// The referenced Secrets that the API server refuses, sorted.
+    pub fn missing(&self) -> impl Iterator<Item = &ObjectName> {
+        let referenced = self.referenced.iter();
+        referenced.filter(|name| self.is_granted(name) == Some(false))
+    }
+
+    /// `None` until the API server has answered.
+    fn is_granted(&self, name: &ObjectName) -> Option<bool> {
+        if !self.are_required || self.namespaces.contains(&name.namespace) {
+            return Some(true);
+        }
+        self.names.get(name).copied()
+    }
+
+    /// Returns the Secrets whose [`Absence`] may have changed.
+    fn apply(&mut self, change: GrantChange) -> Vec<ObjectName> {
+        match change {
+            GrantChange::Required => {
+                self.are_required = true;
+                Vec::new()
+            }
+            GrantChange::Account(account) => {
+                self.account = Some(account);
+                self.missing().cloned().collect()
+            }
+            GrantChange::Referenced(names) => {
+                let before = std::mem::replace(&mut self.referenced, names);
+                if !self.are_required {
+                    return Vec::new();
+                }
+                self.referenced.difference(&before).cloned().collect()
+            }
+            GrantChange::Namespace(namespace, is_granted) => {
+                if is_granted {
+                    self.namespaces.insert(namespace.clone());
+                } else {
+                    self.namespaces.remove(&namespace);
+                }
+                in_namespace(&self.referenced, &namespace)
+                    .cloned()
+                    .collect()
+            }
+            GrantChange::Name(name, is_granted) => {
+                match is_granted {
+                    Some(is_granted) => self.names.insert(name.clone(), is_granted),
+                    None => self.names.remove(&name),
+                };
+                vec![name]
+            }
+        }
+    }
+
+    /// The command that grants one Secret. Valid names need no quotes in a shell.
+    fn command(&self, secret: &ObjectName) -> String {
+        let namespace = &secret.namespace;
+        let name = &secret.name;
+        let (role, account) = match &self.account {
+            Some(account) => (
+                format!("{}-reads-{name}", account.name),
+                format!("{}:{}", account.namespace, account.name),
+            ),
+            None => (format!("portcullis-reads-{name}"), "NAMESPACE:NAME".into()),
+        };
+
+        // The binding is created even if the Role is left from an earlier grant.
+        format!(
+            "kubectl -n {namespace} create role {role} --verb=get,list,watch --resource=secrets \
+             --resource-name={name}; kubectl -n {namespace} create rolebinding {role} \
+             --role={role} --serviceaccount={account}"
+        )
+    }
+}
+
+/// Why the store lacks a Secret. It is displayed as the words after "Secret NAME".
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Absence {
+    NotFound,
+    NotGranted {
+        command: String,
+    },
+    /// The reference is new, such as that of an Ingress which the webhook reviews.
+    NotRead {
+        command: String,
+    },
+}
+
+impl Absence {
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::NotGranted { .. } => Reason::SecretNotGranted,
+            Self::NotFound | Self::NotRead { .. } => Reason::SecretNotFound,
+        }
+    }
+}
+
+impl fmt::Display for Absence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (state, command) = match self {
+            Self::NotFound => return f.write_str("does not exist"),
+            Self::NotGranted { command } => ("is not granted to the gateway", command),
+            Self::NotRead { command } => ("is not read yet, and may not be granted", command),
+        };
+        write!(f, "{state}{COMMAND_START}{command}{COMMAND_END}")
+    }
+}
+
+/// Takes the command of an [`Absence`] out of a message. Returns the rest, and the command.
+pub fn split_command(message: &str) -> Option<(String, &str)> {
+    let (before, rest) = message.split_once(COMMAND_START)?;
+    let (command, after) = rest.split_once(COMMAND_END)?;
+    Some((format!("{before}{after}"), command))
+}
+
+/// Whether an API server can have an object of this name. References are not always validated.
+pub fn is_api_name(name: &ObjectName) -> bool {
+    is_label(&name.namespace) && is_subdomain(&name.name)
+}
+
+/// The `names` in one namespace.
+pub fn in_namespace<'a>(
+    names: &'a BTreeSet<ObjectName>,
+    namespace: &'a str,
+) -> impl Iterator<Item = &'a ObjectName> {
+    let from = names.range(ObjectName::new(namespace, "")..);
+    from.take_while(move |name| *name.namespace == *namespace)
+}
+
+impl Store {
+    pub fn grants(&self) -> &Arc<Grants> {
+        &self.grants
+    }
+
+    pub fn change_grants(&mut self, change: GrantChange) {
+        for name in Arc::make_mut(&mut self.grants).apply(change) {
+            if self.secret(&name).is_none() {
+                self.touch_secret(&name);
+            }
+        }
+    }
+
+    /// Why there is no Secret `name`. Every diagnostic about a missing Secret asks here.
+    pub fn absence_of(&self, name: &ObjectName) -> Absence {
+        let is_granted = self.grants.is_granted(name);
+        if is_granted == Some(true) || !is_api_name(name) {
+            return Absence::NotFound;
+        }
+
+        let command = self.grants.command(name);
+        match is_granted {
+            Some(_) => Absence::NotGranted { command },
+            None => Absence::NotRead { command },
+        }
+    }
+}
