@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks format, types and lints of the benchmark, except scale/. Shares its linters with tests/clients/lint.sh.
+# Checks format, types and lints of the benchmark, except scale.py. Shares its linters with tests/clients/lint.sh.
 set -euo pipefail
 cd "$(dirname "$0")"
 target=${CARGO_TARGET_DIR:-$PWD/../target}
@@ -8,9 +8,11 @@ tools=$target/tmp/clients/lint
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check \
   -r ../tests/clients/python/requirements.txt -r ../tests/clients/python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale .
-"$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale --check .
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale.py .
+"$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale.py --check .
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --exclude ^scale/ .
+# It imports scale.py, which has few annotations.
+"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --follow-imports silent --allow-untyped-calls scale/grants.py
 
 rustfmt --check --edition 2024 {loadgen,pingora}/src/main.rs
 # With the versions of the main Cargo.lock, this reuses the build of AWS-LC. Pingora would take minutes.

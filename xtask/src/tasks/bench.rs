@@ -21,10 +21,12 @@ pub fn menu() -> Menu {
             .line("bench/setup.sh")
             .step(measure)
     };
-    let scale = Plan::requiring(&[PYTHON, OPENSSL])
-        .tools(&[CONTROL_PLANE])
-        .then(build.clone())
-        .step(Step::new("bench/scale/scale.py").args(&[&program]));
+    let in_a_cluster = |script| {
+        Plan::requiring(&[PYTHON, OPENSSL])
+            .tools(&[CONTROL_PLANE])
+            .then(build.clone())
+            .step(Step::new(script).args(&[&program]))
+    };
     let without_loadgen = |script| {
         Plan::requiring(&[PYTHON, OPENSSL])
             .then(build.clone())
@@ -79,7 +81,16 @@ pub fn menu() -> Menu {
             "instructions per request and handshake, with limits",
             instructions(),
         )
-        .open_choice("scale", "a cluster with 10,000 hosts, with limits", scale)
+        .open_choice(
+            "scale",
+            "a cluster with 10,000 hosts, with limits",
+            in_a_cluster("bench/scale/scale.py"),
+        )
+        .open_choice(
+            "grants",
+            "1,000 namespaces that grant their Secrets",
+            in_a_cluster("bench/scale/grants.py"),
+        )
         .open_choice(
             "soak",
             "all kinds of overload at once, under a memory limit",
