@@ -113,6 +113,12 @@ fn customer_domains_have_an_answer_at_each_step() {
     let replica = sharing(&pebble, &gateway.path("state"))
         .setting(&settings)
         .start();
+    assert_missing(
+        &replica,
+        "stranger.example",
+        "never_asked",
+        "kubectl portcullis certs",
+    );
     assert_missing(&replica, "blocked.example", "failed", "rejectedIdentifier");
     assert_missing(&replica, "blocked.example", "failed", "next attempt");
 

@@ -8,7 +8,8 @@ use serde_json::json;
 
 use super::answers::until_answer;
 use super::names::renew;
-use super::{certificate, ingress, pebble, setup};
+use super::{certificate, ingress, pebble, replacement, setup};
+use crate::gateway::Setup;
 use crate::manifests::Ingress;
 
 const HOUR: i64 = 3600;
@@ -26,16 +27,22 @@ fn file(pair: &PemPair) -> String {
     pair.certificates_pem() + &pair.key_pem
 }
 
+/// An Ingress that is older than the others of its host, and names the Secret `name`.
+fn with_secret(name: &str, host: &str) -> Ingress {
+    Ingress::new(name, host)
+        .path("Prefix", "/old", "web")
+        .tls(name)
+        .created("2020-01-01T00:00:00Z")
+}
+
+fn younger(host: &str) -> Ingress {
+    ingress(host).created("2021-01-01T00:00:00Z")
+}
+
 #[test]
 #[ignore = "requires Pebble: cargo xtask test it"]
 fn a_certificate_is_replaced_after_its_own_renewal_time_and_before_its_expiry() {
     let mut pebble = pebble();
-    let with_secret = |name, host| {
-        Ingress::new(name, host)
-            .path("Prefix", "/old", "web")
-            .tls(name)
-            .created("2020-01-01T00:00:00Z")
-    };
     let guest = ingress("owned.example")
         .created("2021-01-01T00:00:00Z")
         .yaml();
@@ -117,5 +124,125 @@ fn a_host_that_moves_to_a_wildcard_keeps_its_secret_until_that_is_issued() {
         "www.a.example",
         "impossible",
         "default/old covers it until",
+    );
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn a_replaced_secret_or_file_is_no_fault_and_holds_back_no_renewal() {
+    let mut pebble = pebble();
+    let mut setup = setup(&pebble)
+        .setting("strict-renewals: true")
+        .named("old.pem", &file(&old("file.example", -DAY, 90 * DAY)))
+        .ingress(&ingress("file.example"));
+    for (host, left) in [
+        ("due.example", DAY),
+        ("expired.example", -DAY),
+        ("early.example", 60 * DAY),
+    ] {
+        let name = format!("old-{host}");
+        setup = setup
+            .secret(&name, &old(host, left, 90 * DAY))
+            .ingress(&with_secret(&name, host))
+            .ingress(&younger(host));
+    }
+    let gateway = setup.start();
+    pebble.start(gateway.http, gateway.https, json!({}));
+
+    for host in ["due.example", "expired.example"] {
+        let first = certificate(&gateway, host);
+        assert!(renew(&gateway, host).status.success());
+        replacement(&gateway, host, &first);
+    }
+    assert!(renew(&gateway, "early.example").status.success());
+    until_answer(
+        &gateway,
+        "early.example",
+        "covered",
+        "switches to issued:early.example on",
+    );
+    until_answer(
+        &gateway,
+        "file.example",
+        "issued",
+        "issued:file.example covers it",
+    );
+
+    assert!(
+        !gateway
+            .admin("/metrics")
+            .contains("portcullis_certificate_held{")
+    );
+    let problems = gateway.admin("/api/v1/problems");
+    for text in [
+        "delete the file",
+        "uses issued:due.example",
+        "uses issued:expired.example",
+    ] {
+        assert!(problems.contains(text), "{text}: {problems}");
+    }
+    for text in [
+        "default certificate",
+        "Fallback certificate",
+        "CertificateExpir",
+    ] {
+        assert!(!problems.contains(text), "{text}: {problems}");
+    }
+}
+
+#[test]
+#[ignore = "requires Pebble: cargo xtask test it"]
+fn a_certificate_that_a_guest_requests_beside_an_expired_secret_is_renewed() {
+    let mut pebble = pebble();
+    let guest = younger("a.example").yaml();
+    let gateway = setup(&pebble)
+        .secret("old", &old("a.example", -DAY, 90 * DAY))
+        .ingress(&with_secret("old", "a.example"))
+        .manifest(guest.replace("namespace: default", "namespace: guest"))
+        .start();
+    pebble.start(gateway.http, gateway.https, json!({}));
+
+    let first = certificate(&gateway, "a.example");
+    assert!(renew(&gateway, "a.example").status.success());
+    replacement(&gateway, "a.example", &first);
+}
+
+#[test]
+fn an_issued_wildcard_takes_over_before_the_expiry_unless_only_a_guest_lists_it() {
+    let listing_wildcard = |label: &str| {
+        let exact = younger(&format!("{label}.a.test")).yaml();
+        exact.replace(&format!("[\"{label}."), "[\"*.")
+    };
+    let mut setup = Setup::new()
+        .setting("local-ca: true\nstate-dir: state")
+        .named("old.pem", &file(&old("file.a.test", DAY, 90 * DAY)))
+        .manifest(listing_wildcard("file"));
+    for (label, name, left, requester) in [
+        ("exact", "exact.a.test", DAY, "namespace: default"),
+        ("wild", "*.a.test", DAY, "namespace: default"),
+        ("early", "early.a.test", 60 * DAY, "namespace: default"),
+        ("owned", "owned.a.test", DAY, "namespace: guest"),
+    ] {
+        setup = setup
+            .secret(label, &old(name, left, 90 * DAY))
+            .ingress(&with_secret(label, &format!("{label}.a.test")))
+            .manifest(listing_wildcard(label).replace("namespace: default", requester));
+    }
+
+    let gateway = setup.start();
+    for host in ["file.a.test", "exact.a.test", "wild.a.test"] {
+        until_answer(&gateway, host, "issued", "issued:*.a.test covers it");
+    }
+    until_answer(
+        &gateway,
+        "early.a.test",
+        "covered",
+        "switches to issued:*.a.test on",
+    );
+    until_answer(
+        &gateway,
+        "owned.a.test",
+        "covered",
+        "default/owned covers it",
     );
 }

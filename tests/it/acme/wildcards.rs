@@ -5,8 +5,8 @@ use portcullis::testing::pebble::served;
 use serde_json::json;
 
 use super::answers::until_answer;
-use super::names::{knot, with_dns};
-use super::{certificate, pebble, setup};
+use super::names::{knot, renew, with_dns};
+use super::{certificate, pebble, replacement, setup};
 use crate::gateway::Setup;
 
 /// An Ingress with rules for `hosts`, and an alias for the first of them.
@@ -85,4 +85,56 @@ fn the_local_ca_issues_a_wildcard_while_an_ingress_lists_it() {
     eventually("the removal", || {
         !gateway.admin("/api/v1/certificates").contains("issued:")
     });
+}
+
+#[test]
+#[ignore = "requires Pebble and Knot: cargo xtask test it"]
+fn certs_renew_renews_the_wildcard_that_serves_a_host() {
+    let mut pebble = pebble();
+    let knot = knot("");
+    let server =
+        json!({ "server": knot.address, "key-name": "portcullis", "key-file": knot.key_file() });
+    let providers = json!([{ "domains": ["example"], "namespaces": ["home"], "rfc2136": server }]);
+    let hosts = ["moved.a.example", "new.a.example"];
+    let home = setup(&pebble)
+        .setting("secret-grace-period: 0")
+        .named("home.yaml", &site("home", &hosts[..1], &hosts));
+    let gateway = with_dns(home, &knot, providers);
+    pebble.start_with_dns(knot.address);
+    certificate(&gateway, hosts[0]);
+
+    gateway.write("home.yaml", &site("home", &["*.a.example"], &hosts));
+    for host in hosts {
+        until_answer(&gateway, host, "issued", "issued:*.a.example covers it");
+        let before = certificate(&gateway, host);
+        let output = renew(&gateway, &format!("{host} --timeout 60"));
+        assert!(
+            output.stdout.starts_with(b"*.a.example has a new"),
+            "{output:?}"
+        );
+        replacement(&gateway, host, &before);
+    }
+}
+
+#[test]
+fn a_listed_host_is_issued_while_a_wider_rule_of_its_ingress_serves_it() {
+    let names = ["any.test", "two.a.test", "taken.test", "x.later.test"];
+    let gateway = Setup::new()
+        .setting("local-ca: true\nstate-dir: state\nsecret-grace-period: 0")
+        .manifest(site(
+            "wild",
+            &["one.a.test", "stray.test"],
+            &["taken.test", "*.a.test"],
+        ))
+        .manifest(site("all", &names, &["all.test", ""]))
+        .start();
+    for host in ["one.a.test", "any.test", "x.later.test"] {
+        until_answer(&gateway, host, "issued", "covers it until");
+    }
+
+    let later = site("later", &["later.test"], &["later.test", "*.later.test"]);
+    gateway.write("later.yaml", &later);
+    for host in ["two.a.test", "taken.test", "stray.test", "x.later.test"] {
+        until_answer(&gateway, host, "not_listed", "has a rule for it");
+    }
 }

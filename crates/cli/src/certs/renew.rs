@@ -88,15 +88,21 @@ impl RenewArgs {
         };
         let storage = Storage::new(&settings, api.as_ref())?;
 
-        match acme::renew(&storage, &self.host, Duration::from_secs(self.timeout)).await? {
+        let timeout = Duration::from_secs(self.timeout);
+        let (subject, pair) = acme::renew(&storage, &self.host, timeout).await?;
+        match pair {
             Some(pair) => {
                 outln!(
-                    "{} has a new certificate with the serial number {}",
-                    self.host,
+                    "{subject} has a new certificate with the serial number {}",
                     pair.serial
-                )
+                );
+                if matches!(subject, Subject::Wildcard(_)) {
+                    outln!(
+                        "A host with its own Secret or file may keep that: see portcullis certs HOST"
+                    );
+                }
             }
-            None if self.timeout == 0 => outln!("Requested a new certificate for {}", self.host),
+            None if self.timeout == 0 => outln!("Requested a new certificate for {subject}"),
             None => bail!(
                 "no order ended within {} s, and the request stays: check that a gateway serves \
                  the host with this --state-dir or --acme-secret, and see portcullis problems",

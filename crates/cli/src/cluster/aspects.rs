@@ -55,10 +55,19 @@ impl Aspect {
             Self::Problems => merge_problems(answer, other),
             Self::Hosts => merge_traffic(answer, other),
             // Only the replica that got the handshake has asked.
-            Self::Issuance if answer["state"] == "never_asked" => answer.clone_from(other),
+            Self::Issuance if issuance_stage(other) > issuance_stage(answer) => {
+                answer.clone_from(other)
+            }
             Self::Certificates | Self::Issuance | Self::Routes | Self::Status | Self::Steps => {}
         }
     }
+}
+
+/// How far a replica has come with a name. All replicas know the stages after the approval.
+fn issuance_stage(answer: &Value) -> usize {
+    const EARLY: [&str; 4] = ["never_asked", "ask_failed", "ask_refused", "limited"];
+    let stage = EARLY.iter().position(|state| answer["state"] == *state);
+    stage.unwrap_or(EARLY.len())
 }
 
 fn add(facts: &mut Facts, subject: impl Into<String>, statement: String) {

@@ -306,17 +306,21 @@ impl Comparison {
 mod tests {
     use super::*;
 
+    fn replica(name: char) -> Replica {
+        let container = json!({ "image": "portcullis", "args": ["serve"] });
+        let metadata = json!({ "namespace": "edge", "name": name });
+        let pod = json!({ "metadata": metadata, "spec": { "containers": [container] } });
+        Replica::of(&pod).unwrap()
+    }
+
     /// Replicas with their problems, the serial number that they serve, and their status.
     fn compare(all: &[Option<(Value, &str, Value)>]) -> (bool, String) {
         let replicas = all.iter().zip('a'..).map(|(it, name)| {
-            let container = json!({ "image": "portcullis", "args": ["serve"] });
-            let pod = json!({ "metadata": { "namespace": "edge", "name": name }, "spec": { "containers": [container] } });
-            let replica = Replica::of(&pod).unwrap();
             let answer = it.clone().map(|(diagnostics, serial, status)| {
                 let served = json!({ "certificates": [{ "secret": "shop/tls", "serial": serial, "not_before": serial }, { "serial": name }] });
                 Answer::new(Aspect::Problems, json!({ "diagnostics": diagnostics }), status, &served)
             });
-            (replica, answer.ok_or_else(|| "no response".into()))
+            (replica(name), answer.ok_or_else(|| "no response".into()))
         });
         let comparison = Comparison {
             aspect: Aspect::Problems,
@@ -407,5 +411,24 @@ mod tests {
                 && text.ends_with("MemoryLimit instead of none"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn the_replica_that_got_furthest_answers_for_a_name() {
+        let aspect = Aspect::Issuance;
+        let mut states = ["never_asked", "ask_failed", "ask_refused"];
+        for _ in 0..states.len() {
+            states.rotate_left(1);
+            let replicas = states.iter().zip('a'..).map(|(state, name)| {
+                let document = json!({ "served": false, "state": state });
+                let answer = Answer::new(aspect, document, json!({}), &Value::Null);
+                (replica(name), Ok(answer))
+            });
+            let replicas = replicas.collect();
+            let comparison = Comparison { aspect, replicas };
+
+            let text = comparison.text(&|answer| [string(answer, "state")].into_iter().collect());
+            assert_eq!(text.split_whitespace().next(), Some("ask_refused"));
+        }
     }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::World;
 use super::gateways::{class, decoded};
-use crate::tls::issuance::ListedWildcards;
+use crate::tls::issuance::ListedNames;
 
 static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("root"));
 const FILE: &str = "/shop/tls.crt";
@@ -126,7 +126,7 @@ fn needs_order(world: &World, host: &str) -> bool {
     let requesters =
         world
             .compiled
-            .certificate_requesters(&world.store, &ListedWildcards::default(), &host);
+            .certificate_requesters(&world.store, &ListedNames::default(), &host);
     requesters
         .iter()
         .any(|requester| requester.covered.is_empty())

@@ -10,6 +10,7 @@ mod advice;
 mod claims;
 mod entries;
 pub mod gate;
+mod handover;
 pub(crate) mod leftovers;
 mod predecessors;
 mod preview;
@@ -29,6 +30,8 @@ use std::sync::Arc;
 use claims::{Claim, ClaimResolver, Claimant};
 pub use entries::TlsEntries;
 pub use gate::RenewalGate;
+use handover::Handover;
+pub(crate) use handover::wants_issued;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
@@ -42,7 +45,7 @@ pub(crate) use predecessors::Predecessors;
 pub use preview::preview;
 pub(crate) use validity::{date, validity_at};
 
-use super::issued::{handover_time, issued_secret};
+use super::issued::issued_secret;
 use super::mounted::{self, FileAccess};
 
 /// The certificates that were selected for a host or for a reference of a listener.
@@ -133,7 +136,6 @@ fn select(
 
     let mut bindings = Vec::new();
     if let Some(winner) = winner {
-        report_conflicts(&offers, winner, host, &mut resolver.diagnostics);
         report_duplicates(winner, host, now, &mut resolver.diagnostics);
         if !winner.wants_default {
             bindings.extend_from_slice(&winner.bindings);
@@ -142,21 +144,25 @@ fn select(
     }
 
     // A PEM file for exactly this host takes precedence over the default certificate, and over an
-    // expired one.
-    if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
+    // expired one. Issued certificates are among the files.
+    let handover = Handover { host, sets };
+    if !bindings.iter().any(|binding| resolver.is_valid(binding))
+        || handover.is_due(&bindings, &issued_secret(host), &mut resolver)
+    {
         bindings.extend(pem_pairs(host, &mut resolver));
-    } else if winner.is_some_and(|winner| hands_over(winner, sets, host, &mut resolver)) {
-        bindings.splice(..0, pem_pairs(host, &mut resolver));
     }
+
+    if let Some(successor) = handover.retire(&mut bindings, served, &mut resolver) {
+        report_replaced(&offers, &successor, host, &mut resolver.diagnostics);
+    } else if let Some(winner) = winner {
+        report_conflicts(&offers, winner, host, &mut resolver);
+    }
+    report_unused_files(&bindings, host, &mut resolver.diagnostics);
 
     // Nothing provides a certificate any more, but the host may still need its previous one.
     if bindings.is_empty() {
-        let by_wildcard = || {
-            sets.iter()
-                .copied()
-                .find(|set| requests_wildcard(set, host))
-        };
-        let requester = winner.map(|winner| winner.set).or_else(by_wildcard);
+        let requesting = || sets.iter().copied().find(|set| wants_issued(set, host));
+        let requester = winner.map(|winner| winner.set).or_else(requesting);
         bindings = leftovers::keep(&mut resolver, host, requester, served);
     }
     if bindings.is_empty() && winner.is_none() {
@@ -174,40 +180,6 @@ fn select(
         recheck_at: resolver.recheck_at,
     };
     (outcome, alternatives)
-}
-
-/// Whether `set` lists the wildcard of `host` without a Secret.
-fn requests_wildcard(set: &RouteSet, host: &HostPattern) -> bool {
-    host.wildcard()
-        .is_some_and(|wildcard| set.requests_certificate(&wildcard))
-}
-
-/// Whether the Secrets of `winner` are about to expire, and their namespace has requested and
-/// received an issued certificate. A switch at the expiry would be too late for some clients.
-fn hands_over(
-    winner: &Offer<'_>,
-    sets: &[&Arc<RouteSet>],
-    host: &HostPattern,
-    resolver: &mut ClaimResolver<'_>,
-) -> bool {
-    let is_requested = sets.iter().any(|set| {
-        set.owner.shares_namespace_with(&winner.set.owner) && set.requests_certificate(host)
-    });
-    if !is_requested || resolver.gate.store.secret(&issued_secret(host)).is_none() {
-        return false;
-    }
-
-    let times = winner
-        .bindings
-        .iter()
-        .map(|binding| handover_time(&binding.certificate.pair));
-    match times.max() {
-        Some(at) if at > resolver.gate.now => {
-            resolver.recheck(at);
-            false
-        }
-        _ => true,
-    }
 }
 
 fn alternatives(
@@ -317,8 +289,7 @@ fn offer_of<'a>(
         .iter()
         .flat_map(|claim| resolver.resolve(claim))
         .collect();
-    let mut unmatched =
-        explicit.is_empty() && !set.requests_certificate(host) && !requests_wildcard(set, host);
+    let mut unmatched = explicit.is_empty() && !wants_issued(set, host);
 
     if !wants_default && !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         let candidates = entries.candidates(resolver.gate.store, set, host, resolver.previous);
@@ -397,8 +368,9 @@ fn report_conflicts(
     offers: &[Offer<'_>],
     winner: &Offer<'_>,
     host: &HostPattern,
-    diagnostics: &mut Vec<Diagnostic>,
+    resolver: &mut ClaimResolver<'_>,
 ) {
+    let has_issuer = resolver.gate.settings.issues_certificates();
     let digests = |offer: &Offer<'_>| {
         offer
             .bindings
@@ -415,18 +387,45 @@ fn report_conflicts(
         }
 
         let by = winner.set.name();
-        let served = if winner.wants_default {
-            format!("the default certificate because of Ingress {by}")
-        } else {
-            format!("the certificate of Ingress {by}")
+        let message = match (winner.wants_default, loses_default) {
+            (true, _) if has_issuer => format!(
+                "Ingress {by} requests an automatic certificate for {host}, which replaces the \
+                 one in secretName"
+            ),
+            (true, _) => format!(
+                "{host} uses the default certificate because of Ingress {by}, not the one in \
+                 secretName"
+            ),
+            (false, true) if has_issuer => format!(
+                "{host} uses the certificate of Ingress {by}, and an automatic one only if that \
+                 is not renewed"
+            ),
+            (false, true) => {
+                format!("{host} uses the certificate of Ingress {by}, not the default certificate")
+            }
+            (false, false) => {
+                format!("{host} uses the certificate of Ingress {by}, not the one in secretName")
+            }
         };
-        let requested = if loses_default {
-            "the default certificate"
-        } else {
-            "the one in secretName"
-        };
-        let message = format!("{host} uses {served}, not {requested}");
-        diagnostics.push(loser.set.warning("spec.tls", Reason::HostConflict, message));
+        resolver
+            .diagnostics
+            .push(loser.set.warning("spec.tls", Reason::HostConflict, message));
+    }
+}
+
+/// Reports Ingresses that still name a Secret after the handover to `successor`.
+fn report_replaced(
+    offers: &[Offer<'_>],
+    successor: &ObjectName,
+    host: &HostPattern,
+    diagnostics: &mut Vec<Diagnostic>,
+) {
+    for offer in offers.iter().filter(|offer| !offer.bindings.is_empty()) {
+        let message = format!(
+            "{host} uses {successor}, not the certificate in secretName: remove secretName, \
+             unless another host needs it"
+        );
+        diagnostics.push(offer.set.warning("spec.tls", Reason::HostConflict, message));
     }
 }
 
@@ -543,8 +542,20 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
     }
 
     bindings.sort_by_key(|binding| rank(binding, resolver.gate.now));
-    for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
-        resolver.diagnostics.push(Diagnostic::new(
+    bindings
+}
+
+fn report_unused_files(
+    bindings: &[Binding],
+    host: &HostPattern,
+    diagnostics: &mut Vec<Diagnostic>,
+) {
+    let files: Vec<_> = bindings
+        .iter()
+        .filter(|binding| binding.ingress.is_none())
+        .collect();
+    for (winner, loser) in duplicates(&files) {
+        diagnostics.push(Diagnostic::new(
             Severity::Warning,
             ObjectRef::new(Kind::Secret, loser),
             "",
@@ -552,5 +563,4 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
             format!("{host} uses the certificate of {winner}, not this one"),
         ));
     }
-    bindings
 }

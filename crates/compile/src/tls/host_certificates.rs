@@ -191,7 +191,13 @@ impl<'a> CertificateCompiler<'a> {
             Some(_) => None,
             None => FileAccess::of(gate.store, gate.settings, host).denial(),
         };
+        let may_hand_over = gate.settings.issues_certificates()
+            && providers
+                .own
+                .iter()
+                .any(|set| certificates::wants_issued(set, host));
         if may_need_guest
+            || may_hand_over
             || has_leftover
             || needs_fallback_key
             || rejected.is_some()

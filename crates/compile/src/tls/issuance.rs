@@ -29,23 +29,23 @@ pub struct Requester {
     pub covered: Vec<Range<Timestamp>>,
 }
 
-/// The Ingresses that list each wildcard in `spec.tls` without `secretName`, and have no rule for
-/// it. The store finds Ingresses only by the hosts that they route.
+/// The Ingresses that list each name in `spec.tls` without `secretName`, and have no rule with
+/// exactly that host. The store finds Ingresses only by the hosts that they route.
 #[derive(Default)]
-pub struct ListedWildcards {
-    by_wildcard: BTreeMap<HostPattern, BTreeSet<ObjectName>>,
+pub struct ListedNames {
+    by_name: BTreeMap<HostPattern, BTreeSet<ObjectName>>,
     by_ingress: BTreeMap<ObjectName, Vec<HostPattern>>,
 }
 
-impl ListedWildcards {
-    /// Reads `ingress` again. Returns the wildcards that it lists, or has listed before.
+impl ListedNames {
+    /// Reads `ingress` again. Returns the names that it lists, or has listed before.
     pub fn update(&mut self, store: &Store, ingress: &ObjectName) -> Vec<HostPattern> {
         let mut affected = self.by_ingress.remove(ingress).unwrap_or_default();
-        for wildcard in &affected {
-            if let Some(ingresses) = self.by_wildcard.get_mut(wildcard) {
+        for name in &affected {
+            if let Some(ingresses) = self.by_name.get_mut(name) {
                 ingresses.remove(ingress);
                 if ingresses.is_empty() {
-                    self.by_wildcard.remove(wildcard);
+                    self.by_name.remove(name);
                 }
             }
         }
@@ -58,8 +58,8 @@ impl ListedWildcards {
             .iter()
             .filter(|entry| entry.secret == TlsSecret::Default);
         for host in entries.flat_map(|entry| entry.hosts.iter()) {
-            if matches!(host, HostPattern::Wildcard(_)) && !set.has_host(host) {
-                self.by_wildcard
+            if *host != HostPattern::Any && !set.has_host(host) {
+                self.by_name
                     .entry(host.clone())
                     .or_default()
                     .insert(ingress.clone());
@@ -72,6 +72,10 @@ impl ListedWildcards {
         }
         affected
     }
+
+    pub fn names(&self) -> impl Iterator<Item = &HostPattern> {
+        self.by_name.keys()
+    }
 }
 
 impl Compiled {
@@ -80,10 +84,10 @@ impl Compiled {
     pub fn certificate_requesters(
         &self,
         store: &Store,
-        wildcards: &ListedWildcards,
+        listed: &ListedNames,
         host: &HostPattern,
     ) -> Vec<Requester> {
-        let mut requesters = self.requesting_ingresses(store, wildcards, host);
+        let mut requesters = self.requesting_ingresses(store, listed, host);
         for (object, field) in self.routing.gateways.certificate_requesters(host) {
             let covered = self.common_coverage(store, host);
             requesters.push(Requester {
@@ -107,13 +111,13 @@ impl Compiled {
     fn requesting_ingresses(
         &self,
         store: &Store,
-        wildcards: &ListedWildcards,
+        listed: &ListedNames,
         host: &HostPattern,
     ) -> Vec<Requester> {
         let settings = &self.snapshot.settings;
         let classes = Classes::new(store, settings);
         let ingresses = HostIngresses::of(store, &classes, settings, host);
-        let owner = ingresses.oldest.map(|set| &*set.name().namespace);
+        let mut owner = ingresses.oldest.map(|set| &*set.name().namespace);
 
         let mut sets = match self.snapshot.hosts.get(host) {
             Some(rules) if rules.passthrough.is_none() => Providers::of(&ingresses).all(),
@@ -121,9 +125,20 @@ impl Compiled {
         };
         sets.retain(|set| set.requests_certificate(host));
 
-        let listing = wildcards.by_wildcard.get(host).into_iter().flatten();
+        let listing = listed.by_name.get(host).into_iter().flatten();
         let listing = listing.filter_map(|ingress| store.routes_of(ingress));
-        sets.extend(listing.filter(|set| classes.serves_as_main(set)));
+        if matches!(host, HostPattern::Wildcard(_)) {
+            sets.extend(listing.filter(|set| classes.serves_as_main(set)));
+        } else if listed.by_name.contains_key(host)
+            && let Some(pattern) = self.wider_host_serving(host)
+        {
+            // Only an Ingress that gets requests for the name may have it ordered.
+            let serving = HostIngresses::of(store, &classes, settings, &pattern);
+            owner = serving.oldest.map(|set| &*set.name().namespace);
+            sets.extend(
+                listing.filter(|set| serving.sets.iter().any(|it| it.name() == set.name())),
+            );
+        }
 
         let requesters = sets.into_iter().map(|set| Requester {
             object: set.object(),
@@ -131,6 +146,17 @@ impl Compiled {
             covered: self.coverage(store, host, owner, Some(&set.name().namespace)),
         });
         requesters.collect()
+    }
+
+    /// The wildcard or catch-all host that terminates TLS for a name without rules of its own.
+    fn wider_host_serving(&self, name: &HostPattern) -> Option<HostPattern> {
+        let patterns = [Some(name.clone()), name.wildcard(), Some(HostPattern::Any)];
+        for pattern in patterns.into_iter().flatten() {
+            if let Some(rules) = self.snapshot.hosts.get(&pattern) {
+                return (pattern != *name && rules.passthrough.is_none()).then_some(pattern);
+            }
+        }
+        None
     }
 
     /// Like [`Requester::covered`], by the certificates that belong to no Ingress.

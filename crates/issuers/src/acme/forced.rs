@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use portcullis_base::clock::now;
+use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use tokio::time::{Instant, sleep};
 
@@ -16,15 +17,62 @@ const POLL: Duration = Duration::from_millis(500);
 /// Time for a gateway to remove the request for a name that it does not want.
 const REJECTION: Duration = Duration::from_secs(6);
 
-/// Marks the record of `subject` for renewal, and polls it until a gateway has run the order.
+/// The end of a request that has not failed.
+enum Outcome {
+    Issued(Box<KeyPair>),
+    Pending,
+    /// No gateway orders this subject.
+    Unwanted,
+}
+
+/// Renews the certificate of `name`, or that of its wildcard if no gateway orders the name itself.
 ///
-/// Returns the new certificate, or `None` if no order ended within `timeout`. The request stays
-/// until one succeeds.
+/// Returns that subject with its new certificate, or with `None` if no order ended within
+/// `timeout`. The request stays until one succeeds.
 pub async fn renew(
+    storage: &Storage,
+    name: &Subject,
+    timeout: Duration,
+) -> anyhow::Result<(Subject, Option<KeyPair>)> {
+    for subject in [Some(name.clone()), wildcard_of(name)]
+        .into_iter()
+        .flatten()
+    {
+        match request(storage, &subject, timeout).await {
+            Ok(Outcome::Issued(pair)) => return Ok((subject, Some(*pair))),
+            Ok(Outcome::Pending) => return Ok((subject, None)),
+            Ok(Outcome::Unwanted) => {}
+            Err(error) if subject == *name => return Err(error),
+            Err(error) => return Err(error.context(format!("it depends on {subject}"))),
+        }
+    }
+    bail!(
+        "ACME has no certificate or order for it, and the gateway requests none: \
+         portcullis certs '{name}' says why"
+    )
+}
+
+fn wildcard_of(subject: &Subject) -> Option<Subject> {
+    let Subject::Name(name) = subject else {
+        return None;
+    };
+    Subject::of(&HostPattern::Exact(name.clone()).wildcard()?)
+}
+
+async fn has_stored_wildcard(storage: &Storage, subject: &Subject) -> anyhow::Result<bool> {
+    let Some(wildcard) = wildcard_of(subject) else {
+        return Ok(false);
+    };
+    storage.refresh_record(&wildcard).await?;
+    Ok(storage.stored().get(&wildcard).is_some())
+}
+
+/// Marks the record of `subject` for renewal, and polls it until a gateway has run the order.
+async fn request(
     storage: &Storage,
     subject: &Subject,
     timeout: Duration,
-) -> anyhow::Result<Option<KeyPair>> {
+) -> anyhow::Result<Outcome> {
     let started = Instant::now();
     let read = async || {
         storage.refresh_record(subject).await?;
@@ -47,10 +95,7 @@ pub async fn renew(
         sleep(POLL).await;
         let record = read().await?;
         if record.is_empty() {
-            bail!(
-                "ACME has no certificate or order for it, and the gateway requests none: \
-                 portcullis certs '{subject}' says why"
-            );
+            return Ok(Outcome::Unwanted);
         }
         if let Some(new) = record.newest()
             && Some(new.fingerprint) != old_fingerprint
@@ -59,17 +104,26 @@ pub async fn renew(
                 .pem
                 .parse()
                 .map_err(|_| anyhow!("the stored certificate is damaged"))?;
-            return Ok(Some(pair));
+            return Ok(Outcome::Issued(Box::new(pair)));
         }
         if let Some(reason) = new_failure(&before, &record) {
             bail!("{reason}; the gateway tries again");
+        }
+
+        // A host that has moved to a wildcard keeps its record, but no gateway starts an order.
+        let is_ignored = old_fingerprint.is_some()
+            && started.elapsed() > REJECTION
+            && record.lease.is_none()
+            && reason_for_delay(&storage.stored(), subject).is_none();
+        if is_ignored && has_stored_wildcard(storage, subject).await? {
+            return Ok(Outcome::Unwanted);
         }
     }
 
     // With a zero timeout the caller has not waited for a result, so a delay is no error.
     match reason_for_delay(&storage.stored(), subject) {
         Some(reason) if !timeout.is_zero() => bail!("{reason}; the gateway tries again"),
-        _ => Ok(None),
+        _ => Ok(Outcome::Pending),
     }
 }
 

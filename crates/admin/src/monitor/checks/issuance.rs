@@ -6,6 +6,8 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{Fallback, ServedCertificate};
+use portcullis_compile::report::Subject;
+use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
@@ -48,9 +50,12 @@ impl Checks<'_> {
 
         let certificate = self.presented_for_name(name, listener);
         let tls = self.check_certificate(name, certificate.as_ref(), listener);
-        let order = self.order_status(name, listener);
+        let mut order = self.order_status(name, listener);
         let served = tls.state == TlsState::Valid;
         let secret = certificate.as_ref().and_then(|found| found.secret.as_ref());
+        if served && !secret.is_some_and(is_issued) {
+            order = self.successor_status(name, listener, order);
+        }
 
         let (state, message) = match (secret, tls.problem) {
             (Some(secret), _) if served => {
@@ -81,6 +86,31 @@ impl Checks<'_> {
         }
     }
 
+    /// What `order` means for a name that still gets its certificate from another source.
+    fn successor_status(
+        &self,
+        name: &HostPattern,
+        listener: Option<&Listener>,
+        order: Option<NameStatus>,
+    ) -> Option<NameStatus> {
+        let diagnostics = self
+            .configuration
+            .report
+            .about(&Subject::Certificates(name.clone()));
+        let switch = diagnostics
+            .iter()
+            .find(|found| found.reason == Reason::AwaitingCertificate);
+
+        let message = match (order.as_ref().map(|order| order.state), switch) {
+            (None | Some("issued" | "covered"), Some(switch)) if listener.is_none() => {
+                sentence(&switch.message)
+            }
+            (Some("issued"), _) => "It takes precedence over the issued certificate.".into(),
+            _ => return order,
+        };
+        Some(NameStatus::missing("covered", message))
+    }
+
     /// Why no issuer has provided a certificate for a name that has no other.
     pub fn why_missing(&self, name: &HostPattern, listener: Option<&Listener>) -> NameStatus {
         if let Some(order) = self.order_status(name, listener) {
@@ -100,8 +130,9 @@ impl Checks<'_> {
         if settings.acme_ask_url.is_some() && matches!(name, HostPattern::Exact(_)) {
             return NameStatus::missing(
                 "never_asked",
-                "It is not listed in spec.tls, and this process remembers no request to \
-                 acme-ask-url for it. A handshake causes one: check its DNS record, and connect once.",
+                "It is not listed in spec.tls, and this replica remembers no request to \
+                 acme-ask-url for it. Another replica may have asked: kubectl portcullis certs \
+                 NAME asks all. If none has, check its DNS record, and connect once.",
             );
         }
         NameStatus::missing(

@@ -503,6 +503,11 @@ impl<'a> ClaimResolver<'a> {
             good.extend(self.gate.held_for(secret).iter().find(covers_host));
         }
 
+        // While the issuer still works for the host, its certificate needs no claim to hold it.
+        if claim.ingress().is_some() {
+            good.retain(|binding| !self.is_still_requested(binding));
+        }
+
         // A leftover that a claim takes over is no leftover any more.
         let rebind = |binding: &Binding| Binding {
             hold: if binding.is_leftover() {
@@ -511,9 +516,34 @@ impl<'a> ClaimResolver<'a> {
                 binding.hold
             },
             missing_since: binding.missing_since,
-            ..self.binding_for(claim, binding.certificate.clone())
+            ..self.binding_for(claim, self.latest(claim, &binding.certificate))
         };
         good.into_iter().map(rebind).collect()
+    }
+
+    /// Whether `binding` is an issued certificate, and an Ingress lists the host without a Secret.
+    fn is_still_requested(&self, binding: &Binding) -> bool {
+        let (Some(host), Some(secret)) = (self.host, &binding.certificate.secret) else {
+            return false;
+        };
+        is_issued(secret) && self.sets.iter().any(|set| set.requests_certificate(host))
+    }
+
+    /// Returns `held`, or its renewal if it is an issued certificate that stands in for the Secret
+    /// of an Ingress. A guest or a listener may still have it renewed.
+    fn latest(&self, claim: &Claim<'_>, held: &Arc<ServedCertificate>) -> Arc<ServedCertificate> {
+        if claim.ingress().is_none() || !held.secret.as_ref().is_some_and(is_issued) {
+            return held.clone();
+        }
+
+        let issued = Claim {
+            claimant: Claimant::PemPair,
+            secret: held.secret.clone(),
+        };
+        match self.look_up(&issued) {
+            Ok((_, pair)) => self.bind(&issued, pair).certificate,
+            Err(_) => held.clone(),
+        }
     }
 
     /// Whether `claim` takes the place of the reference that `binding` was served for.

@@ -20,7 +20,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
-use portcullis_compile::tls::issuance::{ListedWildcards, Requester};
+use portcullis_compile::tls::issuance::{ListedNames, Requester};
 use portcullis_compile::tls::issued::issued_secret;
 use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
@@ -50,7 +50,7 @@ pub(crate) struct Issuers {
     /// Why an enabled issuer is not running.
     problems: Vec<String>,
     requests: BTreeMap<HostPattern, Request>,
-    wildcards: ListedWildcards,
+    listed: ListedNames,
     /// Hosts that are not ordered, because their namespace's wildcard is about to cover them.
     awaiting_wildcard: BTreeSet<HostPattern>,
     pub status: Arc<IssuerStatus>,
@@ -287,7 +287,16 @@ impl Issuers {
         hosts.extend(compiled.changed_certificate_requests.iter().cloned());
         hosts.append(&mut self.awaiting_wildcard);
         for ingress in &changes.ingresses {
-            hosts.extend(self.wildcards.update(store, ingress));
+            hosts.extend(self.listed.update(store, ingress));
+        }
+
+        // A wildcard or host-less rule decides which Ingresses serve the names below it.
+        if changes
+            .hosts
+            .iter()
+            .any(|host| !matches!(host, HostPattern::Exact(_)))
+        {
+            hosts.extend(self.listed.names().cloned());
         }
 
         // A wildcard or default certificate can cover hosts that did not change themselves, so it
@@ -310,7 +319,7 @@ impl Issuers {
 
         if changes.all_hosts || covers_others || has_new_files || has_new_settings {
             for set in store.routes() {
-                hosts.extend(self.wildcards.update(store, set.name()));
+                hosts.extend(self.listed.update(store, set.name()));
             }
             hosts.extend(compiled.requestable_hosts());
             hosts.extend(self.requests.keys().cloned());
@@ -355,7 +364,7 @@ impl Issuers {
     /// Finds what asks for a certificate for `host`. Of several objects, the one that needs it first
     /// takes precedence, and then one that may use DNS-01.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
-        let requesters = compiled.certificate_requesters(store, &self.wildcards, host);
+        let requesters = compiled.certificate_requesters(store, &self.listed, host);
         let acme = self.acme.as_ref();
         let first = requesters.into_iter().min_by_key(|requester| {
             let ends = requester.covered.iter().map(|period| period.end);
