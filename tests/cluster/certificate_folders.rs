@@ -210,3 +210,29 @@ fn only_listed_namespaces_get_a_mounted_certificate() {
     assert!(serves(&gateway, "shop.y.example", &pair));
     assert!(!serves(&gateway, "blog.y.example", &pair));
 }
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_file_is_the_default_certificate_once_it_has_its_extension() {
+    let plane = ControlPlane::shared();
+    let namespace = "mounted-default";
+    plane.namespace(namespace);
+
+    let volume = tempdir().unwrap();
+    let authority = Authority::new("root");
+    let [first, second] = [(); 2].map(|()| authority.leaf(&[HOST]).issue());
+    let [bare, file] = ["shop", "shop.pem"].map(|name| volume.path().join(name));
+    let write = |pair: &PemPair| fs::write(&bare, format!("{}{}", pair.key_pem, pair.leaf_pem));
+    write(&first).unwrap();
+
+    let folders = format!("--certificate-folders={}=*", volume.path().display());
+    let default = format!("--default-ssl-certificate={}", file.display());
+    let gateway = Gateway::start_in(&plane.kubeconfig(), namespace, &[&folders, &default]);
+    until_shown(&gateway, "problems", "mount it as");
+
+    for pair in [&first, &second] {
+        write(pair).unwrap();
+        fs::rename(&bare, &file).unwrap();
+        eventually("the file", || serves(&gateway, "other.example", pair));
+    }
+}

@@ -377,3 +377,19 @@ fn renders_without_newer_defaults() {
                   admissionWebhooks: {enabled: true, service: null}, service: {targetPorts: null, external: null, internal: null}, gatewayClassResource: null, scope: {enabled: true}}}";
     assert!(rendered(&helm, values).contains("targetPort: https"));
 }
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn a_bad_entry_of_certificate_folders_is_refused() {
+    let values = |folders| format!("controller: {{config: {{certificate-folders: {folders:?}}}}}");
+    rendered(&helm(), &values("/a/ = shop + blog, /ab=*\n/c=wiki\n"));
+
+    for (folders, expected) in [
+        ("/a=shop,wiki", r#"the entry "wiki""#),
+        ("/a/b=shop,/a=*", "both /a/b/ and /a/"),
+    ] {
+        let output = run(&helm(), &["template"], false, &values(folders));
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -18,6 +18,8 @@ use super::secrets::ingress;
 
 const GRANTED: &str = "--secret-access=granted";
 
+type Annotations<'a> = &'a [(&'a str, &'a str)];
+
 /// Creates the gateway's account in the new namespace `home`, and returns its kubeconfig.
 fn account(plane: &ControlPlane, home: &str) -> PathBuf {
     plane.namespace(home);
@@ -59,7 +61,7 @@ subjects: [{{ kind: ServiceAccount, namespace: {home}, name: portcullis }}]
 }
 
 /// Creates an Ingress without TLS for `NAME.NAMESPACE.example`.
-fn annotated(plane: &ControlPlane, namespace: &str, name: &str, annotations: &[(&str, &str)]) {
+fn annotated(plane: &ControlPlane, namespace: &str, name: &str, annotations: Annotations<'_>) {
     let manifest = ingress(
         namespace,
         name,
@@ -150,7 +152,7 @@ fn with_all_annotations(plane: &ControlPlane, namespace: &str) -> [&'static str;
     let ca = json!({ "ca.crt": Authority::new().pem() });
     let key = json!({ "kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo" });
     let jwt = [("jwt-issuer", issuer), ("jwt-audiences", "shop")];
-    let cases: [(&str, &[(&str, &str)], Value); 7] = [
+    let cases: [(&str, Annotations<'_>, Value); 7] = [
         (
             "api-key-secret",
             &[],
@@ -268,6 +270,54 @@ fn each_kind_of_reference_reports_its_missing_grant_until_it_arrives() {
     with_password(plane, namespace);
     gateway.expect_http("users.grants-later.example", 401);
     assert!(!gateway.log().contains("stays in use"), "{}", gateway.log());
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_new_process_reads_the_secret_that_only_a_hold_names() {
+    let plane = ControlPlane::shared();
+    let home = "renamed-gateway";
+    let kubeconfig = account(plane, home);
+    let site = Site::new(plane, "grants-renamed");
+    grant(plane, home, site.namespace, &["tls"]);
+
+    let variables = [
+        ("POD_NAMESPACE", home),
+        ("PORTCULLIS_WATCH_NAMESPACE", site.namespace),
+        ("PORTCULLIS_SECRET_GRACE_PERIOD", "0s"),
+    ];
+    let start = |variables: &[(&str, &str)]| {
+        Gateway::start_with_variables(&kubeconfig, variables, &[GRANTED])
+    };
+    let first = start(&variables);
+    // Without a namespace of its own, it has only the holds that it inherits.
+    let alone = start(&variables[1..]);
+    eventually("the grant", || {
+        site.is_served(&first) && site.is_served(&alone)
+    });
+
+    plane.apply(&ingress(site.namespace, "web", &site.host, "next"));
+    until_fallbacks(&first, 1, true);
+    until_fallbacks(&alone, 1, false);
+    drop(first);
+    let replica = start(&variables);
+    assert!(site.is_served(&replica));
+
+    let before = alone.generation_pid();
+    alone.kill_worker();
+    eventually("the next generation", || alone.generation_pid() != before);
+    alone.wait_until_ready();
+    assert!(site.is_served(&alone));
+
+    let (pid, _) = alone.serving();
+    alone.hang_up();
+    eventually("the restart", || alone.serving().0 != pid);
+    assert!(site.is_served(&alone));
+
+    plane.delete(site.namespace, "secret", "tls");
+    eventually("the withdrawal", || {
+        !site.is_served(&replica) && !site.is_served(&alone)
+    });
 }
 
 /// A Gateway whose listener has a Secret without a grant.

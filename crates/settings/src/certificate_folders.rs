@@ -6,7 +6,7 @@ use portcullis_base::names::object::{ObjectName, is_label};
 use serde_json::Value as Json;
 
 use super::field::Unit;
-use super::value::Scalar;
+use super::value::{Scalar, split};
 
 const ALL: &str = "*";
 
@@ -26,6 +26,11 @@ pub fn allows(folders: &[CertificateFolder], file: &ObjectName, namespace: &str)
         .any(|listed| listed == ALL || listed == namespace)
 }
 
+/// Whether the folder of `file` is listed with `*`.
+pub fn allows_all(folders: &[CertificateFolder], file: &ObjectName) -> bool {
+    allows(folders, file, ALL)
+}
+
 /// Whether a file could be in two folders, so that it would have two lists of namespaces.
 pub(crate) fn overlap(folders: &[CertificateFolder]) -> bool {
     folders.iter().any(|inner| {
@@ -34,6 +39,75 @@ pub(crate) fn overlap(folders: &[CertificateFolder]) -> bool {
             .filter(|outer| inner.path.starts_with(&outer.path));
         holders.count() > 1
     })
+}
+
+/// Reads the entries of a ConfigMap one by one. Returns the folders to use, and a message for each
+/// bad entry. The folder of such an entry stays as it is `in_force`.
+pub(crate) fn read_each(
+    text: &str,
+    in_force: &[CertificateFolder],
+) -> (Vec<CertificateFolder>, Vec<String>) {
+    let entries: Vec<_> = split(text, CertificateFolder::SEPARATORS, Unit::None).collect();
+    let mut folders = Vec::<CertificateFolder>::new();
+    let mut errors = Vec::new();
+
+    for entry in &entries {
+        let has_same_path = |folder: &CertificateFolder| folder.path == path_of(entry);
+        if folders.iter().any(has_same_path) {
+            errors.push(format!(
+                "{entry:?} repeats a folder: join its namespaces with +. This entry is ignored."
+            ));
+            continue;
+        }
+
+        match read_among(entry, &entries) {
+            Ok(folder) => folders.push(folder),
+            Err(fault) => {
+                let last = in_force.iter().find(|folder| has_same_path(folder));
+                let outcome = match last {
+                    Some(_) => {
+                        "The folder keeps its last namespaces, but a new pod will not have it."
+                    }
+                    None => "This entry is ignored.",
+                };
+                errors.push(format!("{entry:?} {fault}. {outcome}"));
+                folders.extend(last.cloned());
+            }
+        }
+    }
+
+    // A folder that stays in force still includes its subfolders.
+    let all = folders.clone();
+    folders.retain(|inner| !all.iter().any(|outer| is_within(&inner.path, &outer.path)));
+    (folders, errors)
+}
+
+fn read_among(entry: &str, all: &[&str]) -> Result<CertificateFolder, String> {
+    let Some(folder) = CertificateFolder::read(entry, Unit::None) else {
+        return Err(format!(
+            "is not {}",
+            CertificateFolder::expected(Unit::None)
+        ));
+    };
+
+    // The outer entry is the bad one, because alone it would give away the files of the inner one.
+    match all
+        .iter()
+        .find(|other| is_within(path_of(other), &folder.path))
+    {
+        Some(inner) => Err(format!(
+            "contains the folder of {inner:?}: mount them side by side"
+        )),
+        None => Ok(folder),
+    }
+}
+
+fn path_of(entry: &str) -> &Path {
+    Path::new(entry.split_once('=').map_or(entry, |(path, _)| path.trim()))
+}
+
+fn is_within(inner: &Path, outer: &Path) -> bool {
+    inner != outer && inner.starts_with(outer)
 }
 
 impl Scalar for CertificateFolder {

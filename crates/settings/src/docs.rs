@@ -99,7 +99,7 @@ fn default(field: &Field) -> String {
 
 fn unit(unit: Unit) -> Option<&'static str> {
     match unit {
-        Unit::None | Unit::OpenSslNames => None,
+        Unit::None | Unit::OpenSslNames | Unit::NameOrPath => None,
         Unit::Seconds => Some("seconds, as a number"),
         Unit::Time => Some("duration"),
         Unit::Bytes => Some("size in bytes"),

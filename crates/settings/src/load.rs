@@ -16,6 +16,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 
 use super::Settings;
+use super::certificate_folders;
 use super::check::{BrokenRule, broken_rules, unsupported_variables, warnings};
 use super::field::{Field, display};
 use super::ingress_nginx::{self, Treatment};
@@ -246,6 +247,14 @@ impl Merge<'_> {
 
     /// Sets a value now, and reports the parts of it that have no effect.
     fn apply(&mut self, origin: &Origin, field: &Field, value: &Raw) {
+        if field.key == "certificate-folders"
+            && origin.is_config_map()
+            && let Raw::Text(text) = value
+        {
+            self.apply_certificate_folders(origin, field.key, text);
+            return;
+        }
+
         let ignored = match self.store(field, value) {
             Ok(ignored) => ignored,
             Err(invalid) => {
@@ -276,6 +285,24 @@ impl Merge<'_> {
             for treatment in self.settings.http_snippet.treatments() {
                 self.treat(origin, field.key, treatment);
             }
+        }
+    }
+
+    /// A bad entry must not take the certificates of the other folders from a new pod.
+    fn apply_certificate_folders(&mut self, origin: &Origin, key: &'static str, text: &str) {
+        let in_force = self.in_force.map(|settings| &*settings.certificate_folders);
+        let (folders, errors) = certificate_folders::read_each(text, in_force.unwrap_or_default());
+        self.settings.certificate_folders = folders;
+        self.origins.insert(key, origin.clone());
+
+        for message in errors {
+            self.notice(
+                Severity::Error,
+                Reason::InvalidSetting,
+                origin,
+                key,
+                message,
+            );
         }
     }
 

@@ -23,6 +23,8 @@ pub enum Unit {
     None,
     /// OpenSSL names, which can also be separated by colons. `auto` means the default.
     OpenSslNames,
+    /// The name of an object, or the absolute path of a file that stands for one.
+    NameOrPath,
     /// Number of seconds.
     Seconds,
     /// Duration such as `500ms`, `6s`, `1m` or `2h`, or a number of seconds.
@@ -199,7 +201,11 @@ fn read<T: Scalar>(text: &str, unit: Unit) -> Result<T, Invalid> {
     })
 }
 
-fn split<'a>(text: &'a str, separators: &'a [char], unit: Unit) -> impl Iterator<Item = &'a str> {
+pub(crate) fn split<'a>(
+    text: &'a str,
+    separators: &'a [char],
+    unit: Unit,
+) -> impl Iterator<Item = &'a str> {
     text.split(move |c| separators.contains(&c) || (unit == Unit::OpenSslNames && c == ':'))
         .map(str::trim)
         .filter(|item| !item.is_empty())
@@ -391,7 +397,11 @@ impl Scalar for IpNet {
 }
 
 impl Scalar for ObjectName {
-    fn read(text: &str, _: Unit) -> Option<Self> {
+    fn read(text: &str, unit: Unit) -> Option<Self> {
+        if unit == Unit::NameOrPath && text.starts_with('/') {
+            return Some(Self::new("", text));
+        }
+
         let is_name = |name: &str| {
             let inner =
                 |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
@@ -405,8 +415,11 @@ impl Scalar for ObjectName {
         Json::from(self.to_string())
     }
 
-    fn expected(_: Unit) -> String {
-        "a name such as namespace/name".into()
+    fn expected(unit: Unit) -> String {
+        match unit {
+            Unit::NameOrPath => "a name such as namespace/name, or an absolute path".into(),
+            _ => "a name such as namespace/name".into(),
+        }
     }
 }
 

@@ -26,13 +26,14 @@ mod tests;
 mod watch;
 mod zone;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 
 use portcullis_kube::{Api, Collection};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SecretAccess;
-use portcullis_store::objects::Kind;
+use portcullis_store::objects::{Kind, ObjectName};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch::Receiver;
 use tokio::task::JoinSet;
@@ -177,6 +178,9 @@ impl Resource {
     }
 }
 
+/// The Secrets whose previous certificates are still served, by this replica or by others.
+pub type HeldSecrets = Arc<BTreeSet<ObjectName>>;
+
 /// Configuration of the source.
 pub struct Kubernetes {
     pub api: Api,
@@ -185,6 +189,8 @@ pub struct Kubernetes {
     /// Kinds and namespaces are read once at the start. References to single objects follow every
     /// update.
     pub settings: Receiver<Arc<Settings>>,
+    /// With `secret-access: granted`, these are read even if no object refers to them.
+    pub held_secrets: Receiver<HeldSecrets>,
 }
 
 impl Kubernetes {
@@ -225,6 +231,7 @@ impl Kubernetes {
             self.api.clone(),
             aggregator.clone(),
             self.settings.clone(),
+            self.held_secrets,
             cache_handle.clone(),
         ));
 

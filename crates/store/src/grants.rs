@@ -27,6 +27,10 @@ pub struct Grants {
     namespaces: BTreeSet<Arc<str>>,
     /// Whether a Secret of another namespace is granted by its name.
     names: BTreeMap<ObjectName, bool>,
+    /// The denied names that may be listed, but not watched.
+    without_watch: BTreeSet<ObjectName>,
+    /// The Secrets of holds for which the API server has answered.
+    answered_holds: Arc<BTreeSet<ObjectName>>,
 }
 
 /// An update of [`Grants`].
@@ -40,6 +44,10 @@ pub enum GrantChange {
     Namespace(Arc<str>, bool),
     /// Whether the Secret is granted. `None` if the source no longer asks for it by name.
     Name(ObjectName, Option<bool>),
+    /// The Secret that was just reported as denied lacks only the verb `watch`.
+    WithoutWatch(ObjectName),
+    /// Each of these Secrets of holds was sent, unless it is denied or does not exist.
+    AnsweredHolds(Arc<BTreeSet<ObjectName>>),
 }
 
 impl Grants {
@@ -85,7 +93,16 @@ impl Grants {
                     .cloned()
                     .collect()
             }
+            GrantChange::AnsweredHolds(names) => {
+                self.answered_holds = names;
+                Vec::new()
+            }
+            GrantChange::WithoutWatch(name) => {
+                self.without_watch.insert(name.clone());
+                vec![name]
+            }
             GrantChange::Name(name, is_granted) => {
+                self.without_watch.remove(&name);
                 match is_granted {
                     Some(is_granted) => self.names.insert(name.clone(), is_granted),
                     None => self.names.remove(&name),
@@ -122,6 +139,7 @@ pub enum Absence {
     NotFound,
     NotGranted {
         command: String,
+        lacks_only_watch: bool,
     },
     /// The reference is new, such as that of an Ingress which the webhook reviews.
     NotRead {
@@ -142,7 +160,11 @@ impl fmt::Display for Absence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (state, command) = match self {
             Self::NotFound => return f.write_str("does not exist"),
-            Self::NotGranted { command } => ("is not granted to the gateway", command),
+            Self::NotGranted {
+                command,
+                lacks_only_watch: true,
+            } => ("is granted to the gateway without the verb watch", command),
+            Self::NotGranted { command, .. } => ("is not granted to the gateway", command),
             Self::NotRead { command } => ("is not read yet, and may not be granted", command),
         };
         write!(f, "{state}{COMMAND_START}{command}{COMMAND_END}")
@@ -183,6 +205,11 @@ impl Store {
         }
     }
 
+    /// Whether the Secret of a hold may be absent only because the source has not read it yet.
+    pub fn awaits_held_secret(&self, name: &ObjectName) -> bool {
+        self.secret(name).is_none() && !self.grants.answered_holds.contains(name)
+    }
+
     /// Why there is no Secret `name`. Every diagnostic about a missing Secret asks here.
     pub fn absence_of(&self, name: &ObjectName) -> Absence {
         let is_granted = self.grants.is_granted(name);
@@ -192,7 +219,10 @@ impl Store {
 
         let command = self.grants.command(name);
         match is_granted {
-            Some(_) => Absence::NotGranted { command },
+            Some(_) => Absence::NotGranted {
+                command,
+                lacks_only_watch: self.grants.without_watch.contains(name),
+            },
             None => Absence::NotRead { command },
         }
     }

@@ -4,6 +4,7 @@
 {{- if and .Release.IsUpgrade (ne $namespace .Release.Namespace) (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
 {{- fail (printf "namespaceOverride would move this release from %s to %s: remove the value, or install the release again" .Release.Namespace $namespace) }}
 {{- end }}
+{{- include "portcullis.checkCertificateFolders" . }}
 {{- $headers := dict "add-headers" .Values.controller.addHeaders "proxy-set-headers" .Values.controller.proxySetHeaders }}
 {{- $settings := deepCopy (default dict .Values.controller.config) }}
 {{- if and (eq (toString .Values.controller.allowSnippetAnnotations) "false") (not (hasKey $settings "allow-snippet-annotations")) }}

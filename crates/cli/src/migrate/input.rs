@@ -134,6 +134,7 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
         Kubernetes {
             api,
             cache_options: None,
+            held_secrets: watch::channel(Arc::default()).1,
             settings,
         }
         .run(sender),

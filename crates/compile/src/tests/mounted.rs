@@ -282,3 +282,20 @@ fn the_secret_of_another_namespace_does_not_displace_a_file() {
         assert_eq!(source(&world, "a.x.test"), FILE, "{host}");
     }
 }
+
+#[test]
+fn a_file_is_the_default_certificate_only_while_it_is_for_all_namespaces() {
+    let mut world = world([]);
+    for (folders, expected) in [
+        ("/shop=shop", NONE),
+        ("/shop=*", FILE),
+        ("/shop=shop", NONE),
+    ] {
+        world.set(Settings {
+            default_ssl_certificate: Some(ObjectName::new("", FILE)),
+            ..settings(folders)
+        });
+        assert_eq!(source(&world, "other.test"), expected, "{folders}");
+        assert_eq!(is_denied(&world, FILE), expected == NONE, "{folders}");
+    }
+}

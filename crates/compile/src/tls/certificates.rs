@@ -39,6 +39,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
+use portcullis_settings::certificate_folders::allows_all;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 pub(crate) use predecessors::Predecessors;
@@ -210,8 +211,18 @@ pub fn compile_default_certificate(
     generated: &Arc<KeyPair>,
     previous: Option<&Arc<HostCertificates>>,
 ) -> DefaultOutcome {
+    // Every namespace gets the default certificate, so a mounted file must be for all of them.
+    let is_restricted =
+        |name: &ObjectName| name.is_path() && !allows_all(&gate.settings.certificate_folders, name);
+    let previous = previous.filter(|all| {
+        !all.iter()
+            .filter_map(|binding| binding.certificate.secret.as_ref())
+            .any(is_restricted)
+    });
+
     let mut resolver = ClaimResolver::new(gate, None, previous);
     let bindings = match &gate.settings.default_ssl_certificate {
+        Some(file) if is_restricted(file) => resolver.refuse_as_default(&Claim::direct(file)),
         Some(secret) => resolver.resolve(&Claim::direct(secret)),
         None => Vec::new(),
     };

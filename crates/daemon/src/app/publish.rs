@@ -95,6 +95,10 @@ impl Control {
                 .fallbacks
                 .start(&cluster.api, namespace, &self.settings);
         }
+        let gate = self.handover.successor_state.gate();
+        self.certificates
+            .fallbacks
+            .request_secrets(gate, &self.settings);
         if self.awaits_fallbacks() {
             self.publish_view();
             return;
@@ -141,7 +145,10 @@ impl Control {
         let is_new_replica = !self.handover.ready_sent && !self.handover.takes_over;
         is_new_replica
             && !self.inputs.sources.has_cached_objects()
-            && !self.certificates.fallbacks.is_read(&self.settings)
+            && !self
+                .certificates
+                .fallbacks
+                .is_read(&self.config.store, &self.settings)
     }
 
     /// A compile finds the hosts that need an automatic certificate, and the certificates that need

@@ -284,6 +284,10 @@ impl Control {
             outbox,
         });
 
+        // The initial sync includes the Secrets of inherited holds.
+        let fallbacks = &self.certificates.fallbacks;
+        fallbacks.request_secrets(self.handover.successor_state.gate(), &self.settings);
+
         // Cached objects must not replace those of a generation that still serves.
         let restore = !self.handover.takes_over;
         let cache = state_dir::object_cache(&self.settings);
@@ -291,6 +295,7 @@ impl Control {
             api,
             cache_options: cache.map(|folder| CacheOptions { folder, restore }),
             settings: self.inputs.followers.settings.subscribe(),
+            held_secrets: fallbacks.held_secrets.subscribe(),
         };
         let folders = self.settings.certificate_folders.iter();
         let roots = folders.map(|folder| folder.path.clone()).collect();

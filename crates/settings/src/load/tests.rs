@@ -585,3 +585,40 @@ fn the_workload_ca_is_refused_with_secrets_by_grant() {
     assert!(error.contains("with its own ServiceAccount"), "{error}");
     load_file("settings.yaml", "secret-access: granted").unwrap();
 }
+
+#[test]
+fn a_bad_certificate_folder_does_not_affect_the_others() {
+    let load = |value, in_force| {
+        let inputs = Inputs {
+            config_map: Some(config_map(&[("certificate-folders", value)])),
+            in_force,
+            ..Inputs::default()
+        };
+        inputs.load().unwrap()
+    };
+
+    for (before, value, used, bad) in [
+        ("", "/a=x,/b=y,z", "/a=x,/b=y", "z"),
+        ("", "/a=x,/a=*", "/a=x", "/a=*"),
+        ("", "/a=x,/b=*,/b/c=y", "/a=x,/b/c=y", "/b=*"),
+        ("", "/a=x,/b=*,/b/c=Y", "/a=x", "/b/c=Y"),
+        ("/a=*,/b=y", "/a=x,/b=y z", "/a=x,/b=y", "/b=y z"),
+        ("/b=x", "/b=*,/b/c=y", "/b=x", "/b=*"),
+    ] {
+        let in_force = (!before.is_empty()).then(|| Box::new(load(before, None).settings));
+        let Loaded { settings, notices } = load(value, in_force);
+        assert_eq!(
+            settings.certificate_folders,
+            load(used, None).settings.certificate_folders,
+            "{value}"
+        );
+
+        let mut errors = notices
+            .iter()
+            .filter(|notice| notice.severity == Severity::Error);
+        assert!(
+            errors.any(|error| error.message.starts_with(&format!("{bad:?}"))),
+            "{notices:?}"
+        );
+    }
+}

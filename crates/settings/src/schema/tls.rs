@@ -2,9 +2,10 @@
 
 super::generate::topic! {
     /// Secret (namespace/name) with the certificate for clients whose server name has no
-    /// certificate.
+    /// certificate. It can also be the path of a certificate file in a folder that
+    /// `certificate-folders` lists with `*`.
     default_ssl_certificate: Option<ObjectName> = None,
-        Dynamic, None, "ingress/default-tls";
+        Dynamic, NameOrPath, "ingress/default-tls";
     /// Allows requests for any host on connections without SNI that use the default certificate.
     default_certificate_any_host: bool = true,
         Dynamic, None, "false";

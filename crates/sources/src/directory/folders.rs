@@ -1,5 +1,5 @@
-//! Folders below the roots, with their watches and files. Reads names and metadata, never file
-//! contents. A folder is watched before it is listed, so that no change is missed.
+//! Folders below the roots, with their watches and files. Reads names and metadata, and decodes
+//! no file. A folder is watched before it is listed, so that no change is missed.
 //!
 //! A folder that several paths lead to is read through one of them, independent of the order of
 //! discovery: a path without symbolic links if there is one, otherwise the first in the sort order.
@@ -87,6 +87,8 @@ enum Skipped {
 /// The folders that are read, with their watches and their problems.
 #[derive(Default)]
 pub struct Folders {
+    /// The roots are those of `certificate-folders`.
+    is_mounted: bool,
     watcher: Option<Watcher>,
     known: BTreeMap<PathBuf, Folder>,
     paths: HashMap<Identity, PathBuf>,
@@ -105,6 +107,13 @@ pub struct Folders {
 }
 
 impl Folders {
+    pub fn new(is_mounted: bool) -> Self {
+        Self {
+            is_mounted,
+            ..Self::default()
+        }
+    }
+
     /// Watches all current and future folders with `watcher`.
     pub fn watch_all(&mut self, watcher: Watcher) {
         self.watcher = Some(watcher);
@@ -514,7 +523,7 @@ impl Folders {
                 listing.folders.insert(path);
             } else if let Some(unit) = unit {
                 listing.units.push(unit);
-            } else if let Some(warning) = misnamed(&path) {
+            } else if let Some(warning) = misnamed(&path, self.is_mounted) {
                 listing.strays.push((path, warning));
             }
         }

@@ -3,14 +3,44 @@
 
 use std::path::Path;
 
+use memchr::memmem;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 
 use super::diagnostics::file_error;
+use super::read::read_file;
 use super::unit::Unit;
 
 /// Warns about a file that is no unit, but was probably meant as one. Backups and disabled files,
 /// such as `app.yaml.bak`, are no mistake.
-pub fn misnamed(file: &Path) -> Option<Diagnostic> {
+pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
+    if is_mounted {
+        unread_pem(file)
+    } else {
+        mistyped(file)
+    }
+}
+
+/// A CSI driver names a file after its object in the vault, such as `shop` or `shop.example.com`.
+fn unread_pem(file: &Path) -> Option<Diagnostic> {
+    // Backups, drafts and the keys of a CA are skipped on purpose.
+    let extension = file.extension().unwrap_or_default().to_str()?;
+    let is_skipped = matches!(extension, "bak" | "old" | "orig" | "tmp" | "key" | "pem");
+    if is_skipped || Unit::of(file).is_some() || !file.is_file() {
+        return None;
+    }
+
+    let (bytes, _) = read_file(file).ok()?;
+    memmem::find(&bytes, b"CERTIFICATE-----")
+        .or_else(|| memmem::find(&bytes, b"PRIVATE KEY-----"))?;
+    let meant = format!("{}.pem", file.file_name()?.to_str()?);
+    let message = format!(
+        "the file is not read because of its name: mount it as {}",
+        quoted(&meant)
+    );
+    Some(warning(Reason::MisnamedFile, message))
+}
+
+fn mistyped(file: &Path) -> Option<Diagnostic> {
     let (stem, extension) = file.file_name()?.to_str()?.rsplit_once('.')?;
     let meant = match &*extension.to_ascii_lowercase() {
         // Editors and browsers append it.

@@ -156,6 +156,7 @@ impl Tree {
         Self {
             roots: Arc::new(Roots::new(roots)),
             namespace: namespace.into(),
+            folders: Folders::new(namespace.is_empty()),
             ..Self::default()
         }
     }
@@ -333,7 +334,7 @@ impl Tree {
             Ok(_) => {}
         }
 
-        if let Some(warning) = misnamed(path)
+        if let Some(warning) = misnamed(path, self.is_mounted())
             && path.is_file()
         {
             self.folders.set_problem(path, warning);

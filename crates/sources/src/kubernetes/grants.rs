@@ -26,11 +26,11 @@ use tokio::time::{Instant, sleep_until};
 
 use self::shared::Shared;
 use self::watches::GrantedWatches;
-use super::Resource;
 use super::aggregator::Aggregator;
 use super::cache_handle::CacheHandle;
 use super::secret_users::NeededSecrets;
 use super::target::GRANTED_PARTITION;
+use super::{HeldSecrets, Resource};
 
 /// Delay to combine several changes.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -42,12 +42,14 @@ pub(super) async fn follow(
     api: Api,
     aggregator: Rc<Aggregator>,
     settings: Receiver<Arc<Settings>>,
+    held: Receiver<HeldSecrets>,
     cache_handle: Option<CacheHandle>,
 ) {
     let at_start = settings.borrow().clone();
     let mut demand = Demand {
         aggregator: aggregator.clone(),
         settings,
+        held,
         referenced: Arc::default(),
         next_pass: Instant::now(),
     };
@@ -85,6 +87,7 @@ pub(super) async fn follow(
 struct Demand {
     aggregator: Rc<Aggregator>,
     settings: Receiver<Arc<Settings>>,
+    held: Receiver<HeldSecrets>,
     referenced: Arc<BTreeSet<ObjectName>>,
     next_pass: Instant,
 }
@@ -96,14 +99,16 @@ impl Demand {
         tokio::select! {
             () = self.aggregator.secret_users_changed() => {}
             Ok(()) = self.settings.changed() => {}
+            Ok(()) = self.held.changed() => {}
         }
     }
 
     async fn update(&mut self) -> NeededSecrets {
         let started = Instant::now();
-        let needed = self
+        let mut needed = self
             .aggregator
             .needed_secrets(&self.settings.borrow_and_update());
+        needed.held = self.held.borrow_and_update().clone();
         self.next_pass = started + PAUSE.max(started.elapsed() * PAUSE_FACTOR);
 
         if *self.referenced != needed.referenced {

@@ -268,7 +268,13 @@ pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     add(Kind::ConfigMap, settings.udp_services_configmap.as_ref());
     add(Kind::ConfigMap, settings.add_headers.as_ref());
     add(Kind::ConfigMap, settings.proxy_set_headers.as_ref());
-    add(Kind::Secret, settings.default_ssl_certificate.as_ref());
+    add(
+        Kind::Secret,
+        settings
+            .default_ssl_certificate
+            .as_ref()
+            .filter(|name| !name.is_path()),
+    );
     add(Kind::Secret, settings.ssl_session_ticket_secret.as_ref());
     add(Kind::Secret, settings.rate_limit_server_secret.as_ref());
 

@@ -14,6 +14,8 @@ use portcullis_store::routes::Class;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Event, Store, ingress};
 
+use super::HeldSecrets;
+
 /// The replaced Secrets that an object keeps, beyond one for each of its references.
 const EXTRA_REPLACED: usize = 4;
 
@@ -32,12 +34,16 @@ pub(super) struct NeededSecrets {
     /// Secrets that an object has replaced, by others or by an automatic certificate. The gate may
     /// still serve them.
     pub replaced: BTreeSet<ObjectName>,
+    /// The Secrets of holds, which the control loop names.
+    pub held: HeldSecrets,
 }
 
 struct User {
     membership: Membership,
     /// Sorted.
     secrets: Box<[ObjectName]>,
+    /// Those of them that the annotations of a Gateway name.
+    of_annotations: Box<[ObjectName]>,
     /// The most recent first.
     replaced: Box<[ObjectName]>,
 }
@@ -86,9 +92,19 @@ impl SecretUsers {
         }
 
         let membership = Membership::of(object);
+        let of_annotations: Box<[_]> = match object {
+            Object::Gateway(gateway) => secrets_among(&gateway.named_by_annotations())
+                .cloned()
+                .collect(),
+            _ => Box::default(),
+        };
+
         let mut replaced = Box::default();
         if let Some(old) = self.users.get(&id) {
-            if old.membership == membership && old.secrets == secrets {
+            if old.membership == membership
+                && old.secrets == secrets
+                && old.of_annotations == of_annotations
+            {
                 return false;
             }
             let earlier = old.secrets.iter().chain(&old.replaced);
@@ -104,6 +120,7 @@ impl SecretUsers {
             User {
                 membership,
                 secrets,
+                of_annotations,
                 replaced,
             },
         );
@@ -153,7 +170,11 @@ impl SecretUsers {
                 Membership::Mesh => true,
             };
             if is_own {
-                let is_permitted = |name: &&ObjectName| self.permits(id, name, settings);
+                let is_permitted = |name: &&ObjectName| {
+                    // The setting applies only to annotations, never to the fields of a Gateway.
+                    (settings.allow_cross_namespace_resources && user.of_annotations.contains(name))
+                        || self.permits(id, name)
+                };
                 needed
                     .referenced
                     .extend(user.secrets.iter().filter(is_permitted).cloned());
@@ -180,14 +201,12 @@ impl SecretUsers {
         }
     }
 
-    fn permits(&self, user: &ObjectKey, secret: &ObjectName, settings: &Settings) -> bool {
-        let needs_reference_grant = match user.0 {
-            // With this setting, its annotations may name any Secret.
-            Kind::Gateway => !settings.allow_cross_namespace_resources,
-            Kind::ListenerSet | Kind::BackendTlsPolicy => true,
-            // Other kinds lose a forbidden reference when they are decoded.
-            _ => false,
-        };
+    fn permits(&self, user: &ObjectKey, secret: &ObjectName) -> bool {
+        // Other kinds lose a forbidden reference when they are decoded.
+        let needs_reference_grant = matches!(
+            user.0,
+            Kind::Gateway | Kind::ListenerSet | Kind::BackendTlsPolicy
+        );
         !needs_reference_grant
             || self
                 .rules

@@ -152,6 +152,7 @@ fn follow_through(
         api: Api::new(config).unwrap(),
         cache_options,
         settings: settings.subscribe(),
+        held_secrets: watch::channel(Arc::default()).1,
     };
     let (sender, batches) = mpsc::channel(room);
     let task = tokio::task::spawn_local(source.run(sender)).abort_handle();

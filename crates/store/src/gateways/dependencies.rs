@@ -133,6 +133,13 @@ impl Dependent for Gateway {
     }
 }
 
+impl Gateway {
+    /// The objects that its annotations refer to.
+    pub fn named_by_annotations(&self) -> BTreeSet<ObjectKey> {
+        references_of(self.annotated()).collect()
+    }
+}
+
 impl Dependent for ListenerSet {
     fn dependencies(&self) -> BTreeSet<ObjectKey> {
         let mut all = with_grants(&self.metadata.name, targets_of(&self.listeners));

@@ -247,6 +247,18 @@ impl<'a> ClaimResolver<'a> {
         vec![candidate]
     }
 
+    /// Reports a file that not all namespaces may use, and returns the previous certificates.
+    pub fn refuse_as_default(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
+        let message = format!(
+            "the {claim} can only be the default certificate if certificate-folders lists its \
+             folder with *"
+        );
+        self.fall_back(
+            claim,
+            &LookupError::unusable(Reason::CertificateNotAllowed, message),
+        )
+    }
+
     /// Asks the gate about a claim that has served nothing yet, while other claims may have.
     fn choose_beside_others(
         &self,

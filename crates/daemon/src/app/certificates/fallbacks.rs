@@ -12,15 +12,21 @@ mod entries;
 mod report;
 mod shard;
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 
 use portcullis_admin::view::{FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::object::ObjectName;
+use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
-use portcullis_settings::choices::Source;
+use portcullis_settings::choices::{SecretAccess, Source};
+use portcullis_sources::kubernetes::HeldSecrets;
+use portcullis_store::Store;
+use portcullis_store::grants::is_api_name;
+use tokio::sync::watch;
 
 use self::cluster::ClusterStorage;
 use self::document::Entry;
@@ -36,6 +42,8 @@ pub(crate) struct Fallbacks {
     cluster: Option<ClusterStorage>,
     /// The fallbacks or their storage have changed since the last [`Self::update`].
     is_outdated: bool,
+    /// The Kubernetes source follows this. It is empty unless Secrets are read by grant.
+    pub held_secrets: watch::Sender<HeldSecrets>,
     pub in_use: Arc<FallbacksInUse>,
     pub diagnostics: Vec<Diagnostic>,
 }
@@ -66,8 +74,40 @@ impl Fallbacks {
     }
 
     /// Whether the first snapshot would have the fallbacks of the other replicas.
-    pub fn is_read(&self, settings: &Settings) -> bool {
-        !settings.keep_objects || self.cluster.as_ref().is_none_or(ClusterStorage::is_read)
+    pub fn is_read(&self, store: &Store, settings: &Settings) -> bool {
+        let has_entries = self.cluster.as_ref().is_none_or(ClusterStorage::is_read);
+        !settings.keep_objects || (has_entries && !self.awaits_secrets(store))
+    }
+
+    /// Makes the source read the Secrets of all holds. Their objects may name others by now, and a
+    /// hold ends if its Secret seems deleted.
+    pub fn request_secrets(&self, gate: &GateState, settings: &Settings) {
+        if settings.secret_access != SecretAccess::Granted || settings.source != Source::Kubernetes
+        {
+            return;
+        }
+
+        let mut names: BTreeSet<_> = gate
+            .places()
+            .filter_map(|(_, binding)| binding.certificate.secret.clone())
+            .collect();
+        if settings.keep_objects
+            && let Some(cluster) = &self.cluster
+        {
+            names.extend(cluster.held_secrets());
+        }
+        names.retain(|name| is_api_name(name) && !is_issued(name));
+
+        if **self.held_secrets.borrow() != names {
+            self.held_secrets.send_replace(names.into());
+        }
+    }
+
+    fn awaits_secrets(&self, store: &Store) -> bool {
+        self.held_secrets
+            .borrow()
+            .iter()
+            .any(|name| store.awaits_held_secret(name))
     }
 
     /// Waits for news from the Secrets.
@@ -81,7 +121,9 @@ impl Fallbacks {
 
     /// Offers the fallbacks that other replicas have stored to the next compile.
     pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config, settings: &Settings) {
+        // An entry is offered only once, so its Secret must be known by then.
         if settings.keep_objects
+            && !self.awaits_secrets(&config.store)
             && let Some(cluster) = &mut self.cluster
         {
             cluster.adopt(state, config);
@@ -109,6 +151,8 @@ impl Fallbacks {
             };
             cluster.store(shared, &config.store);
         }
+
+        self.request_secrets(gate, settings);
 
         let (in_use, diagnostics) = self.report(gate, config, settings).finish();
         self.in_use = Arc::new(in_use);

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_kube::ApiError;
 use portcullis_store::objects::ObjectName;
 use tokio::sync::watch::Receiver;
 use tokio::sync::{Notify, Semaphore};
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 
 use super::budget::MAX_INTERVAL;
 use super::reader::{Context, REVOCATION_DELAY, Reader, Wanted};
-use super::shared::Shared;
+use super::shared::{Shared, Verb};
 use crate::kubernetes::target::GrantScope;
 
 /// The lists of one namespace that are in flight at one time.
@@ -91,7 +92,7 @@ impl Namespace {
                 Ok(()) = self.context.wanted.changed() => self.update_names(REVOCATION_DELAY).await,
                 _ = timeout(MAX_INTERVAL, self.newly_granted.notified()) => {}
             }
-            if self.context.is_granted(&self.scope()).await {
+            if self.context.check_access(&self.scope()).await.is_ok() {
                 return;
             }
         }
@@ -139,14 +140,22 @@ impl Namespace {
 async fn read_name(context: Context, name: ObjectName, mut reader: Reader, granted: Rc<Notify>) {
     let scope = GrantScope::Name(name.clone());
     loop {
-        reader.read_until_denied().await;
-        context.shared.report_denied(&name).await;
+        let mut missing = reader.read_until_denied().await;
+        context.shared.report_denied(&name, missing).await;
         drop(reader);
 
         loop {
             context.shared.budget.next_turn().await;
-            if context.is_granted(&scope).await {
-                break;
+            let verb = match context.check_access(&scope).await {
+                Ok(()) => break,
+                Err(ApiError::Refused {
+                    code: 403, message, ..
+                }) => Verb::of_refusal(&message),
+                Err(_) => continue,
+            };
+            if verb != missing {
+                missing = verb;
+                context.shared.report_denied(&name, missing).await;
             }
         }
         granted.notify_one();

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep};
 
-use super::shared::Shared;
+use super::shared::{Shared, Verb};
 use crate::kubernetes::cache_handle::{Losses, TargetCache};
 use crate::kubernetes::feed::Feed;
 use crate::kubernetes::target::{GrantScope, WatchTarget};
@@ -42,10 +42,10 @@ pub(super) struct Context {
 
 impl Context {
     /// Asks once whether `scope` is granted now.
-    pub async fn is_granted(&self, scope: &GrantScope) -> bool {
+    pub async fn check_access(&self, scope: &GrantScope) -> Result<(), ApiError> {
         let _share = self.requests.acquire().await;
         let _request = self.shared.budget.requests.acquire().await;
-        self.list_of(scope).check_access().await.is_ok()
+        self.list_of(scope).check_access().await
     }
 
     fn list_of(&self, scope: &GrantScope) -> List {
@@ -102,7 +102,7 @@ impl Reader {
     }
 
     /// Returns when the grant is surely missing. Its Secrets are then still in the store.
-    pub async fn read_until_denied(&mut self) {
+    pub async fn read_until_denied(&mut self) -> Verb {
         let shared = self.context.shared.clone();
         loop {
             let Err(error) = self.list_and_watch().await else {
@@ -122,7 +122,7 @@ impl Reader {
 
             shared.learn_account(message).await;
             if self.denial.is_confirmed() {
-                return;
+                return Verb::of_refusal(message);
             }
             if !self.denial.patience.is_zero() {
                 sleep(self.retries.delay_after(&error)).await;
@@ -158,7 +158,13 @@ impl Reader {
         let connection = shared.budget.watches.try_acquire();
         self.feed.set_polled(connection.is_err());
 
-        let mut watch = Watch::new(self.context.list_of(&self.scope));
+        let list = self.context.list_of(&self.scope);
+        if !self.has_listed() {
+            // Otherwise a grant without `watch` would provide its Secrets until the denial counts.
+            list.check_access().await?;
+        }
+
+        let mut watch = Watch::new(list);
         self.list(&mut watch).await?;
         if connection.is_ok() {
             // This opens the watch, which is a right of its own.

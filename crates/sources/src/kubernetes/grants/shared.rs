@@ -25,6 +25,24 @@ use crate::kubernetes::target::GrantScope;
 /// How long one result of [`Shared::check_authorizer`] applies. No API server restarts faster.
 const AUTHORIZER_CHECK: Duration = Duration::from_secs(1);
 
+/// The verb that a grant lacks. Lists come first, so `Watch` means that they are allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    List,
+    Watch,
+}
+
+impl Verb {
+    /// Reads the message of a 403 response.
+    pub fn of_refusal(message: &str) -> Self {
+        if message.contains(" cannot watch ") {
+            Self::Watch
+        } else {
+            Self::List
+        }
+    }
+}
+
 /// The way to the API server, the store and the cache, and the progress of the readers.
 pub(super) struct Shared {
     pub api: Api,
@@ -109,11 +127,15 @@ impl Shared {
     }
 
     /// Reports that a Secret is not granted, and deletes it.
-    pub async fn report_denied(&self, name: &ObjectName) {
+    pub async fn report_denied(&self, name: &ObjectName, verb: Verb) {
         let sent = self
             .aggregator
             .granted_secrets(&GrantScope::Name(name.clone()));
-        self.delete(sent, vec![self.answer(name, false)]).await;
+        let mut changes = vec![self.answer(name, false)];
+        if verb == Verb::Watch {
+            changes.push(GrantChange::WithoutWatch(name.clone()));
+        }
+        self.delete(sent, changes).await;
     }
 
     /// Reports that a namespace is not watched as a whole, and deletes its Secrets except `kept`.

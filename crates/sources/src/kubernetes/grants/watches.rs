@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use portcullis_base::clock::now;
 use portcullis_kube::ApiObject;
+use portcullis_store::grants::{GrantChange, in_namespace};
 use portcullis_store::objects::{Kind, ObjectName};
 use tokio::sync::watch::{self, Sender};
 use tokio::task::JoinSet;
@@ -17,6 +18,7 @@ use super::reader::Wanted;
 use super::shared::Shared;
 use super::{Demand, namespace};
 use crate::WatchState;
+use crate::kubernetes::HeldSecrets;
 use crate::kubernetes::aggregator::{Delta, WatchId};
 use crate::kubernetes::decoder::Decoder;
 use crate::kubernetes::secret_users::NeededSecrets;
@@ -33,6 +35,9 @@ pub(super) struct GrantedWatches {
     state: WatchState,
     /// When the cache was last marked as current.
     confirmed: Option<Instant>,
+    held: HeldSecrets,
+    /// The last value of `held` that was reported as answered.
+    answered_holds: HeldSecrets,
 }
 
 struct NamespaceTask {
@@ -55,6 +60,8 @@ impl GrantedWatches {
                 stale_since: None,
             },
             confirmed: None,
+            held: Arc::default(),
+            answered_holds: Arc::default(),
         }
     }
 
@@ -73,6 +80,7 @@ impl GrantedWatches {
                 may_restore = false;
                 self.restore().await;
             }
+            self.report_answered_holds().await;
             if self.state.synced || self.state.stale_since.is_some() {
                 shared.aggregator.mark_listed(sync_hold);
             }
@@ -93,7 +101,9 @@ impl GrantedWatches {
         let replaced = needed.replaced.into_iter();
         let still_read = replaced.filter(|name| aggregator.has_granted_certificate(name));
         let mut by_namespace = BTreeMap::<Arc<str>, BTreeSet<ObjectName>>::new();
-        for name in needed.referenced.into_iter().chain(still_read) {
+        self.held = needed.held;
+        let held = self.held.iter().cloned();
+        for name in needed.referenced.into_iter().chain(still_read).chain(held) {
             by_namespace
                 .entry(name.namespace.clone())
                 .or_default()
@@ -110,6 +120,13 @@ impl GrantedWatches {
         }
 
         for (name, secrets) in by_namespace {
+            // A new task counts as unanswered at once, and until it has read the Secret of the hold.
+            if self.has_unread_hold(&name)
+                && let Some(mut outdated) = self.namespaces.remove(&name)
+            {
+                outdated.task.shutdown().await;
+            }
+
             match self.namespaces.get(&name) {
                 Some(running) if **running.wanted.borrow() == secrets => {}
                 Some(running) => _ = running.wanted.send_replace(secrets.into()),
@@ -119,6 +136,24 @@ impl GrantedWatches {
                     self.namespaces.insert(name, NamespaceTask { wanted, task });
                 }
             }
+        }
+    }
+
+    /// Whether a hold names a Secret that the running task of `namespace` does not read.
+    fn has_unread_hold(&self, namespace: &str) -> bool {
+        let Some(running) = self.namespaces.get(namespace) else {
+            return false;
+        };
+        let wanted = running.wanted.borrow();
+        in_namespace(&self.held, namespace)
+            .any(|name| !wanted.contains(name) && !self.shared.aggregator.has_granted_secret(name))
+    }
+
+    async fn report_answered_holds(&mut self) {
+        if self.answered_holds != self.held && self.shared.unanswered.borrow().is_empty() {
+            self.answered_holds = self.held.clone();
+            let change = GrantChange::AnsweredHolds(self.held.clone());
+            self.shared.aggregator.send_grants([change]).await;
         }
     }
 

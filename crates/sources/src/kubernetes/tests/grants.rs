@@ -95,7 +95,12 @@ fn asks_only_where_its_own_objects_may_refer_to_a_secret() {
         None => shared_cluster(path),
     };
 
-    run_with(granted, script, |mut seen, _| async move {
+    // This setting does not replace a ReferenceGrant.
+    let settings = |settings| Settings {
+        allow_cross_namespace_resources: true,
+        ..granted(settings)
+    };
+    run_with(settings, script, |mut seen, _| async move {
         seen.until(|seen, _| seen.synced).await;
         assert_eq!(
             Vec::from_iter(asked.take()),
@@ -135,9 +140,10 @@ fn a_server_that_denies_everything_revokes_nothing() {
 #[test]
 fn a_short_denial_deletes_nothing() {
     let script = |path: &str, count| match count {
-        0 if is_watch_of(path, "secrets") => Some(forbidden()),
-        0 if is_list_of(path, "secrets") => Some(list(1, &[secret("tls", 1)])),
-        1 if is_list_of(path, "secrets") => Some(forbidden()),
+        // The first list and the first watch only check the grant.
+        1 if is_watch_of(path, "secrets") => Some(forbidden()),
+        0 | 1 if is_list_of(path, "secrets") => Some(list(1, &[secret("tls", 1)])),
+        2 if is_list_of(path, "secrets") => Some(forbidden()),
         _ if is_list_of(path, "secrets") => Some(list(2, &[secret("tls", 1), secret("new", 2)])),
         _ => is_list_of(path, "ingresses")
             .then(|| list(1, &[ingress("a", "tls", 1), ingress("b", "new", 1)])),
@@ -163,7 +169,7 @@ fn a_short_denial_deletes_nothing() {
 #[test]
 fn a_restore_of_etcd_that_another_watch_finds_lists_the_secrets_again() {
     let script = |path: &str, count| match count {
-        0 if is_list_of(path, "secrets") => Some(list(9, &[secret("tls", 9)])),
+        0 | 1 if is_list_of(path, "secrets") => Some(list(9, &[secret("tls", 9)])),
         0 if is_list_of(path, "services") => Some(list(9, &[])),
         0 if is_watch_of(path, "services") => Some(Reply::stream([""]).held()),
         _ => is_list_of(path, "ingresses").then(|| list(1, &[ingress("web", "tls", 1)])),
@@ -174,5 +180,29 @@ fn a_restore_of_etcd_that_another_watch_finds_lists_the_secrets_again() {
             .await;
         server.release();
         seen.until(|seen, _| !seen.has_secret("tls")).await;
+    });
+}
+
+#[test]
+fn a_grant_without_watch_provides_nothing_and_names_the_verb() {
+    let script = |path: &str, _| {
+        if is_watch_of(path, "secrets") {
+            let message = r#"User "gateway" cannot watch resource "secrets""#;
+            return Some(Reply::json(403, json!({ "message": message })));
+        }
+        if is_list_of(path, "secrets") {
+            return Some(list(1, &[secret("tls", 1)]));
+        }
+        is_list_of(path, "ingresses").then(|| list(1, &[ingress("web", "tls", 1)]))
+    };
+
+    run_with(granted, script, |mut seen, _| async move {
+        seen.until(|seen, _| {
+            assert!(!seen.has_secret("tls"));
+            seen.synced
+        })
+        .await;
+        let absence = seen.store.absence_of(&ObjectName::new("shop", "tls"));
+        assert!(absence.to_string().contains("without the verb watch"));
     });
 }

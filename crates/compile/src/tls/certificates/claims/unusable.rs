@@ -153,9 +153,10 @@ impl ClaimResolver<'_> {
         }
 
         // Deleting a file is no problem, and problems of existing files are reported for the Secret
-        // itself.
+        // itself. Only the default certificate is named by its path, which can be wrong.
+        let is_default = claim.secret == self.gate.settings.default_ssl_certificate;
         let mut message = format!("{}; {consequence}", error.message);
-        if matches!(claim.claimant, Claimant::PemPair) || claim.is_mounted() {
+        if matches!(claim.claimant, Claimant::PemPair) || (claim.is_mounted() && !is_default) {
             if until.is_some() {
                 self.report(claim, Severity::Info, error.reason, message);
             }

@@ -93,6 +93,20 @@ impl ClusterStorage {
             .all(|shard| shard.state.borrow().is_settled)
     }
 
+    /// The Secrets that the stored holds are from.
+    pub fn held_secrets(&self) -> BTreeSet<ObjectName> {
+        let mut names = BTreeSet::new();
+        for shard in &self.shards {
+            for entry in shard.state.borrow().stored.keys() {
+                if let Entry::Held(held) = entry {
+                    let (namespace, name) = &held.secret;
+                    names.insert(ObjectName::new(&**namespace, &**name));
+                }
+            }
+        }
+        names
+    }
+
     /// Makes the Secrets contain the holds and intermediates of `gate`.
     pub fn store(&mut self, gate: &GateState, store: &Store) {
         let mut all = vec![Entries::new(); SHARDS];
