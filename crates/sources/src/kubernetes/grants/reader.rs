@@ -54,7 +54,7 @@ impl Context {
     }
 }
 
-/// The watch of a namespace or of one name. The initial sync waits until it lists or is dropped.
+/// The watch of a namespace or of one name. The initial sync waits until it opens or is dropped.
 pub(super) struct Reader {
     context: Context,
     scope: GrantScope,
@@ -63,11 +63,13 @@ pub(super) struct Reader {
     losses: Option<Losses>,
     rewinds: Receiver<()>,
     denial: Denial,
+    /// The store was told that the scope is granted.
+    is_granted: bool,
     retries: Retries,
 }
 
 impl Reader {
-    /// Until its first list, a denial counts after `patience`.
+    /// Until its first watch, a denial counts after `patience`.
     pub fn new(context: &Context, scope: GrantScope, patience: Duration) -> Self {
         let shared = &context.shared;
         let target = WatchTarget::granted(shared.secrets, &scope);
@@ -93,6 +95,7 @@ impl Reader {
                 patience,
                 since: None,
             },
+            is_granted: false,
             retries: Retries::default(),
         }
     }
@@ -158,9 +161,10 @@ impl Reader {
         let connection = shared.budget.watches.try_acquire();
         self.feed.set_polled(connection.is_err());
 
+        // A grant without `watch` must not provide its Secrets until the denial counts. Nothing is
+        // served during the initial sync, so there the watch itself is the check, at half the cost.
         let list = self.context.list_of(&self.scope);
-        if !self.has_listed() {
-            // Otherwise a grant without `watch` would provide its Secrets until the denial counts.
+        if !self.is_granted && (shared.aggregator.is_synced() || connection.is_err()) {
             list.check_access().await?;
         }
 
@@ -171,6 +175,12 @@ impl Reader {
             self.handle(watch.next().await).await?;
         }
         drop((share, request));
+
+        if !self.is_granted {
+            self.is_granted = true;
+            self.denial.patience = REVOCATION_DELAY;
+            shared.report_granted(&self.scope).await;
+        }
         self.denial.since = None;
         self.report_progress();
 
@@ -183,7 +193,6 @@ impl Reader {
     }
 
     async fn list(&mut self, watch: &mut Watch) -> Result<(), ApiError> {
-        let is_first = !self.has_listed();
         self.filter.wanted = self.context.wanted.borrow_and_update().clone();
         self.filter.without_tls_type.clear();
 
@@ -200,12 +209,6 @@ impl Reader {
             if is_last {
                 break;
             }
-        }
-
-        if is_first {
-            self.denial.patience = REVOCATION_DELAY;
-            self.context.shared.report_granted(&self.scope).await;
-            self.report_progress();
         }
         Ok(())
     }

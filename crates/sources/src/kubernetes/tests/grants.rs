@@ -140,10 +140,10 @@ fn a_server_that_denies_everything_revokes_nothing() {
 #[test]
 fn a_short_denial_deletes_nothing() {
     let script = |path: &str, count| match count {
-        // The first list and the first watch only check the grant.
+        0 if is_watch_of(path, "secrets") => Some(Reply::stream([""])),
         1 if is_watch_of(path, "secrets") => Some(forbidden()),
-        0 | 1 if is_list_of(path, "secrets") => Some(list(1, &[secret("tls", 1)])),
-        2 if is_list_of(path, "secrets") => Some(forbidden()),
+        0 if is_list_of(path, "secrets") => Some(list(1, &[secret("tls", 1)])),
+        1 if is_list_of(path, "secrets") => Some(forbidden()),
         _ if is_list_of(path, "secrets") => Some(list(2, &[secret("tls", 1), secret("new", 2)])),
         _ => is_list_of(path, "ingresses")
             .then(|| list(1, &[ingress("a", "tls", 1), ingress("b", "new", 1)])),
@@ -169,7 +169,7 @@ fn a_short_denial_deletes_nothing() {
 #[test]
 fn a_restore_of_etcd_that_another_watch_finds_lists_the_secrets_again() {
     let script = |path: &str, count| match count {
-        0 | 1 if is_list_of(path, "secrets") => Some(list(9, &[secret("tls", 9)])),
+        0 if is_list_of(path, "secrets") => Some(list(9, &[secret("tls", 9)])),
         0 if is_list_of(path, "services") => Some(list(9, &[])),
         0 if is_watch_of(path, "services") => Some(Reply::stream([""]).held()),
         _ => is_list_of(path, "ingresses").then(|| list(1, &[ingress("web", "tls", 1)])),
@@ -191,18 +191,31 @@ fn a_grant_without_watch_provides_nothing_and_names_the_verb() {
             return Some(Reply::json(403, json!({ "message": message })));
         }
         if is_list_of(path, "secrets") {
-            return Some(list(1, &[secret("tls", 1)]));
+            let name = if path.contains("later") {
+                "later"
+            } else {
+                "tls"
+            };
+            return Some(list(1, &[secret(name, 1)]));
         }
         is_list_of(path, "ingresses").then(|| list(1, &[ingress("web", "tls", 1)]))
     };
 
     run_with(granted, script, |mut seen, _| async move {
-        seen.until(|seen, _| {
-            assert!(!seen.has_secret("tls"));
-            seen.synced
-        })
-        .await;
-        let absence = seen.store.absence_of(&ObjectName::new("shop", "tls"));
-        assert!(absence.to_string().contains("without the verb watch"));
+        let names_verb = |seen: &Seen, name: &ObjectName| {
+            assert!(seen.store.secret(name).is_none());
+            seen.store
+                .absence_of(name)
+                .to_string()
+                .contains("without the verb watch")
+        };
+        seen.until(|seen, _| seen.synced).await;
+        assert!(names_verb(&seen, &ObjectName::new("shop", "tls")));
+
+        let later = ObjectName::new("shop", "later");
+        seen.settings.send_modify(|settings| {
+            Arc::make_mut(settings).default_ssl_certificate = Some(later.clone());
+        });
+        seen.until(|seen, _| names_verb(seen, &later)).await;
     });
 }
