@@ -299,3 +299,24 @@ fn a_file_is_the_default_certificate_only_while_it_is_for_all_namespaces() {
         assert_eq!(is_denied(&world, FILE), expected == NONE, "{folders}");
     }
 }
+
+#[test]
+fn only_an_issued_wildcard_covers_its_hosts_until_it_expires() {
+    let host = HostPattern::parse("a.x.test").unwrap();
+    for (name, is_until_expiry) in [(FILE, false), ("issued:*.x.test", true)] {
+        let pair = AUTHORITY.pair(&["*.x.test"]);
+        let expiry = pair.accepted_until;
+        let objects = [stored("", name, pair), ingress("shop", "a.x.test")];
+        let world = World::with(settings("/shop=shop"), objects);
+
+        let requesters =
+            world
+                .compiled
+                .certificate_requesters(&world.store, &ListedNames::default(), &host);
+        assert_eq!(
+            requesters[0].covered[0].contains(&expiry),
+            is_until_expiry,
+            "{name}"
+        );
+    }
+}

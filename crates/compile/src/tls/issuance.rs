@@ -13,6 +13,7 @@ use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
 
+use super::certificates::gate::is_issued;
 use super::host_certificates::Providers;
 use super::issued::{handover_time, issued_secret};
 use super::mounted;
@@ -204,7 +205,10 @@ impl Compiled {
         let period = |binding: &Binding| {
             let pair = &binding.certificate.pair;
             // A guest must not replace the owner's Secret while that is valid.
-            if binding.ingress.is_some() && requester != owner {
+            let is_guest = binding.ingress.is_some() && requester != owner;
+            // A late renewal of the gateway's own wildcard must not order each host below it.
+            let is_own = binding.certificate.secret.as_ref().is_some_and(is_issued);
+            if is_guest || is_own {
                 pair.accepted_from..pair.accepted_until + 1
             } else {
                 until_handover(pair)
