@@ -289,3 +289,13 @@ fn certs_renew_forces_an_order_and_reports_its_result() {
         "ACME has no certificate or order for it",
     );
 }
+
+#[test]
+fn certs_renew_fails_if_no_gateway_knows_the_name() {
+    let gateway = Setup::new().setting("state-dir: state").start();
+    fs::create_dir(gateway.path("state/acme")).unwrap();
+    assert_fails(
+        &renew(&gateway, "a.example --timeout 0"),
+        "no gateway has started one",
+    );
+}

@@ -120,6 +120,15 @@ async fn request(
         }
     }
 
+    // No gateway has confirmed the name, so it or the state directory may be mistyped.
+    let record = read().await?;
+    if before.entries.is_empty() && record.entries.is_empty() && record.lease.is_none() {
+        let stored = storage.stored();
+        let reason = reason_for_delay(&stored, subject)
+            .unwrap_or("check the name, and that a gateway runs with this state");
+        bail!("ACME has no certificate or order for it, and no gateway has started one: {reason}");
+    }
+
     // With a zero timeout the caller has not waited for a result, so a delay is no error.
     match reason_for_delay(&storage.stored(), subject) {
         Some(reason) if !timeout.is_zero() => bail!("{reason}; the gateway tries again"),
