@@ -166,10 +166,16 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
         }
     }
 
+    // On its own, `ClockWrong` is a warning, which must not stand for an error.
     let is_clock_wrong = survey.configuration.wrong_clock.is_some();
+    let mut problems = survey.verdicts.iter().flat_map(|verdict| &verdict.problems);
+    let fails_by_clock = problems
+        .any(|problem| problem.reason == Reason::ClockWrong && problem.state == State::Fails);
+
     let is_other = |found: &&Diagnostic| {
+        let blames_clock = fails_by_clock || is_clock_wrong && found.severity < Severity::Error;
         let is_explained = reported.contains(&(found.object.clone(), found.reason))
-            || is_clock_wrong && depends_on_clock(found.reason);
+            || blames_clock && depends_on_clock(found.reason);
         found.severity > Severity::Info && !is_explained
     };
     all.iter().filter(is_other).collect()
