@@ -463,8 +463,9 @@ fn settings_apply_according_to_their_class() {
         .start();
     // Set by flags or environment variables, which take precedence over the file.
     let fixed = ["manifests", "http-port", "https-port", "admin-port"];
-    // The examples of `share-ports` and `use-http3` exclude each other.
-    let left_out = ["restart", "share-ports"];
+    // The examples of `share-ports` and `use-http3` exclude each other, as do those of
+    // `secret-access` and `ca`.
+    let left_out = ["restart", "share-ports", "secret-access"];
     let fields = || {
         FIELDS
             .iter()
