@@ -194,9 +194,13 @@ impl Suspended {
 /// The other certificate that the Secret of `binding` has now. The gateway's own issuers follow the
 /// clock themselves.
 fn renewal_of<'a>(binding: &Binding, store: &'a Store) -> Option<&'a KeyPair> {
-    let secret = binding.certificate.secret.as_ref()?;
-    let pair = store.secret(secret)?.key_pair()?;
-    if is_issued(secret) || pair.digest == binding.certificate.pair.digest {
+    let name = binding.certificate.secret.as_ref()?;
+    let secret = store.secret(name)?;
+    let pair = secret.key_pair()?;
+
+    let (workload_ca_label, _) = portcullis_ca::hosts::LABEL;
+    let is_own = is_issued(name) || secret.metadata.labels.contains_key(workload_ca_label);
+    if is_own || pair.digest == binding.certificate.pair.digest {
         return None;
     }
     Some(pair)
