@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::requirements::{GO, MICROMAMBA, ROOT, System};
+use crate::requirements::{GO, MICROMAMBA, PYTHON, ROOT, System};
 use crate::root;
 
 fn parse(line: &str) -> Result<Plan, Usage> {
@@ -94,7 +94,10 @@ fn a_filter_requires_only_what_builds_the_tools() {
             .required()
             .contains(&ROOT)
     );
-    assert_eq!(parse("test it acme").unwrap().required(), [GO, MICROMAMBA]);
+    assert_eq!(
+        parse("test it acme").unwrap().required(),
+        [GO, MICROMAMBA, PYTHON]
+    );
 }
 
 #[test]
