@@ -14,7 +14,7 @@ use crate::gate::sites::verified;
 use crate::launcher::{Folder, Launcher, PROGRAM};
 
 /// Runs the gateway until it is about to rename a draft to `file`.
-fn kill_at_write_of(file: &Path, folder: Folder) -> Folder {
+pub(super) fn kill_at_write_of(file: &Path, folder: Folder) -> Folder {
     let trace = folder.path("trace");
     folder.write("trace", "");
 
@@ -46,7 +46,7 @@ fn kill_at_write_of(file: &Path, folder: Folder) -> Folder {
     folder
 }
 
-fn has_drafts(state: &Path) -> bool {
+pub(super) fn has_drafts(state: &Path) -> bool {
     files(state)
         .iter()
         .any(|file| file.to_string_lossy().contains(".draft-"))

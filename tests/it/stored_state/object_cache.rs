@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::faults::{self, Damage, contents};
 use super::full_disk::SmallDisk;
+use super::kills::{has_drafts, kill_at_write_of};
 use super::{NOT_STORED, spawn, stop, until_reported};
 use crate::gateway::Gateway;
 use crate::launcher::Folder;
@@ -175,6 +176,45 @@ fn a_cache_that_is_deleted_under_the_gateway_is_filled_again() {
 
     api.set_up(false);
     assert_guarded(&spawn(stop(gateway)).ready());
+}
+
+#[test]
+#[ignore = "requires strace and root: cargo xtask test it"]
+fn a_kill_while_the_cache_is_filled_leaves_none_that_is_served() {
+    let api = ApiServer::start();
+    let mut folder = stop(api.gateway());
+
+    for file in [GUARD, "state/objects/ingresses/.label"] {
+        fs::remove_dir_all(folder.path("state/objects")).unwrap();
+        folder = kill_at_write_of(&folder.path(file), folder);
+        folder.write("log", "");
+
+        api.set_up(false);
+        let gateway = spawn(folder);
+        let lines_about_ingresses = || {
+            let log = gateway.log();
+            let lines = log.lines().filter(|line| line.contains("what=ingresses"));
+            lines.collect::<String>()
+        };
+        eventually("the failed list", || !lines_about_ingresses().is_empty());
+
+        // By the next list, the gateway has decided about the cache.
+        api.set_up(true);
+        eventually("the next list", || {
+            lines_about_ingresses().contains("listed")
+        });
+        assert!(
+            !lines_about_ingresses().contains("serving objects from the on-disk cache"),
+            "{file}"
+        );
+
+        let gateway = gateway.ready();
+        assert_guarded(&gateway);
+        eventually("the drafts are deleted", || {
+            !has_drafts(&gateway.path("state"))
+        });
+        folder = stop(gateway);
+    }
 }
 
 fn make_invalid(ingress: &mut Value) {
