@@ -26,7 +26,7 @@ from scale import ROOT, Api, Authority, Control, Gateway, Object, Report, collec
 
 RBAC = "rbac.authorization.k8s.io"
 # Every watch is renewed within this time.
-IDLE_SECONDS = 95
+IDLE_SECONDS = 260
 
 
 def create_account(control: Control) -> pathlib.Path:

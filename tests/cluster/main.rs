@@ -5,6 +5,7 @@
 
 mod backend;
 mod balancer;
+mod busy_server;
 mod certificates;
 mod control_plane;
 mod gateway;

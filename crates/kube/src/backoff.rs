@@ -14,6 +14,10 @@ const MISCONFIGURED_DELAY: Duration = Duration::from_secs(5);
 /// After a 403: an API server that has just started denies all requests until it has loaded its
 /// roles.
 const FORBIDDEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MISCONFIGURED_DELAY);
+/// After so many 403 responses in a row, which take about a minute, nobody is about to add the
+/// permission.
+const LASTING_DENIALS: u32 = 16;
+const LASTING_DENIAL_DELAY: Duration = Duration::from_secs(60);
 /// Upper limit for `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
@@ -21,11 +25,13 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct Retries {
     failures: u32,
+    /// How many of the last failures were 403 responses.
+    denials: u32,
 }
 
 impl Retries {
     pub fn reset(&mut self) {
-        self.failures = 0;
+        *self = Self::default();
     }
 
     /// The delay after `error`: randomly between half and all of a value that doubles each time, or
@@ -33,11 +39,16 @@ impl Retries {
     pub fn delay_after(&mut self, error: &ApiError) -> Duration {
         let earlier_failures = self.failures;
         self.failures = earlier_failures.saturating_add(1);
+        self.denials = match error {
+            ApiError::Refused { code: 403, .. } => self.denials.saturating_add(1),
+            _ => 0,
+        };
 
         let pause = match error {
             // The next step is a new list, which can follow immediately. Only a server that repeats
             // the error needs a delay.
             ApiError::Expired | ApiError::Rewound if earlier_failures == 0 => Duration::ZERO,
+            _ if self.denials > LASTING_DENIALS => LASTING_DENIAL_DELAY,
             ApiError::Refused { code: 403, .. } => FORBIDDEN_BACKOFF.delay(earlier_failures),
             ApiError::Absent
             | ApiError::Refused {
@@ -47,16 +58,18 @@ impl Retries {
             ApiError::Refused {
                 retry_after: Some(wait),
                 ..
-            } => {
-                // The usual jitter shortens a delay, but the server asked for at least this one.
-                return (*wait)
-                    .clamp(OUTAGE_BACKOFF.first, MAX_RETRY_AFTER)
-                    .mul_f64(1.0 + fastrand::f64() / 2.0);
-            }
+            } => return at_least(*wait),
             _ => OUTAGE_BACKOFF.delay(earlier_failures),
         };
         with_jitter(pause, fastrand::f64())
     }
+}
+
+/// The usual jitter shortens a delay, but `Retry-After` is a minimum.
+pub(super) fn at_least(retry_after: Duration) -> Duration {
+    retry_after
+        .clamp(OUTAGE_BACKOFF.first, MAX_RETRY_AFTER)
+        .mul_f64(1.0 + fastrand::f64() / 2.0)
 }
 
 #[cfg(test)]

@@ -1,42 +1,36 @@
 //! API discovery: which resource types the API server has, in which versions.
+//!
+//! All watches of absent types share one answer, so waiting for any number of them costs one
+//! request per [`INTERVAL`].
 
+use std::collections::HashMap;
+use std::time::Duration;
+
+use http::header::{ACCEPT, ETAG, IF_NONE_MATCH};
+use http::{HeaderValue, Request};
+use kube::client::Body;
 use serde::Deserialize;
+use tokio::time::{Instant, sleep_until};
 
-use super::{Api, ApiError};
+use super::{Api, ApiError, read_body};
 
-/// `v1 APIGroupList`.
-#[derive(Deserialize)]
-struct Groups {
-    groups: Vec<Group>,
-}
+/// A new CustomResourceDefinition must be in use after 30 s, also if a request is rejected.
+const INTERVAL: Duration = Duration::from_secs(20);
+/// Aggregated discovery has all resource types in one document. A server without it lists only the
+/// groups.
+const ACCEPTED: &str =
+    "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
 
-#[derive(Deserialize)]
-struct Group {
-    versions: Vec<GroupVersion>,
-}
+/// The resource types of each API version; `None` if they need a request of their own.
+type Versions = HashMap<String, Option<Vec<String>>>;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct GroupVersion {
-    group_version: String,
-}
-
-impl Groups {
-    fn has(&self, api_version: &str) -> bool {
-        let mut versions = self.groups.iter().flat_map(|group| &group.versions);
-        versions.any(|version| version.group_version == api_version)
-    }
-}
-
-/// `v1 APIResourceList`.
-#[derive(Deserialize)]
-struct Kinds {
-    resources: Vec<KindName>,
-}
-
-#[derive(Deserialize)]
-struct KindName {
-    name: String,
+/// The last answer of discovery.
+#[derive(Default)]
+pub(super) struct Discovered {
+    asked: Option<Instant>,
+    /// Only of a document that has all resource types, because it vouches for no others.
+    etag: Option<HeaderValue>,
+    versions: Versions,
 }
 
 impl Api {
@@ -51,27 +45,158 @@ impl Api {
         versions: &[&'static str],
         plural: &str,
     ) -> Result<Option<&'static str>, ApiError> {
-        let unreadable = |_| ApiError::Unreadable;
-        let groups: Groups =
-            serde_json::from_slice(&self.get("/apis").await?).map_err(unreadable)?;
+        self.first_version_since(Instant::now(), versions, plural)
+            .await
+    }
+
+    /// Waits until the server has a resource type that was absent, and returns its version.
+    pub(super) async fn wait_for_type(
+        &self,
+        versions: &[&'static str],
+        plural: &str,
+    ) -> Result<&'static str, ApiError> {
+        let asked = self.shared.discovered.lock().await.asked;
+        let mut due = asked.unwrap_or_else(Instant::now);
+        loop {
+            if let Some(version) = self.first_version_since(due, versions, plural).await? {
+                return Ok(version);
+            }
+
+            let asked = self.shared.discovered.lock().await.asked;
+            due = asked.unwrap_or(due) + INTERVAL;
+            sleep_until(due).await;
+        }
+    }
+
+    /// Uses the answer that another caller got, unless that was asked for before `since`.
+    async fn first_version_since(
+        &self,
+        since: Instant,
+        versions: &[&'static str],
+        plural: &str,
+    ) -> Result<Option<&'static str>, ApiError> {
+        let mut discovered = self.shared.discovered.lock().await;
+        if discovered.asked.is_none_or(|asked| asked < since) {
+            self.discover(&mut discovered).await?;
+        }
 
         for version in versions.iter().copied() {
             // The core group has no name and always exists.
             if !version.contains('/') {
                 return Ok(Some(version));
             }
-            if groups.has(version) {
-                let text = self.get(&format!("/apis/{version}")).await?;
-                let kinds: Kinds = serde_json::from_slice(&text).map_err(unreadable)?;
-                if kinds
-                    .resources
-                    .iter()
-                    .any(|resource| resource.name == plural)
-                {
-                    return Ok(Some(version));
-                }
+
+            let plurals = match discovered.versions.get_mut(version) {
+                None => continue,
+                Some(Some(plurals)) => plurals,
+                Some(unknown) => unknown.insert(self.types_of(version).await?),
+            };
+            if plurals.iter().any(|name| name == plural) {
+                return Ok(Some(version));
             }
         }
         Ok(None)
     }
+
+    async fn discover(&self, discovered: &mut Discovered) -> Result<(), ApiError> {
+        let asked = Instant::now();
+        let mut request = Request::get("/apis").header(ACCEPT, ACCEPTED);
+        if let Some(etag) = &discovered.etag {
+            request = request.header(IF_NONE_MATCH, etag);
+        }
+
+        match self.exchange(request.body(Body::empty())).await {
+            Ok(response) => {
+                let (mut head, body) = response.into_parts();
+                discovered.versions = parse_versions(&read_body(body).await?)?;
+                let is_complete = discovered.versions.values().all(Option::is_some);
+                discovered.etag = if is_complete {
+                    head.headers.remove(ETAG)
+                } else {
+                    None
+                };
+            }
+            Err(ApiError::Refused { code: 304, .. }) if discovered.etag.is_some() => {}
+            Err(error) => return Err(error),
+        }
+        discovered.asked = Some(asked);
+        Ok(())
+    }
+
+    async fn types_of(&self, version: &str) -> Result<Vec<String>, ApiError> {
+        let text = self.get(&format!("/apis/{version}")).await?;
+        let list: ResourceList = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
+        Ok(list
+            .resources
+            .into_iter()
+            .map(|resource| resource.name)
+            .collect())
+    }
+}
+
+fn parse_versions(text: &[u8]) -> Result<Versions, ApiError> {
+    let list: GroupList = serde_json::from_slice(text).map_err(|_| ApiError::Unreadable)?;
+    let mut versions = Versions::new();
+
+    if list.kind != "APIGroupDiscoveryList" {
+        // Any other document must not pass for a server without groups, which would delete objects.
+        for group in list.groups.ok_or(ApiError::Unreadable)? {
+            versions.extend(
+                group
+                    .versions
+                    .into_iter()
+                    .map(|version| (version.group_version, None)),
+            );
+        }
+        return Ok(versions);
+    }
+
+    for group in list.items {
+        for version in group.versions {
+            // The server could not read the types of a stale version itself.
+            let is_known = version.freshness != "Stale";
+            let plurals = version.resources.into_iter().map(|resource| resource.name);
+            let name = format!("{}/{}", group.metadata.name, version.version);
+            versions.insert(name, is_known.then(|| plurals.collect()));
+        }
+    }
+    Ok(versions)
+}
+
+/// `APIGroupDiscoveryList` with `items`, or `APIGroupList` with `groups`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct GroupList {
+    kind: String,
+    items: Vec<Group>,
+    groups: Option<Vec<Group>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Group {
+    metadata: Named,
+    versions: Vec<GroupVersion>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GroupVersion {
+    /// Only in `APIGroupList`, which lacks the last two fields.
+    group_version: String,
+    version: String,
+    freshness: String,
+    resources: Vec<Named>,
+}
+
+/// `APIResourceList`.
+#[derive(Deserialize)]
+struct ResourceList {
+    resources: Vec<Named>,
+}
+
+#[derive(Default, Deserialize)]
+struct Named {
+    #[serde(default, alias = "resource")]
+    name: String,
 }

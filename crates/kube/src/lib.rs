@@ -18,8 +18,12 @@ mod lines;
 mod list;
 mod object;
 mod port_forward;
+mod rejections;
+mod renewals;
 mod secret_document;
 mod server_clock;
+#[cfg(test)]
+mod tests;
 mod transport;
 mod user;
 mod watch;
@@ -32,7 +36,8 @@ use std::time::Duration;
 pub use backoff::Retries;
 pub use collection::Collection;
 use credentials::RenewingClient;
-use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
+use discovery::Discovered;
+use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use kube::client::Body;
@@ -43,10 +48,14 @@ pub use list::{List, Page};
 pub use object::ApiObject;
 use portcullis_base::clock::Timestamp;
 pub use portcullis_base::object_status::ObjectStatus;
+use renewals::WatchCounts;
+pub use renewals::WatchGroup;
 use secrecy::ExposeSecret;
 pub use secret_document::SecretDocument;
 use serde::Deserialize;
 use server_clock::ServerClock;
+use tokio::sync::Mutex;
+use tokio::sync::watch::{Receiver, Sender};
 use tokio::time::timeout;
 pub use user::{Overrides, connect_as_user};
 pub use watch::{Watch, WatchEvent};
@@ -97,6 +106,13 @@ pub enum ApiError {
     Absent,
 }
 
+impl ApiError {
+    /// The server works, but has no capacity for the request now.
+    fn is_rejection(&self) -> bool {
+        matches!(self, Self::Refused { code: 429, .. })
+    }
+}
+
 /// A client of one API server.
 ///
 /// Clones share their connections.
@@ -106,7 +122,19 @@ pub struct Api {
     /// Host, port and path of the server's URL.
     server: Arc<str>,
     credentials: Arc<AuthInfo>,
+    shared: Arc<Shared>,
+}
+
+/// What the clones of an [`Api`] learn for each other.
+#[derive(Default)]
+struct Shared {
     clock: ServerClock,
+    discovered: Mutex<Discovered>,
+    watches: WatchCounts,
+    /// Changes when a watch finds its connection hung, as the others then probably are.
+    hangs: Sender<()>,
+    /// Changes when a list finds that etcd was restored from a backup.
+    rewinds: Sender<()>,
 }
 
 /// Creates a client from `kubeconfig` if given, otherwise from the ServiceAccount of the pod,
@@ -116,12 +144,8 @@ pub struct Api {
 /// The credentials are missing or invalid.
 pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
     let (client, config) = RenewingClient::start(kubeconfig).await?;
-    Ok(Api {
-        server: server_of(&config),
-        client: Client::new(client, config.default_namespace),
-        credentials: config.auth_info.into(),
-        clock: ServerClock::default(),
-    })
+    let client = Client::new(client, &config.default_namespace);
+    Ok(Api::with_client(client, config))
 }
 
 fn server_of(config: &Config) -> Arc<str> {
@@ -135,12 +159,24 @@ fn server_of(config: &Config) -> Arc<str> {
 impl Api {
     /// Creates a client whose credentials are not read again; [`connect`] follows their changes.
     pub fn new(config: Config) -> Result<Self, ApiError> {
-        Ok(Self {
+        Ok(Self::with_client(
+            transport::client(config.clone())?,
+            config,
+        ))
+    }
+
+    fn with_client(client: Client, config: Config) -> Self {
+        Self {
+            client: rejections::repeating(client),
             server: server_of(&config),
-            credentials: config.auth_info.clone().into(),
-            client: transport::client(config)?,
-            clock: ServerClock::default(),
-        })
+            credentials: config.auth_info.into(),
+            shared: Arc::default(),
+        }
+    }
+
+    /// Changes when etcd was restored from a backup. Each [`Watch`] then lists again by itself.
+    pub fn rewinds(&self) -> Receiver<()> {
+        self.shared.rewinds.subscribe()
     }
 
     /// Host, port and path, which identify the API server.
@@ -150,7 +186,7 @@ impl Api {
 
     /// The time of the API server, or `None` before its first response.
     pub fn server_time(&self) -> Option<Timestamp> {
-        self.clock.now()
+        self.shared.clock.now()
     }
 
     /// The token of the gateway; empty if it authenticates in another way.
@@ -206,7 +242,6 @@ impl Api {
         read_body(response.into_body()).await
     }
 
-    /// Sends a request and waits for the response head. Any status but 2xx is an error.
     async fn send(
         &self,
         method: Method,
@@ -231,14 +266,19 @@ impl Api {
                 Body::from(body.as_bytes().to_vec())
             }
         };
-        let request = request
-            .body(body)
-            .map_err(|error| ApiError::Unreachable(error.to_string()))?;
+        self.exchange(request.body(body)).await
+    }
 
+    /// Sends a request and waits for the response head. Any status but 2xx is an error.
+    async fn exchange(
+        &self,
+        request: http::Result<Request<Body>>,
+    ) -> Result<Response<Body>, ApiError> {
+        let request = request.map_err(|error| ApiError::Unreachable(error.to_string()))?;
         let response = timeout(HEAD_TIMEOUT, self.client.send(request))
             .await
             .map_err(|_| ApiError::Timeout)??;
-        self.clock.follow(response.headers());
+        self.shared.clock.follow(response.headers());
 
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -264,10 +304,7 @@ struct Status {
 
 async fn refusal(response: Response<Body>) -> ApiError {
     let code = response.status().as_u16();
-    let seconds = response
-        .headers()
-        .get(RETRY_AFTER)
-        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let retry_after = rejections::retry_after(response.headers());
 
     let body = read_body(response.into_body()).await.unwrap_or_default();
     let status: Status = serde_json::from_slice(&body).unwrap_or_default();
@@ -280,7 +317,7 @@ async fn refusal(response: Response<Body>) -> ApiError {
     ApiError::Refused {
         code,
         message,
-        retry_after: seconds.map(Duration::from_secs),
+        retry_after,
     }
 }
 

@@ -6,25 +6,32 @@ use std::time::Duration;
 
 use portcullis_base::document::Element;
 use serde::Deserialize;
+use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
 
 use super::object::ApiObject;
-use super::{Api, ApiError, Collection};
+use super::{Api, ApiError, Collection, WatchGroup};
 
 /// Objects per page, which bounds the memory for the response text.
 const PAGE_SIZE: usize = 200;
+/// After a list took so long that its version expired, the next one needs fewer requests.
+const LARGE_PAGE_SIZE: usize = 2000;
+/// Failures of one page, besides rejections, after which its token counts as the cause.
+const PAGE_ATTEMPTS: u32 = 4;
 
-/// Lists a collection. After an error or an interrupted list it starts again with the first page.
+/// Lists a collection. After an error it asks for the same page again, as long as that can help.
 pub struct List {
     pub(super) api: Api,
     pub(super) collection: Collection,
-    /// See [`Self::one_of_many`].
-    pub(super) is_one_of_many: bool,
+    pub(super) group: WatchGroup,
+    /// Has changed if another list found a restore that no page of this one has reported yet.
+    pub(super) rewinds: Receiver<()>,
     /// Time limit for the first list.
     first_list_timeout: Option<Duration>,
-    /// The current list; `None` between two lists.
-    progress: Option<Progress>,
+    /// When that limit is reached.
+    deadline: Option<Instant>,
+    progress: Progress,
     /// The last page.
     text: Zeroizing<Vec<u8>>,
     /// The highest `resourceVersion` so far, if it is a number.
@@ -37,7 +44,33 @@ struct Progress {
     limit: usize,
     /// The `continue` token; empty for the first page.
     continue_token: String,
-    deadline: Option<Instant>,
+    failures: u32,
+}
+
+impl Progress {
+    fn first_page(limit: usize) -> Self {
+        Self {
+            limit,
+            continue_token: String::new(),
+            failures: 0,
+        }
+    }
+
+    /// Decides which page follows a failed one.
+    fn record_failure(&mut self, error: &ApiError) {
+        if !error.is_rejection() {
+            self.failures += 1;
+        }
+
+        match error {
+            // The server offers to continue in a newer version. But such a mixture could have a new
+            // open route without the guard that was created before it.
+            ApiError::Expired => *self = Self::first_page(LARGE_PAGE_SIZE),
+            ApiError::Absent => *self = Self::first_page(PAGE_SIZE),
+            _ if self.failures >= PAGE_ATTEMPTS => *self = Self::first_page(PAGE_SIZE),
+            _ => {}
+        }
+    }
 }
 
 /// One response of a [`List`]. Its objects borrow from the response text.
@@ -56,12 +89,19 @@ pub struct Page<'a> {
 
 impl List {
     pub fn new(api: Api, collection: Collection) -> Self {
+        let group = if collection.is_single {
+            WatchGroup::Objects
+        } else {
+            WatchGroup::Kinds
+        };
         Self {
+            rewinds: api.rewinds(),
             api,
             collection,
-            is_one_of_many: false,
+            group,
             first_list_timeout: None,
-            progress: None,
+            deadline: None,
+            progress: Progress::first_page(PAGE_SIZE),
             text: Zeroizing::default(),
             latest: None,
             namespace: None,
@@ -76,13 +116,9 @@ impl List {
         }
     }
 
-    /// Makes its watch cheap: it is renewed less often, and by one request. It then does not notice
-    /// that etcd was restored, so the caller must restart it when another watch does.
-    pub fn one_of_many(self) -> Self {
-        Self {
-            is_one_of_many: true,
-            ..self
-        }
+    /// Sets how often its watch is renewed.
+    pub fn in_group(self, group: WatchGroup) -> Self {
+        Self { group, ..self }
     }
 
     /// Checks that the collection may be listed and watched.
@@ -94,12 +130,12 @@ impl List {
             .api
             .get(&self.collection.path(&[("limit", "1")]))
             .await?;
-        let page: PageText = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
+        let page = PageText::parse(&text)?;
 
         let path = self.collection.path(&[
             ("watch", "1"),
             ("timeoutSeconds", "1"),
-            ("resourceVersion", page.metadata.version(&page.kind)?),
+            ("resourceVersion", &page.metadata.resource_version),
         ]);
         self.api.watch(&path).await.map(drop)
     }
@@ -112,14 +148,34 @@ impl List {
     /// Reads the next page; after the last one, the first page of a new list.
     ///
     /// # Errors
-    /// The server did not return a page. The next call starts a new list.
+    /// The server did not return a page. The pages so far stay valid until one [is the
+    /// first](Page::is_first).
     pub async fn next_page(&mut self) -> Result<Page<'_>, ApiError> {
-        // The progress is put back only on success, so an error or a cancellation starts over.
-        let mut progress = self.progress.take().unwrap_or_else(|| self.start_list());
-        self.text = self.fetch(&mut progress).await?;
-        let page: PageText =
-            serde_json::from_slice(&self.text).map_err(|_| ApiError::Unreadable)?;
-        let version = page.metadata.version(&page.kind)?.to_owned();
+        if let Some(timeout) = self.first_list_timeout.take() {
+            self.deadline = Some(Instant::now() + timeout);
+        }
+        let is_rewind_known = self.rewinds.has_changed().unwrap_or_default();
+        if is_rewind_known {
+            self.restart();
+        }
+
+        // The deadline is put back only for a further page: it has served its purpose after an error.
+        let deadline = self.deadline.take();
+        let page = match with_deadline(deadline, self.fetch()).await {
+            Ok(text) => {
+                self.text = text;
+                PageText::parse(&self.text)
+            }
+            Err(error) => Err(error),
+        };
+        let page = match page {
+            Ok(page) => page,
+            Err(error) => {
+                self.progress.record_failure(&error);
+                return Err(error);
+            }
+        };
+        let version = page.metadata.resource_version;
 
         let objects: Vec<_> = page
             .items
@@ -132,19 +188,26 @@ impl List {
             self.namespace = Some(object.name.namespace.clone());
         }
 
-        // After a restore, later versions are compared with the restored data.
-        let is_rewound = is_older(&version, self.latest);
+        let is_rewound = is_rewind_known || is_older(&version, self.latest);
         if is_rewound {
+            // Only the first list that finds it tells the others, or they would restart each other.
+            if !self.rewinds.has_changed().unwrap_or_default() && !self.group.is_numerous() {
+                self.api.shared.rewinds.send_replace(());
+            }
+            self.rewinds.mark_unchanged();
+            // Later versions are compared with the restored data.
             self.latest = None;
         }
 
-        let is_first = progress.continue_token.is_empty();
-        progress.continue_token = page.metadata.continue_token;
-        let completes = if progress.continue_token.is_empty() {
+        let is_first = self.progress.continue_token.is_empty();
+        let completes = if page.metadata.continue_token.is_empty() {
+            self.progress = Progress::first_page(PAGE_SIZE);
             self.latest = self.latest.max(version.parse().ok());
             Some(version)
         } else {
-            self.progress = Some(progress);
+            self.progress.continue_token = page.metadata.continue_token;
+            self.progress.failures = 0;
+            self.deadline = deadline;
             None
         };
 
@@ -158,18 +221,9 @@ impl List {
         })
     }
 
-    fn start_list(&mut self) -> Progress {
-        let timeout = self.first_list_timeout.take();
-        Progress {
-            limit: PAGE_SIZE,
-            continue_token: String::new(),
-            deadline: timeout.map(|timeout| Instant::now() + timeout),
-        }
-    }
-
     /// Continues with the first page of a new list.
     pub fn restart(&mut self) {
-        self.progress = None;
+        self.progress = Progress::first_page(PAGE_SIZE);
     }
 
     /// Records a `resourceVersion`, in order to detect older data that was restored from a backup.
@@ -189,8 +243,8 @@ impl List {
             .collection
             .path_within(self.namespace.as_deref(), &[("limit", "1")]);
         let text = self.api.get(&path).await?;
-        let page: PageText = serde_json::from_slice(&text).map_err(|_| ApiError::Unreadable)?;
-        if is_older(page.metadata.version(&page.kind)?, self.latest) {
+        let page = PageText::parse(&text)?;
+        if is_older(&page.metadata.resource_version, self.latest) {
             Err(ApiError::Rewound)
         } else {
             Ok(())
@@ -198,22 +252,21 @@ impl List {
     }
 
     /// Requests one page, with a smaller size or in another API version if necessary.
-    async fn fetch(&mut self, progress: &mut Progress) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+    async fn fetch(&mut self) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        let progress = &mut self.progress;
         loop {
             let limit = progress.limit.to_string();
             let path = self
                 .collection
                 .path(&[("limit", &limit), ("continue", &progress.continue_token)]);
 
-            match with_deadline(progress.deadline, self.api.get(&path)).await {
+            match self.api.get(&path).await {
                 Err(ApiError::TooLarge) if progress.limit > 1 => progress.limit /= 2,
                 // The server may have the resource type in another of the supported versions.
                 Err(not_found @ ApiError::Refused { code: 404, .. }) => {
                     let versions = self.collection.versions;
                     let plural = self.collection.plural;
-                    let found =
-                        with_deadline(progress.deadline, self.api.first_version(versions, plural))
-                            .await?;
+                    let found = self.api.first_version(versions, plural).await?;
                     let found = found.ok_or(ApiError::Absent)?;
                     if found == self.collection.api_version {
                         return Err(not_found);
@@ -269,12 +322,13 @@ struct Metadata {
     continue_token: String,
 }
 
-impl Metadata {
-    /// The `resourceVersion`, if the response is a list. An overloaded server or a proxy may return
-    /// 200 with a `Status`; read as an empty list it would delete all objects.
-    fn version(&self, kind: &str) -> Result<&str, ApiError> {
-        if kind.ends_with("List") && !self.resource_version.is_empty() {
-            Ok(&self.resource_version)
+impl<'a> PageText<'a> {
+    /// An overloaded server or a proxy may return 200 with a `Status`. Read as an empty list, it
+    /// would delete all objects.
+    fn parse(text: &'a [u8]) -> Result<Self, ApiError> {
+        let page: Self = serde_json::from_slice(text).map_err(|_| ApiError::Unreadable)?;
+        if page.kind.ends_with("List") && !page.metadata.resource_version.is_empty() {
+            Ok(page)
         } else {
             Err(ApiError::Unreadable)
         }

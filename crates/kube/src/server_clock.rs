@@ -1,15 +1,15 @@
 //! The clock of the API server, from the field `Date` of its responses.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Instant, UNIX_EPOCH};
 
 use http::HeaderMap;
 use http::header::DATE;
 use portcullis_base::clock::Timestamp;
 
-/// The date of the last response, and when it arrived. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct ServerClock(Arc<Mutex<Option<(Timestamp, Instant)>>>);
+/// The date of the last response, and when it arrived.
+#[derive(Default)]
+pub(crate) struct ServerClock(Mutex<Option<(Timestamp, Instant)>>);
 
 impl ServerClock {
     /// It continues without responses, because a wrong clock here also breaks new TLS connections.

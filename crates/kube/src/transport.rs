@@ -42,6 +42,8 @@ pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
         .take()
         .and_then(|proxy| usable_proxy(proxy, &config.cluster_url));
     if config.proxy_url.is_some() {
+        // The module `rejections` repeats requests.
+        config.default_retry = false;
         return Client::try_from(config);
     }
 

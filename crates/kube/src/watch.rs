@@ -1,49 +1,33 @@
 //! Watch of a collection: a list, followed by the changes since its version.
 //!
 //! ```text
-//! list ──► watch ──► closed normally ──► compare versions ──► watch
-//!  ▲         │                              │
-//!  │         └─ expired, broken, hung ──┐   └─ older than before (etcd was restored)
-//!  └──────────────── delay ◄────────────┴─────────────────┘
+//! list ──► watch ──► closed, cut or rejected ──► compare versions ──► watch
+//!  ▲         │                                     │
+//!  │         └─ expired, hung, unreachable ──┐     └─ older than before (etcd was restored)
+//!  └──────────────── delay ◄─────────────────┴───────────────────┘
 //! ```
 //!
-//! After any other end than a normal close the collection is listed again, because the server may
-//! have other data than before. Callers keep the versions of known objects and skip unchanged ones.
+//! After an outage the collection is listed again, because the server may have other data than
+//! before. Callers keep the versions of known objects and skip unchanged ones.
+
+mod response;
 
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use portcullis_base::document::Element;
-use serde::Deserialize;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::sync::watch::Receiver;
+use tokio::time::{Instant, sleep_until};
 
-use super::lines::Lines;
+use self::response::{OpenWatch, Waited};
 use super::list::{List, Page};
-use super::object::{ApiObject, version_of};
-use super::{ApiError, Retries};
+use super::object::ApiObject;
+use super::renewals::Membership;
+use super::{ApiError, Retries, WatchGroup};
 
-/// Lifetime of a watch. It is short, because only the normal end of a silent watch proves that
-/// there were no changes: a proxy may keep a connection alive while the API server behind it is
-/// gone.
-const LIFETIME: Lifetime = Lifetime {
-    shortest: Duration::from_secs(25),
-    spread: Duration::from_secs(10),
-};
-/// Lifetime of the watch of a single object, and of others of which there can be many.
-const SINGLE_OBJECT_LIFETIME: Lifetime = Lifetime {
-    shortest: Duration::from_secs(45),
-    spread: Duration::from_secs(45),
-};
-/// Time after the requested lifetime until the server counts as hung.
-const GRACE: Duration = Duration::from_secs(5);
-/// After a watch that was closed sooner than this, the next one is delayed.
+/// After a watch that ended sooner than this, the next one is delayed.
 const MIN_LIFETIME: Duration = Duration::from_secs(1);
-
-/// The range from which each watch draws its `timeoutSeconds`.
-struct Lifetime {
-    shortest: Duration,
-    spread: Duration,
-}
+/// How often an urgent watch compares versions without a cause: etcd can also be restored under a
+/// running API server.
+const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(120);
 
 /// What a [`Watch`] reports: objects, or the state of the watch itself.
 pub enum WatchEvent<'a> {
@@ -59,17 +43,21 @@ pub enum WatchEvent<'a> {
     Idle,
     /// A watch was closed normally: all changes up to this version were returned.
     Confirmed(String),
-    /// The list or watch failed. The next call waits and then lists again.
+    /// The list or watch failed. The next call waits and tries again. For a single object, that
+    /// starts with a page.
     Failed(ApiError),
 }
 
-/// Follows a collection without end, and lists it again after any failure.
+/// Follows a collection without end.
 pub struct Watch {
     list: List,
     step: Step,
     backoff: Retries,
-    /// Time of the next list after an error.
-    resume: Option<Instant>,
+    /// What precedes the next step after an error.
+    recovery: Option<Recovery>,
+    membership: Membership,
+    hangs: Receiver<()>,
+    version_checked: Instant,
 }
 
 enum Step {
@@ -78,28 +66,38 @@ enum Step {
     /// Open a watch from this version.
     Open(String),
     Read(OpenWatch),
-    /// The watch was closed normally at this version. Compare versions, but not before this time.
-    Confirm(String, Instant),
+    Renew(Renewal),
 }
 
-struct OpenWatch {
-    lines: Lines,
-    /// The version of the last event.
+/// A watch has ended, and the next one can continue it.
+struct Renewal {
     version: String,
-    opened: Instant,
-    /// When the server counts as hung.
-    deadline: Instant,
-    /// Changes were returned since the last [`WatchEvent::Idle`].
-    in_burst: bool,
+    not_before: Instant,
+    needs_version_check: bool,
+    /// The server closed the watch, so it had no further changes.
+    is_confirmed: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Recovery {
+    /// Repeat the rejected request at this time.
+    Resume(Instant),
+    /// Start or continue a list at this time.
+    List(Instant),
+    /// List when the server has the resource type.
+    AwaitType,
 }
 
 impl Watch {
     pub fn new(list: List) -> Self {
         Self {
-            list,
             step: Step::List,
             backoff: Retries::default(),
-            resume: None,
+            recovery: None,
+            membership: list.api.shared.watches.join(list.group),
+            hangs: list.api.shared.hangs.subscribe(),
+            version_checked: Instant::now(),
+            list,
         }
     }
 
@@ -107,70 +105,149 @@ impl Watch {
     pub fn restart(&mut self) {
         self.list.restart();
         self.step = Step::List;
-        self.resume = None;
+        self.recovery = None;
     }
 
-    /// Waits for the next event. Cancel-safe: no change is lost, but a list may start again.
+    /// Waits for the next event. Cancel-safe: no change is lost, but a request may be repeated.
     pub async fn next(&mut self) -> WatchEvent<'_> {
+        let is_single = self.list.collection.is_single;
         let event = match self.advance().await {
             Ok(Some(event)) => Ok(event),
             Ok(None) => read(&mut self.list, &mut self.step, &mut self.backoff).await,
             Err(error) => Err(error),
         };
+        let error = match event {
+            Ok(event) => return event,
+            Err(error) => error,
+        };
 
-        match event {
-            Ok(event) => event,
-            Err(error) => {
-                self.resume = Some(Instant::now() + self.backoff.delay_after(&error));
-                WatchEvent::Failed(error)
-            }
-        }
+        let due = Instant::now() + self.membership.stretch(self.backoff.delay_after(&error));
+        self.recovery = Some(match &error {
+            ApiError::Absent => Recovery::AwaitType,
+            error if error.is_rejection() && !is_single => Recovery::Resume(due),
+            _ => Recovery::List(due),
+        });
+        WatchEvent::Failed(error)
     }
 
-    /// Opens, awaits and confirms watches until there is something to report. Returns an event
+    /// Opens, awaits and renews watches until there is something to report. Returns an event
     /// about the watch itself, or `None` if the caller is to [`read`] a page or a line.
     async fn advance(&mut self) -> Result<Option<WatchEvent<'static>>, ApiError> {
-        if let Some(resume) = self.resume {
-            sleep_until(resume).await;
-            self.restart();
-        }
+        self.recover().await?;
 
         loop {
             match &mut self.step {
                 Step::List => return Ok(None),
                 Step::Open(version) => {
                     self.list.drop_page();
-                    self.step = Step::Read(OpenWatch::open(&self.list, version).await?);
+                    let lifetime = self.membership.next_lifetime();
+                    self.step = Step::Read(OpenWatch::open(&self.list, version, lifetime).await?);
+                    self.hangs.mark_unchanged();
                     return Ok(Some(WatchEvent::Opened));
                 }
-                Step::Read(watch) => match watch.wait().await? {
-                    Waited::Line => return Ok(None),
-                    Waited::Idle => return Ok(Some(WatchEvent::Idle)),
-                    Waited::Closed => {
-                        // A server that closes each watch at once must not cause a busy loop.
-                        let pause = if watch.opened.elapsed() < MIN_LIFETIME {
-                            self.backoff.delay_after(&ApiError::Ended)
-                        } else {
-                            self.backoff.reset();
-                            Duration::ZERO
-                        };
-                        let version = std::mem::take(&mut watch.version);
-                        self.step = Step::Confirm(version, Instant::now() + pause);
-                    }
-                },
-                Step::Confirm(version, after) => {
-                    sleep_until(*after).await;
-                    // A watch would stay silent after a restore of etcd, so that is ruled out
-                    // first.
-                    if !self.list.is_one_of_many {
+                Step::Read(_) => {
+                    // Before each request too, the caller applies what it has collected.
+                    let has_line = self.await_line().await?;
+                    return Ok((!has_line).then_some(WatchEvent::Idle));
+                }
+                Step::Renew(renewal) => {
+                    sleep_until(renewal.not_before).await;
+                    // A watch would stay silent after a restore of etcd.
+                    if renewal.needs_version_check {
                         self.list.check_version().await?;
+                        self.version_checked = Instant::now();
                     }
-                    let version = std::mem::take(version);
+
+                    let is_confirmed = renewal.is_confirmed;
+                    let version = std::mem::take(&mut renewal.version);
                     self.step = Step::Open(version.clone());
-                    return Ok(Some(WatchEvent::Confirmed(version)));
+                    if is_confirmed {
+                        return Ok(Some(WatchEvent::Confirmed(version)));
+                    }
                 }
             }
         }
+    }
+
+    /// Waits after an error, and sets the step that follows it.
+    async fn recover(&mut self) -> Result<(), ApiError> {
+        match self.recovery {
+            None => {}
+            Some(Recovery::Resume(due)) => {
+                // The server can also reject a watch in a line of its response.
+                if let Step::Read(watch) = &self.step {
+                    self.step = Step::Open(watch.version.clone());
+                }
+                sleep_until(due).await;
+            }
+            Some(Recovery::List(due)) => {
+                self.step = Step::List;
+                sleep_until(due).await;
+            }
+            Some(Recovery::AwaitType) => {
+                let List {
+                    api, collection, ..
+                } = &mut self.list;
+                collection.api_version = api
+                    .wait_for_type(collection.versions, collection.plural)
+                    .await?;
+            }
+        }
+        self.recovery = None;
+        Ok(())
+    }
+
+    /// Returns whether the open watch has a line. If it has ended, this sets the next step.
+    async fn await_line(&mut self) -> Result<bool, ApiError> {
+        let Step::Read(watch) = &mut self.step else {
+            return Ok(false);
+        };
+        let waited = tokio::select! {
+            biased;
+            Ok(()) = self.list.rewinds.changed() => {
+                // The first page is to report it.
+                self.list.rewinds.mark_changed();
+                self.restart();
+                return Ok(false);
+            }
+            waited = watch.wait() => waited,
+            Ok(()) = self.hangs.changed() => Ok(Waited::Silent),
+        };
+
+        let has_lasted = watch.opened.elapsed() >= MIN_LIFETIME;
+        let is_confirmed = match waited {
+            Ok(Waited::Line) => return Ok(true),
+            Ok(Waited::Idle) => return Ok(false),
+            Ok(Waited::Closed) => true,
+            Ok(Waited::Silent) => false,
+            // Load balancers cut connections that are idle. In an outage, the next request fails.
+            Err(ApiError::Unreachable(_)) if has_lasted => false,
+            Err(ApiError::Timeout) => {
+                self.list.api.shared.hangs.send_replace(());
+                return Err(ApiError::Timeout);
+            }
+            Err(error) => return Err(error),
+        };
+
+        // A server that closes each watch at once must not cause a busy loop.
+        let pause = if has_lasted {
+            self.backoff.reset();
+            Duration::ZERO
+        } else {
+            self.backoff.delay_after(&ApiError::Ended)
+        };
+
+        let group = self.list.group;
+        let is_check_due =
+            group == WatchGroup::Urgent && self.version_checked.elapsed() >= VERSION_CHECK_INTERVAL;
+        let is_irregular = !is_confirmed || watch.is_end_early();
+        self.step = Step::Renew(Renewal {
+            version: std::mem::take(&mut watch.version),
+            not_before: Instant::now() + pause,
+            needs_version_check: is_check_due || (is_irregular && !group.is_numerous()),
+            is_confirmed,
+        });
+        Ok(false)
     }
 }
 
@@ -188,178 +265,6 @@ async fn read<'a>(
                 *step = Step::Open(version.clone());
             }
             Ok(WatchEvent::Page(page))
-        }
-    }
-}
-
-enum Waited {
-    Line,
-    Idle,
-    Closed,
-}
-
-impl OpenWatch {
-    /// Requests the changes after `version`. The server is to close the watch after a random time,
-    /// and counts as hung if it does not.
-    async fn open(list: &List, version: &str) -> Result<Self, ApiError> {
-        let opened = Instant::now();
-        // There can be many watches of single objects, and each end costs two requests.
-        let Lifetime { shortest, spread } = if list.collection.is_single || list.is_one_of_many {
-            SINGLE_OBJECT_LIFETIME
-        } else {
-            LIFETIME
-        };
-        let lifetime = shortest + spread.mul_f64(fastrand::f64());
-
-        let path = list.collection.path(&[
-            ("watch", "1"),
-            ("allowWatchBookmarks", "true"),
-            ("timeoutSeconds", &lifetime.as_secs().to_string()),
-            ("resourceVersion", version),
-        ]);
-        let lines = list.api.watch(&path).await?;
-
-        let deadline = opened + lifetime + GRACE;
-        Ok(Self {
-            lines,
-            version: version.to_owned(),
-            opened,
-            deadline,
-            in_burst: false,
-        })
-    }
-
-    /// Waits for a complete line. After a burst of lines, it reports `Idle` once before it waits.
-    async fn wait(&mut self) -> Result<Waited, ApiError> {
-        while !self.lines.has_line() {
-            let filled = if self.in_burst {
-                // Only data that has already arrived is read. If the response has ended, the next
-                // call sees that again.
-                self.lines.fill().now_or_never().unwrap_or(Ok(false))?
-            } else {
-                timeout_at(self.deadline, self.lines.fill())
-                    .await
-                    .map_err(|_| ApiError::Timeout)??
-            };
-
-            if !filled {
-                let was_in_burst = std::mem::take(&mut self.in_burst);
-                return Ok(if was_in_burst {
-                    Waited::Idle
-                } else {
-                    Waited::Closed
-                });
-            }
-        }
-
-        self.in_burst = true;
-        Ok(Waited::Line)
-    }
-
-    /// Turns the buffered line into an event. A line without a change results in `Idle`.
-    fn next_change(
-        &mut self,
-        list: &mut List,
-        backoff: &mut Retries,
-    ) -> Result<WatchEvent<'_>, ApiError> {
-        let line = self.lines.next_line().unwrap_or_default();
-        let Some(Line { kind, object }) = Line::parse(line)? else {
-            return Ok(WatchEvent::Idle);
-        };
-        backoff.reset();
-
-        // Bookmarks also advance the version from which the next watch starts.
-        let version = version_of(&object);
-        if !version.is_empty() {
-            version.clone_into(&mut self.version);
-            list.record_version(version);
-        }
-
-        Ok(match (kind, ApiObject::new(object)) {
-            (LineKind::Added | LineKind::Modified, Some(object)) => WatchEvent::Applied(object),
-            (LineKind::Deleted, Some(object)) => WatchEvent::Deleted(object),
-            _ => WatchEvent::Idle,
-        })
-    }
-}
-
-#[derive(Deserialize)]
-struct Line<'a> {
-    #[serde(rename = "type")]
-    kind: LineKind,
-    #[serde(borrow)]
-    object: Element<'a>,
-}
-
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-enum LineKind {
-    Added,
-    Modified,
-    Deleted,
-    Bookmark,
-    Error,
-    #[serde(other)]
-    Unknown,
-}
-
-impl<'a> Line<'a> {
-    /// `None` for lines without a change.
-    ///
-    /// # Errors
-    /// The line is invalid, or reports why the watch ends.
-    fn parse(text: &'a [u8]) -> Result<Option<Self>, ApiError> {
-        if text.is_empty() {
-            return Ok(None);
-        }
-        let line: Self = serde_json::from_slice(text).map_err(|_| ApiError::Unreadable)?;
-        match line.kind {
-            LineKind::Error => Err(refusal(&line.object)),
-            LineKind::Unknown => Ok(None),
-            _ => Ok(Some(line)),
-        }
-    }
-}
-
-/// Converts the `Status` object of an `ERROR` event.
-fn refusal(status: &Element<'_>) -> ApiError {
-    let code = match status.get("code") {
-        Some(Element::Integer(code)) => u16::try_from(*code).unwrap_or_default(),
-        _ => 0,
-    };
-    let message = status.get_str("message").unwrap_or_default().to_owned();
-    match code {
-        410 => ApiError::Expired,
-        code => ApiError::Refused {
-            code,
-            message,
-            retry_after: None,
-        },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #[test]
-        fn arbitrary_lines_do_not_panic(
-            text in ".{0,100}",
-            kind in "ADDED|MODIFIED|DELETED|ERROR|BOOKMARK|[A-Z]{0,8}",
-            object in r#"\{\}|null|7|"a"|\{"(metadata|code|message)":(\{\}|\[\]|-?[1-9][0-9]{0,19}|null|"b")\}"#,
-        ) {
-            let _ = Line::parse(text.as_bytes());
-            let line = format!(r#"{{"type":"{kind}","object":{object}}}"#);
-            match Line::parse(line.as_bytes()) {
-                Ok(Some(line)) => prop_assert!(version_of(&line.object).is_empty()),
-                Ok(None) => prop_assert!(!["ADDED", "MODIFIED", "DELETED", "BOOKMARK"].contains(&&*kind)),
-                Err(error) => {
-                    prop_assert!(matches!(error, ApiError::Refused { .. } | ApiError::Expired), "{error}");
-                }
-            }
         }
     }
 }

@@ -24,6 +24,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod watch;
+mod watch_limits;
 mod zone;
 
 use std::collections::BTreeSet;
@@ -47,6 +48,7 @@ pub use config_map::{cached_config_map, read_config_map};
 pub use references::required_config_maps;
 use target::WatchTarget;
 use watch::TargetWatch;
+pub use watch_limits::max_named_watches;
 pub use zone::{ZoneError, read_zone};
 
 /// The API resource of a kind.
@@ -191,6 +193,8 @@ pub struct Kubernetes {
     pub settings: Receiver<Arc<Settings>>,
     /// With `secret-access: granted`, these are read even if no object refers to them.
     pub held_secrets: Receiver<HeldSecrets>,
+    /// See [`max_named_watches`].
+    pub max_named_watches: usize,
 }
 
 impl Kubernetes {
@@ -235,9 +239,16 @@ impl Kubernetes {
             cache_handle.clone(),
         ));
 
+        let named = named::follow(
+            &self.api,
+            &aggregator,
+            self.settings,
+            cache_handle.as_ref(),
+            self.max_named_watches,
+        );
         tokio::select! {
             () = aggregator.closed() => {}
-            () = named::follow(&self.api, &aggregator, self.settings, cache_handle.as_ref()) => {}
+            () = named => {}
         }
     }
 }

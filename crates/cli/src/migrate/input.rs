@@ -133,6 +133,7 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
     tokio::task::spawn_local(
         Kubernetes {
             api,
+            max_named_watches: portcullis_sources::kubernetes::max_named_watches(),
             cache_options: None,
             held_secrets: watch::channel(Arc::default()).1,
             settings,

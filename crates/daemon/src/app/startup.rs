@@ -274,11 +274,7 @@ impl Control {
         let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
         self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
 
-        let outbox = Outbox::start(
-            api.client().clone(),
-            self.settings.clone(),
-            &self.inputs.pod,
-        );
+        let outbox = Outbox::start(&api, self.settings.clone(), &self.inputs.pod);
         self.cluster = Some(Cluster {
             api: api.clone(),
             outbox,
@@ -293,6 +289,7 @@ impl Control {
         let cache = state_dir::object_cache(&self.settings);
         let source = Kubernetes {
             api,
+            max_named_watches: portcullis_sources::kubernetes::max_named_watches(),
             cache_options: cache.map(|folder| CacheOptions { folder, restore }),
             settings: self.inputs.followers.settings.subscribe(),
             held_secrets: fallbacks.held_secrets.subscribe(),

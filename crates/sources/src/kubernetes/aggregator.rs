@@ -34,8 +34,6 @@ pub(super) struct Aggregator {
     /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have
     /// been listed.
     namespaces: watch::Sender<Option<BTreeSet<Arc<str>>>>,
-    /// Changes when a watch finds that etcd was restored from a backup.
-    pub rewinds: watch::Sender<()>,
 
     /// What holds back the initial sync after all kinds were listed.
     sync_hold: watch::Sender<Option<WatchId>>,
@@ -75,7 +73,6 @@ impl Aggregator {
             references: References::new(settings).into(),
             referenced: Notify::new(),
             namespaces: watch::channel(None).0,
-            rewinds: watch::channel(()).0,
             sync_hold: watch::channel(None).0,
             secret_users_changed: Notify::new(),
             granted_secrets: RefCell::default(),

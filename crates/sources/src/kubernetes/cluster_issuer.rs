@@ -24,6 +24,8 @@ use crate::WatchState;
 pub(super) const PARTITION: &str = "cluster-issuer";
 /// There is no watch. A new key is published before it signs.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The issuer rarely changes without the keys, and is read in one of so many rounds.
+const ROUNDS_PER_ISSUER: u64 = 12;
 const RETRY: Duration = Duration::from_secs(2);
 /// Longest delay of the initial sync.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,8 +58,10 @@ pub(super) async fn follow(
     let name = ObjectName::new("", "keys");
     let mut known = None;
     let mut failure = None;
-    loop {
-        let fetched = timeout(TIMEOUT, fetch(&api))
+    for round in 0_u64.. {
+        let is_issuer_due = failure.is_some() || round.is_multiple_of(ROUNDS_PER_ISSUER);
+        let recent = if is_issuer_due { None } else { known.as_ref() };
+        let fetched = timeout(TIMEOUT, fetch(&api, recent))
             .await
             .unwrap_or_else(|_| Err("no response".into()));
         let pause = if fetched.is_ok() { INTERVAL } else { RETRY };
@@ -108,20 +112,26 @@ fn watch_state(last_error: Option<String>) -> WatchState {
     }
 }
 
-async fn fetch(api: &Api) -> Result<Published, String> {
+/// Reads the keys, and the issuer unless these are the `known` keys.
+async fn fetch(api: &Api, known: Option<&Published>) -> Result<Published, String> {
+    let keys = api.get(KEY_SET).await.map_err(|error| error.to_string())?;
+    let keys = KeySet::from_json(&keys)
+        .map_err(|error| error.to_string())?
+        .to_json();
+    if let Some(known) = known
+        && known.keys == keys
+    {
+        let issuer = known.issuer.clone();
+        return Ok(Published { issuer, keys });
+    }
+
     let document = api
         .get("/.well-known/openid-configuration")
         .await
         .map_err(|error| error.to_string())?;
     let Published { issuer, .. } =
         serde_json::from_slice(&document).or(Err("it names no issuer"))?;
-    let keys = api.get(KEY_SET).await.map_err(|error| error.to_string())?;
-    Ok(Published {
-        issuer,
-        keys: KeySet::from_json(&keys)
-            .map_err(|error| error.to_string())?
-            .to_json(),
-    })
+    Ok(Published { issuer, keys })
 }
 
 async fn save(cache: &TargetCache, name: &ObjectName, published: &Published) {

@@ -193,7 +193,6 @@ impl Feed {
             self.listing = Listing::default();
         }
         if page.is_rewound {
-            self.aggregator.rewinds.send_replace(());
             self.forget_versions();
         }
 

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::aggregator::Aggregator;
 use super::cache_handle::CacheHandle;
 use super::poller::Poller;
-use super::references::{MAX_WATCHED, NamedObject, named_by, required_config_maps};
+use super::references::{NamedObject, named_by, required_config_maps};
 use super::target::{WatchTarget, named_partition};
 use super::watch::TargetWatch;
 use super::{Requirement, Resource};
@@ -36,6 +36,7 @@ pub(super) async fn follow(
     aggregator: &Rc<Aggregator>,
     mut settings: Receiver<Arc<Settings>>,
     cache_handle: Option<&CacheHandle>,
+    max_watches: usize,
 ) {
     // This holds back the initial sync until the watches of the missing objects are registered.
     let sync_hold = aggregator.register();
@@ -44,6 +45,7 @@ pub(super) async fn follow(
         aggregator,
         cache_handle,
         required_config_maps: BTreeSet::new(),
+        max_watches,
         watches: HashMap::new(),
         poller: Poller::new(),
     };
@@ -110,6 +112,7 @@ struct Named<'a> {
     aggregator: &'a Rc<Aggregator>,
     cache_handle: Option<&'a CacheHandle>,
     required_config_maps: BTreeSet<NamedObject>,
+    max_watches: usize,
     /// One task for each watched object.
     watches: HashMap<NamedObject, JoinSet<()>>,
     poller: Poller,
@@ -120,7 +123,7 @@ impl Named<'_> {
     fn assign(&self, listed: bool) -> Assignment {
         let mut watched = self.aggregator.missing();
         watched.retain(|(kind, _)| listed || *kind != Kind::Secret);
-        let rest = watched.split_off(MAX_WATCHED.min(watched.len()));
+        let rest = watched.split_off(self.max_watches.min(watched.len()));
         let mut excess = in_turns(rest, |(_, name)| name.namespace.clone());
         let rest: BTreeSet<_> = excess.by_ref().take(MAX_POLLED).collect();
 
@@ -135,7 +138,8 @@ impl Named<'_> {
         if !rest.is_empty() && self.poller.is_empty() {
             tracing::warn!(
                 rest = rest.len(),
-                "too many referenced objects: {MAX_WATCHED} are watched, the others are polled"
+                "too many referenced objects: {} are watched, the others are polled",
+                self.max_watches
             );
         }
 

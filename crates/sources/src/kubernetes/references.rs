@@ -15,9 +15,6 @@ use portcullis_store::{Event, gateways};
 use super::follows_mesh;
 use super::secret_users::SecretUsers;
 
-/// Limit for watches of single objects, each of which needs a connection.
-pub(super) const MAX_WATCHED: usize = 256;
-
 /// An object that is read by its name.
 pub type NamedObject = (Kind, ObjectName);
 

@@ -137,6 +137,11 @@ impl WatchTarget {
         }
     }
 
+    /// Whether a site breaks if its changes are missed: pods move, and certificates are renewed.
+    pub fn is_urgent(&self) -> bool {
+        self.object.is_none() && matches!(self.resource.kind, Kind::EndpointSlice | Kind::Secret)
+    }
+
     /// Whether it shares its state and its partition with the other targets of grants.
     pub fn is_granted(&self) -> bool {
         self.partition == GRANTED_PARTITION

@@ -97,6 +97,8 @@ fn copy(event: &Event) -> Event {
     }
 }
 
+const MAX_WATCHES: usize = 256;
+
 /// Runs the source against a server that answers by `script`.
 fn run<F: Future<Output = ()>>(
     script: impl Fn(&str, usize) -> Option<Reply> + 'static,
@@ -150,6 +152,7 @@ fn follow_through(
     let settings = watch::channel(Arc::new(change(settings))).0;
     let source = Kubernetes {
         api: Api::new(config).unwrap(),
+        max_named_watches: MAX_WATCHES,
         cache_options,
         settings: settings.subscribe(),
         held_secrets: watch::channel(Arc::default()).1,
@@ -216,6 +219,7 @@ fn is_watch_of(path: &str, plural: &str) -> bool {
 
 #[test]
 fn a_failed_page_keeps_the_earlier_pages() {
+    // This token never works, so the list has to start again in the end.
     let script = |path: &str, count| match is_list_of(path, "services") {
         true if !path.contains("continue=") => Some(page(12, &[service("a", 10)], "next")),
         true if count == 0 => Some(Reply::json(500, json!({ "code": 500, "message": "lost" }))),

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use portcullis_base::clock::now;
-use portcullis_kube::{Api, ApiError, List, WatchEvent};
+use portcullis_kube::{Api, ApiError, List, WatchEvent, WatchGroup};
 
 use super::aggregator::Aggregator;
 use super::cache_handle::{CacheHandle, Losses, TargetCache};
@@ -30,6 +30,10 @@ impl TargetWatch {
         cache_handle: Option<&CacheHandle>,
     ) -> Self {
         let mut list = List::new(api, target.collection.clone());
+        if target.is_urgent() {
+            list = list.in_group(WatchGroup::Urgent);
+        }
+
         let cache_handle = cache_handle.map(|cache| cache.of(target.partition.clone()));
         if let Some(version) = cache_handle.as_ref().and_then(|cache| cache.restorable()) {
             list = list.with_first_list_timeout(FIRST_LIST_TIMEOUT);

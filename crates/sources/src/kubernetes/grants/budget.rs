@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{sleep, timeout};
 
+use crate::kubernetes::watch_limits::max_granted_watches;
+
 /// Lists that are in flight at one time.
 const MAX_REQUESTS: usize = 32;
-/// Each watch needs a connection. Further Secrets are polled.
-const MAX_WATCHES: usize = 8192;
-/// The workers leave one in this many descriptors to the control plane.
-const SHARE_OF_FILES: u64 = 8;
 
 /// The pause between any two repeated requests, unless one of them is overdue.
 const SPACING: Duration = Duration::from_millis(200);
@@ -29,11 +26,9 @@ pub(super) struct Budget {
 
 impl Budget {
     pub fn new() -> Self {
-        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let watches = usize::try_from(files / SHARE_OF_FILES).unwrap_or(usize::MAX);
         Self {
             requests: Semaphore::new(MAX_REQUESTS),
-            watches: Semaphore::new(watches.min(MAX_WATCHES)),
+            watches: Semaphore::new(max_granted_watches()),
             repetitions: Mutex::new(()),
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::clock::now;
-use portcullis_kube::{ApiError, ApiObject, List, Retries, Watch, WatchEvent};
+use portcullis_kube::{ApiError, ApiObject, List, Retries, Watch, WatchEvent, WatchGroup};
 use portcullis_store::objects::ObjectName;
 use tokio::sync::Semaphore;
 use tokio::sync::watch::Receiver;
@@ -50,7 +50,7 @@ impl Context {
 
     fn list_of(&self, scope: &GrantScope) -> List {
         let target = WatchTarget::granted(self.shared.secrets, scope);
-        List::new(self.shared.api.clone(), target.collection).one_of_many()
+        List::new(self.shared.api.clone(), target.collection).in_group(WatchGroup::Revocable)
     }
 }
 
@@ -90,7 +90,7 @@ impl Reader {
                 without_tls_type: HashMap::new(),
             },
             losses: shared.cache.as_ref().map(TargetCache::losses),
-            rewinds: shared.aggregator.rewinds.subscribe(),
+            rewinds: shared.api.rewinds(),
             denial: Denial {
                 patience,
                 since: None,

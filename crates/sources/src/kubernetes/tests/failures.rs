@@ -64,23 +64,19 @@ fn an_expired_page_restarts_the_list() {
 }
 
 #[test]
-fn retry_after_is_respected() {
+fn a_long_overload_is_reported() {
     let script = |path: &str, count| {
-        (is_list_of(path, "services") && count < 2).then(|| {
+        (is_list_of(path, "services") && count == 0).then(|| {
             let body = json!({ "kind": "Status", "code": 429, "message": "too many requests" });
-            Reply::json(429, body).with_header("retry-after: 1")
+            Reply::json(429, body).with_header("retry-after: 30")
         })
     };
     run(script, |mut seen, _| async move {
-        seen.until(|seen, _| seen.synced).await;
-        let busy = |state: &&(String, bool, Option<String>)| {
+        let is_busy = |state: &(String, bool, Option<String>)| {
             state.0 == "services" && state.2.as_deref() == Some("too many requests (HTTP 429)")
         };
-        assert!(
-            seen.states.iter().any(|state| busy(&state)),
-            "{:?}",
-            seen.states
-        );
+        seen.until(|seen, _| seen.states.iter().any(is_busy)).await;
+        assert!(!seen.synced);
     });
 }
 

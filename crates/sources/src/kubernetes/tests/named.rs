@@ -100,7 +100,7 @@ fn secrets_beyond_the_watch_limit_are_polled() {
                 .count()
         };
         assert_eq!(count(&seen), 270);
-        assert_eq!(late.len(), 270 - 256, "polled Secrets are reported");
+        assert_eq!(late.len(), 270 - MAX_WATCHES, "polled Secrets are reported");
         gone.set(true);
         seen.until(|seen, _| count(seen) < 270).await;
     });
@@ -221,7 +221,7 @@ fn the_watch_of_all_tls_secrets_takes_precedence() {
 #[test]
 fn the_initial_sync_does_not_wait_for_all_missing_secrets_of_one_namespace() {
     let count = Cell::new(0);
-    let awaited = references::MAX_WATCHED + poller::AWAITED_MISSES;
+    let awaited = MAX_WATCHES + poller::AWAITED_MISSES;
     let script = move |path: &str, _| {
         if is_list_of(path, "secrets") {
             let name = requested_secret(path)?;

@@ -60,7 +60,7 @@ fn missing_policy_kinds_do_not_delay_the_start_and_can_be_added_later() {
             _ => discovery(path, &["networking.k8s.io/v1"]),
         }
     };
-    run_with(with_mesh, script, |mut seen, _| async move {
+    run_with(with_mesh, script, |mut seen, server| async move {
         seen.until(|seen, _| seen.synced).await;
         assert!(
             seen.absent.contains("peerauthentications"),
@@ -73,6 +73,13 @@ fn missing_policy_kinds_do_not_delay_the_start_and_can_be_added_later() {
             "it is no error: {:?}",
             seen.states
         );
+
+        server.set_script(move |path, count| {
+            discovery(path, &["security.istio.io/v1"]).or_else(|| script(path, count))
+        });
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(20)).await;
+        tokio::time::resume();
         seen.until(|seen, _| seen.store.peer_authentications().active().count() == 1)
             .await;
         seen.until(|seen, _| !seen.absent.contains("peerauthentications"))
