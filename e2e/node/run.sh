@@ -7,6 +7,8 @@
 # The pods run the image of the Containerfile, around the last `cargo build`. $IMAGE selects another image that podman
 # has, and $HELM another Helm. The node has its own namespaces and keeps its files in memory, so its pods, mounts and
 # firewall rules end with its process 1. This script removes its cgroups.
+#
+# $SUITE_FOLDER selects another folder with an init.sh and tests.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 target=$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}")
@@ -31,7 +33,7 @@ clean_up() {
     remaining=()
     for cgroup in "${cgroups[@]}"; do [ ! -d "$cgroup" ] || remaining+=("$cgroup"); done
     [ "${#remaining[@]}" -gt 0 ] || return 0
-    # runc freezes a container while it updates it, and a frozen process cannot exit.
+    # A frozen process cannot exit. runc freezes a container while it updates it, and a test can freeze a node.
     find "${remaining[@]}" -name freezer.state -exec sh -c 'echo THAWED >"$1"' - {} \; 2>/dev/null || true
     find "${remaining[@]}" -depth -type d -delete 2>/dev/null || sleep 0.1
   done
@@ -62,7 +64,7 @@ while IFS=: read -r _ name path; do
 done </proc/self/cgroup
 
 if [ "${1:-}" = --exec ]; then command=("${@:2}"); else command=("$python" -B -m unittest --verbose "$@"); fi
-cd "$here"
+cd "${SUITE_FOLDER:-$here}"
 # In the background, because bash runs no trap while it waits for a foreground command. The empty environment keeps the
 # caller's proxies and clusters from the tests.
 (

@@ -3,16 +3,8 @@
 from harness.cases import Case, report
 from harness.clients import NODE, event_stream, load, lossless_load, status_of, wait_for_shop
 from harness.commands import attempt, get, run
-from harness.release import Values, replacing
+from harness.release import HOST_NETWORK, replacing
 from harness.waiting import DEADLINE, eventually
-
-HOST_NETWORK: Values = {
-    "controller.kind": "DaemonSet",
-    "controller.hostNetwork": True,
-    "controller.containerPort.http": 80,
-    "controller.containerPort.https": 443,
-    "controller.service.enabled": False,
-}
 
 
 class HostPorts(Case):

@@ -1,9 +1,7 @@
 """Two replicas in operation: rotations, `kubectl portcullis`, and commands inside a pod."""
 
-import contextlib
 import json
 import re
-from collections.abc import Iterator
 from typing import Any, ClassVar
 
 from harness import shop
@@ -11,24 +9,13 @@ from harness.cases import Case, report
 from harness.certificates import HOST
 from harness.clients import BALANCER, lossless_load
 from harness.commands import attempt, get, run
-from harness.release import Pod, Release, replacing
+from harness.release import Release, cut_off, replacing
 from harness.waiting import DEADLINE, eventually
 
 # Neither the namespace of the Secret, nor the defaults of the manual.
 NAMESPACE = "edge"
 ADMIN_PORT = 10999
 WAIT = f"kubectl portcullis certs wait shop-tls --timeout {DEADLINE}"
-
-
-@contextlib.contextmanager
-def cut_off(pod: Pod) -> Iterator[None]:
-    """Drops the packets between the pod and the API server, so that neither gets a reset."""
-    rules = [f"INPUT -s {pod.address} -p tcp --dport 6443", f"OUTPUT -d {pod.address} -p tcp --sport 6443"]
-    with contextlib.ExitStack() as stack:
-        for rule in rules:
-            run(f"iptables --wait --insert {rule} -j DROP")
-            stack.callback(run, f"iptables --wait --delete {rule} -j DROP")
-        yield
 
 
 class Replicas(Case):
@@ -112,10 +99,8 @@ class Replicas(Case):
 
     def test_a_replica_that_is_cut_off_is_named(self) -> None:
         previous = self.rotate()
-        lease = f"kubectl -n {NAMESPACE} get lease portcullis-leader -o jsonpath={{.spec.holderIdentity}}"
-        eventually("a leader", lambda: attempt(lease).stdout)
-        holder = run(lease)
-        [follower] = [pod for pod in self.release.pods() if pod.name not in holder]
+        leader = self.release.leader()
+        [follower] = [pod for pod in self.release.pods() if pod.name != leader.name]
 
         with cut_off(follower):
             serial = shop.rotate().serial

@@ -1,1 +1,1 @@
-"""Helpers for tests that run on the node of init.sh."""
+"""Helpers for tests that run in the cluster of e2e/node or e2e/multinode."""

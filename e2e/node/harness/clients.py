@@ -20,17 +20,26 @@ from .waiting import DEADLINE, eventually
 NODE = "10.99.0.1"
 BALANCER = "10.98.0.1"
 
-_OUTSIDE = "nsenter --net=/run/netns/client"
+OUTSIDE = "nsenter --net=/run/netns/client"
 _CLIENTS_OF_LOAD = 4
 
 
-def _curl(address: str) -> str:
-    return f"{_OUTSIDE} curl --silent --show-error --fail --cacert {ROOT} --connect-to ::{address}:443"
+def with_port(address: str, port: int) -> str:
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def _curl(address: str, port: int = 443) -> str:
+    return f"{OUTSIDE} curl --silent --show-error --fail --cacert {ROOT} --connect-to '::{with_port(address, port)}'"
 
 
 def wait_for_shop(address: str) -> None:
     request = f"{_curl(address)} --connect-timeout 2 {URL}"
     eventually(f"a response from {address}", lambda: attempt(request).stdout.startswith("shop-"))
+
+
+def status_of_shop(address: str, port: int = 443) -> int:
+    """It is 0 without a response."""
+    return int(attempt(f"{_curl(address, port)} --output /dev/null --write-out '%{{http_code}}' {URL}").stdout)
 
 
 def upload_in_chunks(address: str, size: int) -> str:
@@ -39,7 +48,7 @@ def upload_in_chunks(address: str, size: int) -> str:
 
 
 def status_of(url: str) -> int:
-    return int(run(f"{_OUTSIDE} curl --silent --show-error --output /dev/null --write-out '%{{http_code}}' {url}"))
+    return int(run(f"{OUTSIDE} curl --silent --show-error --output /dev/null --write-out '%{{http_code}}' {url}"))
 
 
 @contextlib.contextmanager
@@ -99,7 +108,8 @@ def _clock(seconds: float) -> str:
 def load(address: str) -> Iterator[Load]:
     """Every client gets responses before and after the block."""
     wait_for_shop(address)
-    with _background(f"{_OUTSIDE} env SSL_CERT_FILE={ROOT} shop load {address}:443 {URL}") as (process, log):
+    command = f"{OUTSIDE} env SSL_CERT_FILE={ROOT} shop load {with_port(address, 443)} {URL}"
+    with _background(command) as (process, log):
         running = Load(log)
         running.wait_for_successes()
         yield running

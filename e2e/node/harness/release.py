@@ -19,6 +19,14 @@ PRE_STOP = {"controller.preStopSleepSeconds": 5}
 
 Values = dict[str, Any]
 
+HOST_NETWORK: Values = {
+    "controller.kind": "DaemonSet",
+    "controller.hostNetwork": True,
+    "controller.containerPort.http": 80,
+    "controller.containerPort.https": 443,
+    "controller.service.enabled": False,
+}
+
 
 def flags(values: Values) -> str:
     return " ".join(f"--set-json '{name}={json.dumps(value)}'" for name, value in values.items())
@@ -27,6 +35,7 @@ def flags(values: Values) -> str:
 @dataclass(frozen=True)
 class Pod:
     name: str
+    node: str
     address: str
     is_ready: bool
     is_terminating: bool
@@ -37,6 +46,7 @@ def pods(arguments: str) -> list[Pod]:
     return [
         Pod(
             name=it["metadata"]["name"],
+            node=it["spec"].get("nodeName", ""),
             address=it["status"].get("podIP", ""),
             is_ready=any(c["type"] == "Ready" and c["status"] == "True" for c in it["status"].get("conditions", [])),
             is_terminating="deletionTimestamp" in it["metadata"],
@@ -58,6 +68,17 @@ def replacing(arguments: str) -> Iterator[None]:
         return len(now) == len(old) and all(pod.is_ready and pod.name not in old for pod in now)
 
     eventually(f"the replacement of {sorted(old)}", is_replaced)
+
+
+@contextlib.contextmanager
+def cut_off(pod: Pod) -> Iterator[None]:
+    """Drops the packets between the pod and the API server, so that neither gets a reset."""
+    rules = [f"INPUT -s {pod.address} -p tcp --dport 6443", f"OUTPUT -d {pod.address} -p tcp --sport 6443"]
+    with contextlib.ExitStack() as stack:
+        for rule in rules:
+            run(f"iptables --wait --insert {rule} -j DROP")
+            stack.callback(run, f"iptables --wait --delete {rule} -j DROP")
+        yield
 
 
 class Release:
@@ -96,6 +117,16 @@ class Release:
     def wait_until_ready(self, count: int) -> None:
         """Helm does not wait for as many pods as the strategy allows to be unavailable."""
         eventually(f"{count} ready pods", lambda: [pod.is_ready for pod in self.pods()] == [True] * count)
+
+    def leader(self) -> Pod:
+        """Waits until one of the pods holds the Lease."""
+        lease = f"kubectl -n {self.namespace} get lease portcullis-leader -o jsonpath={{.spec.holderIdentity}}"
+
+        def holder() -> Pod | None:
+            identity = attempt(lease).stdout
+            return next((pod for pod in self.pods() if pod.name in identity), None)
+
+        return eventually("a leader", holder)
 
     def serials(self) -> list[int]:
         return [presented_serial(pod.address, 8443) for pod in self.pods()]

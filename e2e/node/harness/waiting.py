@@ -3,13 +3,18 @@
 import os
 import time
 from collections.abc import Callable
+from typing import TypeVar
 
 DEADLINE = int(os.environ["DEADLINE"])
 
+T = TypeVar("T")
 
-def eventually(what: str, condition: Callable[[], object]) -> None:
+
+def eventually(what: str, condition: Callable[[], T | None]) -> T:
+    """Returns the first result that is true."""
     end = time.monotonic() + DEADLINE
-    while not condition():
+    while not (result := condition()):
         if time.monotonic() > end:
             raise AssertionError(f"waited {DEADLINE} s for {what}")
         time.sleep(0.3)
+    return result
