@@ -108,6 +108,11 @@ fn before_a_release() -> Menu {
             e2e::node().env("IMAGE", &image),
         )
         .choice(
+            "multinode",
+            "its image on three dual-stack nodes",
+            e2e::multinode().env("IMAGE", &image),
+        )
+        .choice(
             "package",
             "its package under systemd",
             e2e::package().env("PACKAGE", &package),

@@ -37,6 +37,11 @@ pub fn menu() -> Menu {
             built(node()),
         )
         .open_choice(
+            "multinode",
+            "the same on three dual-stack nodes, with failures and a drain",
+            built(multinode()),
+        )
+        .open_choice(
             "package",
             "the Debian package under systemd; $PACKAGE selects one",
             built(package()),
@@ -78,11 +83,18 @@ pub fn image() -> Plan {
 }
 
 pub fn node() -> Plan {
+    kubernetes().line("e2e/node/run.sh")
+}
+
+pub fn multinode() -> Plan {
+    kubernetes().line("e2e/multinode/run.sh")
+}
+
+fn kubernetes() -> Plan {
     Plan::requiring(&[
         ROOT, PODMAN, SETCAP, GO, IP, IPTABLES, CURL, OPENSSL, PYTHON,
     ])
     .tools(&[KUBERNETES_NODE, HELM])
-    .line("e2e/node/run.sh")
 }
 
 pub fn package() -> Plan {
