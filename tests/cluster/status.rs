@@ -106,7 +106,7 @@ fn pod_on_node(plane: &ControlPlane, namespace: &str, pod: &str, last: u8) {
         "apiVersion: v1\nkind: Node\nmetadata: {{ name: {node} }}\n"
     ));
     let status = format!(
-        r#"{{"status":{{"addresses":[{{"type":"InternalIP","address":"10.0.0.{last}"}},{{"type":"ExternalIP","address":"203.0.113.{last}"}}]}}}}"#
+        r#"{{"status":{{"addresses":[{{"type":"InternalIP","address":"10.0.0.{last}"}},{{"type":"InternalIP","address":"fd00::{last}"}},{{"type":"ExternalIP","address":"203.0.113.{last}"}}]}}}}"#
     );
     plane.patch_status("", "node", &node, &status);
     plane.apply(&format!(
@@ -114,8 +114,13 @@ fn pod_on_node(plane: &ControlPlane, namespace: &str, pod: &str, last: u8) {
          metadata: {{ namespace: {namespace}, name: {pod}, labels: {{ app: gateway, pod-template-hash: h{last} }} }}\n\
          spec: {{ nodeName: {node}, terminationGracePeriodSeconds: 0, containers: [{{ name: a, image: a }}] }}\n"
     ));
-    let running = r#"{"status":{"phase":"Running"}}"#;
-    plane.patch_status(namespace, "pod", pod, running);
+    set_ready(plane, namespace, pod, "True");
+}
+
+fn set_ready(plane: &ControlPlane, namespace: &str, pod: &str, ready: &str) {
+    let conditions = serde_json::json!([{"type": "Ready", "status": ready}]);
+    let patch = serde_json::json!({"status": {"phase": "Running", "conditions": conditions}});
+    plane.patch_status(namespace, "pod", pod, &patch.to_string());
 }
 
 #[test]
@@ -133,6 +138,18 @@ fn publishes_node_addresses_by_default() {
         &["--watch-namespace=nodes"],
     );
     expect_addresses(plane, "nodes", "web", "203.0.113.1 203.0.113.2");
+
+    set_ready(plane, "nodes", "gateway-2", "False");
+    expect_addresses(plane, "nodes", "web", "203.0.113.1");
+
+    // Without a ready pod, the last addresses stay.
+    set_ready(plane, "nodes", "gateway-1", "False");
+    plane.apply(&ingress("nodes", "new", "new.nodes.example.com", "tls"));
+    expect_addresses(plane, "nodes", "new", "203.0.113.1");
+
+    set_ready(plane, "nodes", "gateway-1", "True");
+    set_ready(plane, "nodes", "gateway-2", "True");
+    expect_addresses(plane, "nodes", "web", "203.0.113.1 203.0.113.2");
     plane.delete("nodes", "pod", "gateway-2");
     expect_addresses(plane, "nodes", "web", "203.0.113.1");
     gateway.end();
@@ -141,7 +158,7 @@ fn publishes_node_addresses_by_default() {
         "--report-node-internal-ip-address",
     ];
     let _gateway = Gateway::start_in_pod(&plane.kubeconfig(), "nodes", "gateway-1", &flags);
-    expect_addresses(plane, "nodes", "web", "10.0.0.1");
+    expect_addresses(plane, "nodes", "web", "10.0.0.1 fd00::1");
 }
 
 #[test]

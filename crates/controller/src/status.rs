@@ -16,8 +16,10 @@ mod events;
 mod gateways;
 mod helm;
 mod ingresses;
+mod nodes;
 mod policies;
 mod records;
+mod refresh;
 mod replicas;
 mod rights;
 mod rotations;
@@ -40,11 +42,12 @@ use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, Reason};
 use portcullis_base::pod::PodIdentity;
 use portcullis_compile::mesh::policies::Policies;
 use portcullis_compile::routing::gateways::assessments::Assessments;
-use portcullis_kube::ObjectStatus;
 use portcullis_kube::lease::Election;
+use portcullis_kube::{Api, ObjectStatus};
 use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Event, Store};
+use refresh::Watches;
 use replicas::Replicas;
 use rights::general_warning;
 use rotations::PendingRotations;
@@ -81,7 +84,8 @@ pub struct Outbox {
 
 impl Outbox {
     /// Starts the election and the writers, on the control runtime.
-    pub fn start(client: Client, settings: Arc<Settings>, pod: &PodIdentity) -> Self {
+    pub fn start(api: &Api, settings: Arc<Settings>, pod: &PodIdentity) -> Self {
+        let client = api.client().clone();
         let namespace = pod
             .namespace()
             .unwrap_or(client.default_namespace())
@@ -104,6 +108,7 @@ impl Outbox {
         let (rotations, rotated) = mpsc::unbounded_channel();
         let writer = Writer {
             client: client.clone(),
+            watches: Watches::new(api.clone()),
             addresses: Addresses::new(replicas.clone()),
             events: events::EventWriter::new(
                 pod.instance().to_owned(),
@@ -226,7 +231,7 @@ impl Outbox {
         let wanted = self.wanted.borrow().clone();
         let settings = &wanted.settings;
         if is_shutdown && settings.update_status && settings.update_status_on_shutdown && leads {
-            clear_if_last(&self.client, &self.replicas, &wanted).await;
+            clear_if_last(&self.client, self.replicas, &wanted).await;
         }
 
         self.stop.send_replace(true);
@@ -235,7 +240,7 @@ impl Outbox {
 }
 
 /// Removes the addresses from the served Ingresses, if it is certain that no other replica runs.
-async fn clear_if_last(client: &Client, replicas: &Replicas, wanted: &DesiredStatus) {
+async fn clear_if_last(client: &Client, mut replicas: Replicas, wanted: &DesiredStatus) {
     match timeout(CLEAR, replicas.others(client)).await {
         Ok(Ok(0)) => {
             let nothing = LoadBalancer::default();

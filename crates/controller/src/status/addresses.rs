@@ -1,6 +1,6 @@
 //! Public addresses of the gateway, for the status of Ingresses: from the setting
 //! `publish-status-address`, otherwise from the Service in `publish-service`, otherwise from the
-//! nodes of its pods.
+//! nodes of its ready pods.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,15 +9,20 @@ use k8s_openapi::api::core::v1::Service;
 use kube::api::Api;
 use kube::{Client, Error};
 use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_kube::Collection;
 use portcullis_settings::Settings;
 use portcullis_store::objects::ObjectName;
 use tokio::time::Instant;
 
+use super::nodes::Nodes;
+use super::refresh::{Refresh, Watches};
 use super::replicas::Replicas;
 use super::rights::general_warning;
 
-/// Interval of reading the Service or the nodes, which rarely change.
-const REREAD: Duration = Duration::from_secs(10);
+/// Interval of reading the Service or the pods while their watch reports no change.
+const RESYNC: Duration = Duration::from_secs(30);
+/// Delay after an error that is probably temporary.
+const RETRY: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Address {
@@ -27,13 +32,15 @@ pub(super) enum Address {
 
 pub(super) struct Addresses {
     replicas: Replicas,
+    nodes: Nodes,
+    refresh: Option<Refresh>,
     last: Option<Lookup>,
 }
 
 /// The result of reading the addresses from the API server.
 struct Lookup {
     origin: Origin,
-    at: Instant,
+    retry_at: Option<Instant>,
     addresses: Vec<Address>,
     /// The response of the API server, if it refused the request.
     refusal: Option<String>,
@@ -49,13 +56,25 @@ impl Addresses {
     pub fn new(replicas: Replicas) -> Self {
         Self {
             replicas,
+            nodes: Nodes::default(),
+            refresh: None,
             last: None,
         }
     }
 
+    /// Closes the watch, and drops the addresses, which would become outdated without it.
+    pub fn reset(&mut self) {
+        *self = Self::new(self.replicas.clone());
+    }
+
     /// Returns the addresses to publish, sorted and without duplicates. Those from the API server
     /// are cached. The list is empty if nothing is published or the addresses are unknown.
-    pub async fn current(&mut self, client: &Client, settings: &Settings) -> Vec<Address> {
+    pub async fn current(
+        &mut self,
+        client: &Client,
+        watches: &Watches,
+        settings: &Settings,
+    ) -> Vec<Address> {
         if !settings.update_status {
             return Vec::new();
         }
@@ -69,40 +88,69 @@ impl Addresses {
                 internal: settings.report_node_internal_ip_address,
             },
         };
-        self.last.take_if(|last| last.origin != origin);
+        if self.last.as_ref().is_some_and(|last| last.origin != origin) {
+            self.reset();
+        }
+        let is_due = self
+            .refresh
+            .as_mut()
+            .is_some_and(|refresh| refresh.take_due(RESYNC));
         if let Some(last) = &self.last
-            && last.at.elapsed() < REREAD
+            && !is_due
+            && last.retry_at.is_none_or(|at| Instant::now() < at)
         {
             return last.addresses.clone();
         }
 
-        // After an error, the last addresses stay in use until they can be read again.
-        let before = self.last.take();
-        let mut refusal = None;
-        let addresses = match self.read(client, &origin).await {
-            Ok(addresses) => addresses,
-            Err(error) => {
-                tracing::warn!(from = ?origin, %error, "cannot read the addresses to publish");
-                if let Error::Api(status) = error {
-                    refusal = Some(status.message);
-                }
-                before.map(|last| last.addresses).unwrap_or_default()
-            }
-        };
-        self.last = Some(Lookup {
+        let replicas = self.replicas.clone();
+        let lookup = self.look_up(client, origin).await;
+        // The lookup can find another selector for the pods.
+        if self.refresh.is_none() || replicas != self.replicas {
+            let collection = match &lookup.origin {
+                Origin::Service(name) => Some(Collection::new(&["v1"], "services").single(name)),
+                Origin::Nodes { .. } => self.replicas.collection(),
+            };
+            self.refresh = collection.map(|collection| watches.start(collection));
+        }
+        self.last.insert(lookup).addresses.clone()
+    }
+
+    /// Reads the addresses. After an error, the last ones stay in use.
+    async fn look_up(&mut self, client: &Client, origin: Origin) -> Lookup {
+        let mut lookup = Lookup {
             origin,
-            at: Instant::now(),
-            addresses: addresses.clone(),
-            refusal,
-        });
-        addresses
+            retry_at: None,
+            addresses: self
+                .last
+                .take()
+                .map(|last| last.addresses)
+                .unwrap_or_default(),
+            refusal: None,
+        };
+
+        match self.read(client, &lookup.origin).await {
+            // No pod is ready. Without addresses external-dns would delete the records, and
+            // resolvers would cache their absence beyond the outage.
+            Ok(found) if found.is_empty() && matches!(lookup.origin, Origin::Nodes { .. }) => {}
+            Ok(found) => lookup.addresses = found,
+            Err(error) => {
+                tracing::warn!(from = ?lookup.origin, %error, "cannot read the addresses to publish");
+                match error {
+                    Error::Api(status) if matches!(status.code, 401 | 403 | 404) => {
+                        lookup.refusal = Some(status.message);
+                    }
+                    _ => lookup.retry_at = Some(Instant::now() + RETRY),
+                }
+            }
+        }
+        lookup
     }
 
     /// Why no address is published, if one should be.
     pub fn diagnostic(&self, settings: &Settings) -> Option<Diagnostic> {
         let is_read = settings.update_status && settings.publish_status_address.is_none();
         let last = self.last.as_ref()?;
-        if !is_read || !last.addresses.is_empty() {
+        if !is_read || !last.addresses.is_empty() || last.retry_at.is_some() {
             return None;
         }
 
@@ -127,16 +175,17 @@ impl Addresses {
         ))
     }
 
-    async fn read(&self, client: &Client, origin: &Origin) -> Result<Vec<Address>, Error> {
+    async fn read(&mut self, client: &Client, origin: &Origin) -> Result<Vec<Address>, Error> {
         match origin {
             Origin::Service(name) => {
                 let services: Api<Service> = Api::namespaced(client.clone(), &name.namespace);
                 Ok(addresses_of(&services.get(&name.name).await?))
             }
             Origin::Nodes { internal } => {
-                let found = self.replicas.node_addresses(client, *internal).await?;
+                let pods = self.replicas.pods(client).await?;
+                let found = self.nodes.addresses(client, &pods, *internal).await?;
                 Ok(in_order(
-                    found.iter().map(|address| parse(address)).collect(),
+                    found.iter().map(|ip| Address::Ip(ip.to_string())).collect(),
                 ))
             }
         }
@@ -167,7 +216,26 @@ fn in_order(mut addresses: Vec<Address>) -> Vec<Address> {
     addresses
 }
 
-/// Returns the external addresses of a Service, or its cluster IP if it has none.
+/// Shortens the list to `limit`. The more numerous family loses addresses first, so that both stay.
+pub(super) fn truncate(addresses: &mut Vec<Address>, limit: usize) {
+    let is_ipv6 = |address: &Address| matches!(address, Address::Ip(ip) if ip.contains(':'));
+    let ipv6 = addresses.iter().filter(|address| is_ipv6(address)).count();
+    let mut other_room = (addresses.len() - ipv6).min(limit - ipv6.min(limit / 2));
+    let mut ipv6_room = limit - other_room;
+
+    addresses.retain(|address| {
+        let room = if is_ipv6(address) {
+            &mut ipv6_room
+        } else {
+            &mut other_room
+        };
+        let fits = *room > 0;
+        *room = room.saturating_sub(1);
+        fits
+    });
+}
+
+/// Returns the external addresses of a Service, or its cluster IPs if it has none.
 pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
     let Some(spec) = &service.spec else {
         return Vec::new();
@@ -201,9 +269,13 @@ pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
     if addresses.is_empty() && kind != "LoadBalancer" {
         let cluster = spec
             .cluster_ip
-            .as_deref()
-            .filter(|ip| !ip.is_empty() && *ip != "None");
-        addresses.extend(cluster.map(parse));
+            .iter()
+            .chain(spec.cluster_ips.iter().flatten());
+        addresses.extend(
+            cluster
+                .filter(|ip| !ip.is_empty() && *ip != "None")
+                .map(|ip| parse(ip)),
+        );
     }
     in_order(addresses)
 }
@@ -218,6 +290,25 @@ mod tests {
         let service: Service = serde_json::from_value(service).unwrap();
         let text = |(Address::Ip(text) | Address::Hostname(text))| text;
         addresses_of(&service).into_iter().map(text).collect()
+    }
+
+    #[test]
+    fn a_dual_stack_service_publishes_both_cluster_ips() {
+        let spec = json!({"clusterIP": "fd00::9", "clusterIPs": ["fd00::9", "10.96.0.9"]});
+        assert_eq!(of(json!({"spec": spec})), ["10.96.0.9", "fd00::9"]);
+    }
+
+    #[test]
+    fn a_truncated_list_keeps_both_families() {
+        for (all, kept) in [
+            ("10.0.0.1,10.0.0.2,fd00::1,fd00::2", "10.0.0.1,fd00::1"),
+            ("10.0.0.1,10.0.0.2,10.0.0.3", "10.0.0.1,10.0.0.2"),
+            ("fd00::1,fd00::2", "fd00::1,fd00::2"),
+        ] {
+            let mut addresses = parse_list(all);
+            truncate(&mut addresses, 2);
+            assert_eq!(addresses, parse_list(kept));
+        }
     }
 
     #[test]

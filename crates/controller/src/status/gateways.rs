@@ -9,7 +9,7 @@ use portcullis_compile::routing::gateways::assessments::{
 use portcullis_store::routes::gateway::GROUP;
 use serde_json::{Value, json};
 
-use super::addresses::Address;
+use super::addresses::{Address, truncate};
 use super::conditions::{StatusConditions, items};
 use super::departures::Addressed;
 use super::records::{Record, Status};
@@ -258,6 +258,8 @@ impl GatewayStatus {
                 .iter()
                 .map(|address| Address::Ip(address.to_string()))
                 .collect(),
+            // Like an Ingress, it keeps its addresses while none are known.
+            (None, None) if shared.is_empty() => record.status.addresses.clone(),
             (None, None) => shared.to_vec(),
             (None, Some(service)) => match services.addresses(service)? {
                 Ok(addresses) => addresses,
@@ -269,7 +271,7 @@ impl GatewayStatus {
                 }
             },
         };
-        addresses.truncate(MAX_ADDRESSES);
+        truncate(&mut addresses, MAX_ADDRESSES);
 
         Some(Cow::Owned(Self {
             conditions: StatusConditions::new(&conditions, generation),

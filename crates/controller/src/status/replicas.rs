@@ -1,20 +1,21 @@
 //! Pods of this gateway, found by the labels of the own pod.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Client, Error};
+use portcullis_kube::Collection;
 use portcullis_store::objects::ObjectName;
-use serde_json::Value;
 
 use super::api::objects;
-use super::conditions::items;
 
 /// Labels that differ between pods or versions of a workload.
-const OF_ONE_POD: [&str; 5] = [
+const OF_ONE_POD: [&str; 7] = [
+    "app.kubernetes.io/version",
     "apps.kubernetes.io/pod-index",
     "controller-revision-hash",
+    "helm.sh/chart",
     "pod-template-generation",
     "pod-template-hash",
     "statefulset.kubernetes.io/pod-name",
@@ -23,16 +24,23 @@ const OF_ONE_POD: [&str; 5] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Replicas {
     own: Option<ObjectName>,
+    /// The label selector of all replicas, once the own pod has been read.
+    selector: Option<String>,
 }
 
 impl Replicas {
     pub fn of(own: Option<ObjectName>) -> Self {
-        Self { own }
+        Self {
+            own,
+            selector: None,
+        }
     }
 
     /// Number of other pods that are not terminating.
-    pub async fn others(&self, client: &Client) -> Result<usize, Error> {
-        let Some(own) = &self.own else { return Ok(0) };
+    pub async fn others(&mut self, client: &Client) -> Result<usize, Error> {
+        let Some(own) = self.own.clone() else {
+            return Ok(0);
+        };
         let pods = self.pods(client).await?;
         let is_other = |pod: &&DynamicObject| {
             pod.metadata.name.as_deref() != Some(&*own.name)
@@ -41,47 +49,46 @@ impl Replicas {
         Ok(pods.iter().filter(is_other).count())
     }
 
-    /// Returns one address for each node with a pod.
-    pub async fn node_addresses(
-        &self,
-        client: &Client,
-        internal: bool,
-    ) -> Result<BTreeSet<String>, Error> {
-        let pods = self.pods(client).await?;
-        let names: BTreeSet<_> = pods
-            .iter()
-            .filter_map(|pod| pod.data["spec"]["nodeName"].as_str())
-            .collect();
-
-        let nodes = objects(client, &ApiResource::erase::<Node>(&()), "");
-        let mut addresses = BTreeSet::new();
-        for name in names {
-            addresses.extend(address_of(&nodes.get(name).await?.data, internal));
-        }
-        Ok(addresses)
+    /// The pods to watch, or `None` outside a cluster.
+    pub fn collection(&self) -> Option<Collection> {
+        let own = self.own.as_ref()?;
+        let pods = Collection::new(&["v1"], "pods");
+        Some(match &self.selector {
+            Some(selector) => pods.in_namespace(&own.namespace).with_labels(selector),
+            None => pods.single(own),
+        })
     }
 
     /// Returns the running pods, or none outside a cluster.
-    async fn pods(&self, client: &Client) -> Result<Vec<DynamicObject>, Error> {
+    pub async fn pods(&mut self, client: &Client) -> Result<Vec<DynamicObject>, Error> {
         let Some(own) = &self.own else {
             return Ok(Vec::new());
         };
-
         let pods = objects(client, &ApiResource::erase::<Pod>(&()), &own.namespace);
-        let by_name = ListParams::default().fields(&format!("metadata.name={}", own.name));
-        let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else {
-            return Ok(Vec::new());
-        };
 
-        // An empty selector would match all pods of the namespace.
-        let selector = selector(&pod.metadata.labels.clone().unwrap_or_default());
-        if selector.is_empty() {
-            return Ok(vec![pod]);
-        }
+        let labels = if let Some(known) = &self.selector {
+            known.clone()
+        } else {
+            let by_name = ListParams::default().fields(&format!("metadata.name={}", own.name));
+            let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else {
+                return Ok(Vec::new());
+            };
+            let labels = selector(&pod.metadata.labels.clone().unwrap_or_default());
+            // An empty selector would match all pods of the namespace.
+            if labels.is_empty() {
+                return Ok(vec![pod]);
+            }
+            labels
+        };
         let mut found = pods
-            .list(&ListParams::default().labels(&selector))
+            .list(&ListParams::default().labels(&labels))
             .await?
             .items;
+
+        // If the own pod is missing, its labels have changed and must be read again.
+        let is_own = |pod: &DynamicObject| pod.metadata.name.as_deref() == Some(&*own.name);
+        self.selector = found.iter().any(is_own).then_some(labels);
+
         found.retain(|pod| pod.data["status"]["phase"] == "Running");
         Ok(found)
     }
@@ -98,60 +105,17 @@ fn selector(labels: &BTreeMap<String, String>) -> String {
         .join(",")
 }
 
-/// Returns the external address. Returns the internal one if there is no other or `internal` is
-/// set.
-fn address_of(node: &Value, internal: bool) -> Option<String> {
-    let of = |kind: &str| {
-        let entries = items(&node["status"]["addresses"])
-            .iter()
-            .filter(|entry| entry["type"] == kind);
-        entries
-            .filter_map(|entry| entry["address"].as_str())
-            .find(|address| !address.is_empty())
-            .map(str::to_owned)
-    };
-
-    if !internal && let Some(external) = of("ExternalIP") {
-        return Some(external);
-    }
-    of("InternalIP")
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    fn address(addresses: Value, internal: bool) -> Option<String> {
-        address_of(&json!({"status": {"addresses": addresses}}), internal)
-    }
-
-    #[test]
-    fn prefers_the_external_address() {
-        let both = json!([
-            {"type": "Hostname", "address": "node-1"},
-            {"type": "InternalIP", "address": "10.0.0.1"},
-            {"type": "ExternalIP", "address": "203.0.113.1"},
-        ]);
-        assert_eq!(address(both.clone(), false).as_deref(), Some("203.0.113.1"));
-        assert_eq!(address(both, true).as_deref(), Some("10.0.0.1"));
-        let internal = json!([{"type": "InternalIP", "address": "10.0.0.1"}]);
-        assert_eq!(address(internal, false).as_deref(), Some("10.0.0.1"));
-        let external = json!([{"type": "ExternalIP", "address": "203.0.113.1"}]);
-        assert_eq!(
-            address(external, true),
-            None,
-            "the internal address was requested"
-        );
-        assert_eq!(address(json!([]), false), None);
-    }
 
     #[test]
     fn the_selector_contains_only_common_labels() {
         let labels = [
             ("app", "portcullis"),
             ("pod-template-hash", "5d4f"),
+            ("helm.sh/chart", "portcullis-1.0.0"),
+            ("app.kubernetes.io/version", "1.0.0"),
             ("tier", "edge"),
         ];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));

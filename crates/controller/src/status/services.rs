@@ -16,6 +16,7 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::{ObjectName, PortProtocol};
 use portcullis_compile::routing::gateways::assessments::Assessments;
 use portcullis_compile::routing::gateways::services::GatewayService;
+use portcullis_kube::Collection;
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
 use portcullis_store::gateways::SERVICE_LABEL;
@@ -24,12 +25,15 @@ use tokio::time::{Instant, timeout};
 use super::addresses::{Address, addresses_of};
 use super::api::{MANAGER, REQUEST};
 use super::records::WRITES_PER_PASS;
+use super::refresh::{Refresh, Watches};
 use super::rights::general_warning;
 
 /// Below node ports and the ephemeral ports of Linux.
 const TARGET_PORTS: Range<i32> = 20_000..30_000;
-/// Minimum interval of reading the Services while no Gateway changes.
-const REREAD: Duration = Duration::from_secs(5);
+/// Interval of reading the Services while neither they nor the Gateways change.
+const RESYNC: Duration = Duration::from_secs(120);
+/// Delay after a failed request.
+const RETRY: Duration = Duration::from_secs(5);
 /// Annotation with the namespace and name of the Gateway.
 const GATEWAY: &str = "portcullis.dev/gateway";
 
@@ -41,6 +45,8 @@ type Unassigned = (Reason, String);
 pub(super) struct Services {
     /// Input and time of the last reconciliation.
     last: Option<(Vec<GatewayService>, Instant)>,
+    /// The template, and the schedule for the Services of its namespace.
+    refresh: Option<(ObjectName, Refresh)>,
     states: BTreeMap<ObjectName, ServiceState>,
     error: Option<String>,
 }
@@ -60,6 +66,7 @@ impl Services {
     pub async fn reconcile(
         &mut self,
         client: &Client,
+        watches: &Watches,
         settings: &Settings,
         assessments: &Assessments,
     ) -> bool {
@@ -71,6 +78,7 @@ impl Services {
             Some(published) if is_used && !assessments.classes.is_empty() => published,
             _ => {
                 self.error = None;
+                self.stop_watching();
                 return false;
             }
         };
@@ -80,9 +88,11 @@ impl Services {
             .values()
             .filter_map(|gateway| gateway.service.clone())
             .collect();
+        let is_due = self.take_due(watches, published);
         if let Some((last, at)) = &self.last
             && *last == wanted
-            && at.elapsed() < REREAD
+            && !is_due
+            && (!self.has_failed() || at.elapsed() < RETRY)
         {
             return false;
         }
@@ -93,6 +103,27 @@ impl Services {
         self.error = written.err();
         self.last = (!has_more).then(|| (wanted, Instant::now()));
         has_more
+    }
+
+    pub fn stop_watching(&mut self) {
+        self.refresh = None;
+    }
+
+    /// Whether the Services must be read again. Starts their watch if necessary.
+    fn take_due(&mut self, watches: &Watches, published: &ObjectName) -> bool {
+        if let Some((template, refresh)) = &mut self.refresh
+            && template == published
+        {
+            return refresh.take_due(RESYNC);
+        }
+
+        let services = Collection::new(&["v1"], "services").in_namespace(&published.namespace);
+        self.refresh = Some((published.clone(), watches.start(services)));
+        true
+    }
+
+    fn has_failed(&self) -> bool {
+        self.error.is_some() || self.states.values().any(|state| state.error.is_some())
     }
 
     /// Makes the Services in the cluster match `wanted`, with the gateway's own Service,

@@ -23,6 +23,7 @@ use super::helm::Adoption;
 use super::ingresses::LoadBalancer;
 use super::policies::PolicyStatus;
 use super::records::{Record, StatusWriter};
+use super::refresh::Watches;
 use super::routes::RouteStatus;
 use super::schema::ClassSchema;
 use super::services::Services;
@@ -38,6 +39,7 @@ const RESYNC: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy)]
 struct Pass<'a> {
     client: &'a Client,
+    watches: &'a Watches,
     wanted: &'a DesiredStatus,
     addresses: &'a LoadBalancer,
     leader: &'a watch::Receiver<bool>,
@@ -126,7 +128,7 @@ impl GatewayWriters {
             self.adoption.reconcile(client, wanted).await;
             has_more |= self
                 .services
-                .reconcile(client, &wanted.settings, assessments)
+                .reconcile(client, pass.watches, &wanted.settings, assessments)
                 .await;
         }
 
@@ -179,6 +181,7 @@ impl GatewayWriters {
             wanted,
             addresses: LoadBalancer(shared_addresses),
             leader,
+            ..
         } = pass;
         self.track_departures(wanted);
 
@@ -238,6 +241,7 @@ struct Backlog {
 /// The task that writes to the API server while this replica is the leader.
 pub(super) struct Writer {
     pub client: Client,
+    pub watches: Watches,
     pub addresses: Addresses,
     pub events: events::EventWriter,
     pub wanted: watch::Receiver<DesiredStatus>,
@@ -263,6 +267,7 @@ impl Writer {
             tokio::select! {
                 changed = self.wanted.changed() => if changed.is_err() { return },
                 changed = self.leader.changed() => if changed.is_err() { return },
+                () = self.watches.changed() => {}
                 () = sleep(again) => {}
                 () = ready(()), if backlog.has_statuses => {}
                 _ = self.flush.wait_for(|last| *last) => break,
@@ -278,6 +283,7 @@ impl Writer {
                 backlog = self.write_all(&mut writers).await;
             } else {
                 self.follow();
+                writers.gateways.services.stop_watching();
                 backlog = Backlog::default();
             }
         }
@@ -288,6 +294,7 @@ impl Writer {
 
     /// A replica that does not lead writes nothing, but tracks the Events in case it takes over.
     fn follow(&mut self) {
+        self.addresses.reset();
         self.events
             .observe(&self.wanted.borrow_and_update().diagnostics);
         self.events.rotations.receive();
@@ -305,9 +312,14 @@ impl Writer {
             .reconcile(client, wanted.missing_ticket_secret.as_ref())
             .await;
 
-        let addresses = LoadBalancer(self.addresses.current(client, &wanted.settings).await);
+        let addresses = LoadBalancer(
+            self.addresses
+                .current(client, &self.watches, &wanted.settings)
+                .await,
+        );
         let pass = Pass {
             client,
+            watches: &self.watches,
             wanted: &wanted,
             addresses: &addresses,
             leader: &self.leader,
