@@ -210,6 +210,7 @@ fn slice_of(service: usize, number: usize, addresses: impl Iterator<Item = [u8; 
         serving: true,
         terminating: false,
         zones: Vec::new(),
+        pod: None,
     };
     Object::EndpointSlice(EndpointSlice {
         metadata: metadata(number),

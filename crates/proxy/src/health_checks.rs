@@ -28,6 +28,7 @@ use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use crate::upstream::resolver::NameResolver;
+use crate::upstream::tcp::with_fallback;
 
 /// Consecutive failed checks after which an endpoint is unhealthy.
 const FAILURES: u32 = 3;
@@ -236,8 +237,8 @@ impl CheckTarget {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
             other => {
-                let addresses = Vec::from_iter(other.addresses());
-                let tcp = TcpStream::connect(&*addresses).await?;
+                let connected = with_fallback(other, TcpStream::connect).await;
+                let tcp = connected.unwrap_or_else(|| Err(std::io::ErrorKind::NotFound.into()))?;
                 self.over_tcp(tcp).await?
             }
         };

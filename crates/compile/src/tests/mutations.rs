@@ -549,6 +549,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "Pod.terminating",
         "only used if pods share an address; tested with workloads",
     ),
+    (
+        "SliceEndpoint.pod",
+        "only used with both families; tested with dual-stack backends",
+    ),
     ("Pod.uid", "only used by the CA"),
     ("Pod.node", "only used by the CA"),
     ("Pod.failed", "only used by the CA"),
@@ -589,7 +593,7 @@ fn fields() -> BTreeSet<&'static str> {
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
-        SliceEndpoint { addresses, ready, serving, terminating, zones }
+        SliceEndpoint { addresses, ready, serving, terminating, zones, pod }
         Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }

@@ -170,5 +170,6 @@ pub fn endpoint(address: &str, ready: bool, serving: bool, terminating: bool) ->
         serving,
         terminating,
         zones: Vec::new(),
+        pod: None,
     }
 }

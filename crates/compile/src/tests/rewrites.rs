@@ -498,7 +498,7 @@ fn service_upstream_uses_the_cluster_ip() {
     assert_eq!(world.serves("b.test", "/"), "a/web:80");
     assert_eq!(
         world.endpoints("a/web:80 (service-upstream)"),
-        ["10.96.0.7:80"]
+        ["10.96.0.7:80", "[fd00::7]:80"]
     );
     assert_eq!(world.endpoints("a/web:80"), ["10.0.0.1:8080"]);
 

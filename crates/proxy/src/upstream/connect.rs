@@ -16,7 +16,7 @@ use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
 use super::resolver::NameResolver;
 use super::stream::BackendStream;
-use super::tcp::connect_address;
+use super::tcp::{connect_address, with_fallback};
 use super::tunnel::Tunnels;
 
 /// Opens the backend connections of one worker.
@@ -85,16 +85,11 @@ impl Connector {
     }
 }
 
-/// Tries the addresses in turn. Only a Unix socket has none, and it gets here only with TLS.
+/// Only a Unix socket has no address, and it gets here only with TLS.
 async fn connect_tcp(endpoint: &Endpoint) -> Result<(TcpStream, SocketAddr), UpstreamError> {
-    let mut first_error = None;
-    for address in endpoint.addresses() {
-        match connect_address(address).await {
-            Ok(connected) => return Ok(connected),
-            Err(error) => _ = first_error.get_or_insert(error),
-        }
-    }
-    Err(first_error.unwrap_or_else(|| needs_address("TLS")))
+    with_fallback(endpoint, connect_address)
+        .await
+        .unwrap_or_else(|| Err(needs_address("TLS")))
 }
 
 async fn open_unix(path: &str) -> Result<BackendStream, UpstreamError> {

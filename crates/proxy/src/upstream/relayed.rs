@@ -104,9 +104,20 @@ impl Upstream {
             SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
             SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
         };
-        let failed = |error| UpstreamError::new(FailureReason::ConnectFailed).caused_by(error);
-        let socket = UdpSocket::bind(any).await.map_err(failed)?;
-        socket.connect(address).await.map_err(failed)?;
-        Ok((socket, choice))
+        let connect = async {
+            let socket = UdpSocket::bind(any).await?;
+            socket.connect(address).await.map(|()| socket)
+        };
+        match connect.await {
+            Ok(socket) => Ok((socket, choice)),
+            Err(cause) => {
+                let error = UpstreamError::new(FailureReason::ConnectFailed).caused_by(cause);
+                // Without a route for this family, the next session must use another address.
+                if error.is_unreachable() {
+                    choice.failed(error.reason);
+                }
+                Err(error)
+            }
+        }
     }
 }

@@ -167,6 +167,9 @@ impl<'a> Retries<'a> {
         tried: &mut Attempts,
         elapsed: Duration,
     ) -> Option<Duration> {
+        tried.has_connected =
+            !matches!(failure, Failure::Error(error) if error.reason.phase() == Phase::Connect);
+
         // The backend has not processed a request that its graceful GOAWAY excludes (RFC 9113,
         // section 8.7). That is no failure, so it uses up none of the tries.
         if let Failure::Error(error) = failure

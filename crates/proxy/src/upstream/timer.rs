@@ -17,6 +17,8 @@ const INTERIM_AT_ONCE: u64 = 16;
 const CONTINUE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a request without a response checks whether its endpoint is gone.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Consecutive checks that must find the host silent before a request fails that cannot be repeated.
+const SILENT_CHECKS: u8 = 3;
 
 /// Timeouts of a route.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +41,7 @@ impl Timeouts {
 pub struct ResponseWait<'a> {
     pub timeouts: Timeouts,
     pub health: Option<&'a EndpointHealth>,
-    /// Whether the request can be repeated, and its endpoint has left the backend.
+    /// Whether the request can be repeated, and its endpoint is unreachable or has left the backend.
     pub may_move: &'a dyn Fn() -> bool,
 }
 
@@ -85,6 +87,7 @@ pub struct ExchangeTimer {
     /// Start and length of the wait, if `deadline` is only the next check.
     checked: Option<(Tick, Duration)>,
     timeouts: Timeouts,
+    silent_checks: u8,
     /// Data was received or sent since the last check.
     pub moved: bool,
 }
@@ -99,6 +102,7 @@ impl ExchangeTimer {
             wait: Wait::Client,
             checked: None,
             timeouts,
+            silent_checks: 0,
             moved: true,
         }
     }
@@ -112,7 +116,7 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout, or if the request can move from a host that is gone.
+    /// Ready after the timeout, or if the host is gone.
     /// `response_wait` is set until the head of the response has arrived.
     pub fn poll(
         &mut self,
@@ -133,19 +137,18 @@ impl ExchangeTimer {
         // A timeout limits the time between two signs of progress, not the whole exchange.
         if self.moved || self.wait != wait {
             self.moved = false;
+            self.silent_checks = 0;
             self.wait = wait;
             self.start(limit, response_wait.is_some());
         }
 
         loop {
             ready!(self.deadline.poll_passed(cx));
-            if response_wait
-                .is_some_and(|response_wait| (response_wait.may_move)() && awaited.is_silent())
+            if let Some(response_wait) = response_wait
+                && let Some(retry) = self.check_host(response_wait, awaited)
             {
-                let error = UpstreamError::new(FailureReason::Closed).retry(Retry::IfIdempotent);
-                return Poll::Ready(
-                    error.caused_by("the endpoint was removed, and its host does not respond"),
-                );
+                let error = UpstreamError::new(FailureReason::Closed).retry(retry);
+                return Poll::Ready(error.caused_by("the host of the endpoint does not respond"));
             }
 
             let left = match self.checked {
@@ -161,6 +164,29 @@ impl ExchangeTimer {
         }
     }
 
+    /// If the host is gone, returns whether the request may be sent again. Failed connections alone
+    /// do not show that: a draining server refuses them, but its kernel acknowledges packets.
+    #[cold]
+    fn check_host(
+        &mut self,
+        response_wait: &ResponseWait<'_>,
+        awaited: &impl Awaited,
+    ) -> Option<Retry> {
+        if (response_wait.may_move)() {
+            return awaited.is_silent().then_some(Retry::IfIdempotent);
+        }
+
+        let is_unreachable = response_wait
+            .health
+            .is_some_and(|health| !health.is_reachable());
+        if is_unreachable && awaited.is_silent() {
+            self.silent_checks = self.silent_checks.saturating_add(1);
+        } else {
+            self.silent_checks = 0;
+        }
+        (self.silent_checks >= SILENT_CHECKS).then_some(Retry::Never)
+    }
+
     /// Starts a wait. With `is_checked`, it is interrupted at intervals to check the endpoint.
     #[inline]
     fn start(&mut self, time: Duration, is_checked: bool) {
@@ -174,6 +200,9 @@ impl ExchangeTimer {
 #[cfg(test)]
 mod tests {
     use std::task::Waker;
+
+    use portcullis_base::clock;
+    use portcullis_snapshot::backends::endpoint_health::{Moment, Trial};
 
     use super::*;
 
@@ -197,16 +226,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_request_that_may_move_leaves_a_silent_host_early() {
-        for (may_move, is_silent, expected) in [
-            (true, true, (2, Retry::IfIdempotent)),
-            (true, false, (61, Retry::Never)),
-            (false, true, (61, Retry::Never)),
+    fn a_request_ends_early_only_at_a_silent_host_that_is_removed_or_unreachable() {
+        for (may_move, is_unreachable, is_silent, expected) in [
+            (true, false, true, (2, Retry::IfIdempotent)),
+            (true, true, false, (61, Retry::Never)),
+            (false, false, true, (61, Retry::Never)),
+            (false, true, true, (6, Retry::Never)),
+            (false, true, false, (61, Retry::Never)),
         ] {
+            let health = EndpointHealth::default();
+            if is_unreachable {
+                health.connect_failed(Trial::HEALTHY, Moment::now(), clock::now());
+            }
             let (deadlines, may_move) = (Deadlines::new(), &|| may_move);
             let response_wait = ResponseWait {
                 timeouts: TIMEOUTS,
-                health: None,
+                health: Some(&health),
                 may_move,
             };
             let (mut timer, cx) = (

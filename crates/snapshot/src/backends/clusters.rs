@@ -1,6 +1,7 @@
 //! Backends: the endpoints of each Service port that a route forwards to.
 
 pub mod balancing;
+pub mod dual_stack;
 pub mod outcomes;
 mod rendezvous;
 pub mod resolution;
@@ -305,6 +306,9 @@ impl Cluster {
         if self.endpoints.len() <= 1 {
             return self.endpoints.first().map(|_| 0);
         }
+        if let Some(dual_stack) = &self.balancing.dual_stack {
+            return Some(dual_stack.server_at(self.turn()));
+        }
         Some(self.turn() % self.endpoints.len())
     }
 
@@ -346,7 +350,8 @@ impl Cluster {
         self.balancing.local().is_some_and(|local| {
             local
                 .iter()
-                .all(|at| !is_healthy(at) || self.is_spared(*at))
+                .map(|at| self.active(*at))
+                .all(|at| !is_healthy(&at) || self.is_spared(at))
         })
     }
 

@@ -60,6 +60,7 @@ pub fn balancing(
         ejects: ejects.unwrap_or(settings.eject_endpoints),
         slow_start,
         hints: None,
+        dual_stack: None,
     };
     (balancing, problems)
 }

@@ -37,6 +37,8 @@ pub struct SliceEndpoint {
     pub terminating: bool,
     /// `hints.forZones`: the zones that should use the endpoint.
     pub zones: Vec<String>,
+    /// `targetRef.name`, which is equal in the slices of both families.
+    pub pod: Option<String>,
 }
 
 impl Decode for EndpointSlice {
@@ -125,6 +127,7 @@ impl SliceEndpoint {
         let zones = hints.list_of("forZones", diagnostics, zone);
 
         Some(Self {
+            pod: optional_text(&item.member("targetRef"), "name", diagnostics),
             zones,
             addresses,
             ready,

@@ -8,6 +8,8 @@
 //! A suspect gets no request that another endpoint passes on, and no preference for its zone if it
 //! cannot be ejected. So it never keeps more than its share of a round robin over all endpoints.
 
+mod dual_stack;
+
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::endpoint_ejection::Role;
 use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, Moment, Trial};
@@ -44,11 +46,10 @@ impl Attempts {
             preference,
             clock,
         };
-        let proposed = selection.propose()?;
-        let Selected { at, trial, role } = if cluster.health(proposed)?.is_ordinary() {
-            Selected::new(proposed, Trial::HEALTHY, Role::Ordinary)
+        let Selected { at, trial, role } = if cluster.balancing.dual_stack.is_none() {
+            selection.confirm(selection.propose()?)?
         } else {
-            selection.reconsider(proposed)
+            selection.select_dual_stack()?
         };
 
         if cluster.balancing.is_remote(at) {
@@ -58,6 +59,7 @@ impl Attempts {
             self.earlier.push(last);
         }
         self.tries += 1;
+        self.was_in_doubt = trial != Trial::HEALTHY;
         Some(Choice {
             endpoint: cluster.endpoints.get(at)?,
             cluster,
@@ -102,12 +104,7 @@ impl Selection<'_> {
             ..
         } = *self;
 
-        // After a stale connection, a session gets a second attempt at its endpoint.
-        if tried.next == NextEndpoint::Same
-            && !self.is_first()
-            && tried.earlier.is_empty()
-            && preference.is_some_and(Preference::is_sticky)
-        {
+        if self.repeats_endpoint() {
             return tried.last;
         }
 
@@ -118,7 +115,9 @@ impl Selection<'_> {
         }
 
         if let Some(preference) = preference {
-            return preference.choose(cluster, &|at| tried.contains(at));
+            // Load is counted at the active address. A session may name either one.
+            let is_standby = |at| cluster.active(at) != at && !preference.is_sticky();
+            return preference.choose(cluster, &|at| tried.contains(at) || is_standby(at));
         }
 
         let turn = cluster.pick()?;
@@ -129,6 +128,25 @@ impl Selection<'_> {
             .chain(0..turn)
             .find(|at| !tried.contains(*at))
             .or(Some(turn))
+    }
+
+    /// After a stale connection, a session gets a second attempt at its endpoint.
+    #[inline]
+    fn repeats_endpoint(&self) -> bool {
+        self.tried.next == NextEndpoint::Same
+            && !self.is_first()
+            && self.tried.earlier.is_empty()
+            && self.preference.is_some_and(Preference::is_sticky)
+    }
+
+    /// Selects the proposed endpoint, unless its state passes the request on.
+    #[inline]
+    fn confirm(&self, proposed: usize) -> Option<Selected> {
+        Some(if self.cluster.health(proposed)?.is_ordinary() {
+            Selected::new(proposed, Trial::HEALTHY, Role::Ordinary)
+        } else {
+            self.reconsider(proposed)
+        })
     }
 
     /// Proposes one of the `local` endpoints, or returns `None` if all zones are candidates. Pinned
@@ -153,7 +171,7 @@ impl Selection<'_> {
         let any = fastrand::usize(..self.cluster.endpoints.len());
         let is_remote = |at| self.cluster.balancing.is_remote(at);
         if self.is_first() && !self.is_healthy(any) && is_remote(any) && is_usable(any) {
-            return self.any_of(&|at| at == any);
+            return self.any_of(&|at| at == self.cluster.active(any));
         }
 
         match self.preference {
@@ -205,7 +223,8 @@ impl Selection<'_> {
             return at;
         }
         let any = fastrand::usize(..self.cluster.endpoints.len());
-        self.any_of(&|other| other == any).unwrap_or(at)
+        self.any_of(&|other| other == self.cluster.active(any))
+            .unwrap_or(at)
     }
 
     /// A request has few attempts, so only its first one tries an unhealthy endpoint while there
@@ -324,6 +343,8 @@ impl Selection<'_> {
     }
 
     fn any_of(&self, is_wanted: &dyn Fn(usize) -> bool) -> Option<usize> {
+        // Only a retry may choose the standby address of a server.
+        let is_wanted = |at| is_wanted(at) && (!self.is_first() || self.cluster.active(at) == at);
         let wanted = || (0..self.cluster.endpoints.len()).filter(|at| is_wanted(*at));
         let first = wanted().next()?;
         match self.preference {

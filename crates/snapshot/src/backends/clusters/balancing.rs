@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use portcullis_settings::choices::LoadBalance;
 
+use super::dual_stack::DualStack;
 use crate::backends::affinity::{Affinity, Hashing};
 
 /// Outlier ejection, slow start and zone preference of a backend.
@@ -16,6 +17,8 @@ pub struct Balancing {
     pub slow_start: Option<Duration>,
     /// `None` if the gateway does not follow hints, or no endpoint has one.
     pub hints: Option<ZoneHints>,
+    /// `None` unless a server has endpoints of both families.
+    pub dual_stack: Option<Box<DualStack>>,
     /// Only with the controller class of ingress-nginx.
     pub shared: Option<Box<SharedByIngresses>>,
 }

@@ -85,9 +85,13 @@ impl Cluster {
         is_ejected
     }
 
-    /// Whether half of the endpoints would still be healthy after one more ejection.
+    /// Whether half of the servers would still be healthy after one more ejection.
     pub fn may_eject(&self) -> bool {
-        let unhealthy = self.health.iter().filter(|health| !health.is_healthy());
+        let unhealthy = self
+            .health
+            .iter()
+            .enumerate()
+            .filter(|(at, health)| !health.is_healthy() && self.active(*at) == *at);
         unhealthy.count() < self.max_ejected()
     }
 
@@ -100,7 +104,7 @@ impl Cluster {
 
     pub(super) fn max_ejected(&self) -> usize {
         if self.balancing.ejects {
-            self.endpoints.len() / 2
+            self.servers() / 2
         } else {
             0
         }

@@ -1,0 +1,74 @@
+//! Selection among servers that have an endpoint of each family: first the server, then its address.
+
+use portcullis_snapshot::backends::endpoint_health::EndpointHealth;
+
+use super::{Selected, Selection};
+
+/// What speaks against an endpoint for a retry, the weightiest reason first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Drawbacks {
+    is_ruled_out: bool,
+    is_unhealthy: bool,
+    was_server_tried: bool,
+    is_in_worse_family: bool,
+}
+
+impl Selection<'_> {
+    #[inline(never)]
+    pub(super) fn select_dual_stack(&self) -> Option<Selected> {
+        if self.repeats_endpoint() {
+            return self.confirm(self.tried.last?);
+        }
+        if let Some(last) = self.tried.last {
+            return self.confirm(self.propose_retry(last)?);
+        }
+
+        let at = self.cluster.active(self.propose()?);
+        // An address that has failed becomes healthy again only through a request.
+        if let Some(twin) = self.cluster.twin(at)
+            && !self.health_is(twin, EndpointHealth::is_reachable)
+            && !self.health_is(at, |health| health.ejection.is_ejected())
+            && let Some((trial, role)) = self.claim(twin, (self.clock)())
+        {
+            return Some(Selected::new(twin, trial, role));
+        }
+        self.confirm(at)
+    }
+
+    fn propose_retry(&self, last: usize) -> Option<usize> {
+        let Self { tried, cluster, .. } = *self;
+
+        // An address that was known to fail says nothing about its server, which keeps its session.
+        if tried.was_in_doubt
+            && !tried.has_connected
+            && let Some(twin) = cluster.twin(last)
+            && self.is_healthy(twin)
+            && !tried.contains(twin)
+        {
+            return Some(twin);
+        }
+
+        // One failed connection suggests a dead pod. Two suggest that the family is unreachable.
+        let changes_family = !tried.has_connected && !tried.earlier.is_empty();
+        let drawbacks = |at| Drawbacks {
+            is_ruled_out: tried.contains(at) && tried.next == super::NextEndpoint::Other,
+            is_unhealthy: !self.is_healthy(at) || !self.is_healthy(cluster.active(at)),
+            was_server_tried: tried.contains_server(cluster, at),
+            is_in_worse_family: if changes_family {
+                self.is_ipv6(at) == self.is_ipv6(last)
+            } else {
+                cluster.active(at) != at
+            },
+        };
+        let least = (0..cluster.endpoints.len()).map(drawbacks).min()?;
+
+        // Other workers can change the health in between.
+        self.nearest_of(&|at| drawbacks(at) <= least)
+            .or_else(|| self.propose())
+    }
+
+    fn is_ipv6(&self, at: usize) -> bool {
+        let endpoint = self.cluster.endpoints.get(at);
+        endpoint.is_some_and(|endpoint| endpoint.policy_address().is_ipv6())
+    }
+}
