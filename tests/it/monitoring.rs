@@ -1,5 +1,6 @@
 //! Checks that alerts and the dashboard use existing metrics and labels.
 
+mod delivery;
 mod prometheus;
 
 use std::collections::{BTreeMap, BTreeSet};

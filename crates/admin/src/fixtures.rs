@@ -232,6 +232,7 @@ impl Gateway {
             kind: Kind::Ingress,
             withheld: Box::default(),
             stats: Arc::default(),
+            service_stats: None,
         });
         let stats = route.stats.clone();
         let known = self.snapshot.hosts.find_named(host).cloned();

@@ -220,6 +220,7 @@ impl World {
                     kind: _,
                     created: _,
                     stats: _,
+                    service_stats: _,
                 } = &**route
                 else {
                     panic!("an Ingress has no conditions")
@@ -243,6 +244,7 @@ impl World {
                         kind: _,
                         created: _,
                         stats: _,
+                        service_stats: _,
                     } = &*canary.route;
                     assert_eq!((host, &**own, none.is_none()), (&pattern, path, true));
                     lines.push(format!(

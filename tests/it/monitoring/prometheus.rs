@@ -119,7 +119,7 @@ fn demo(folder: &Path) -> (Process, SocketAddr) {
     (demo, admin)
 }
 
-struct Prometheus {
+pub(super) struct Prometheus {
     _process: Process,
     address: SocketAddr,
 }
@@ -128,6 +128,10 @@ impl Prometheus {
     /// Scrapes `target` as the jobs `plain` and `operator`. The latter has the labels of a
     /// ServiceMonitor.
     fn start(folder: &Path, target: SocketAddr) -> Self {
+        Self::scraping_every("2s", folder, target)
+    }
+
+    pub fn scraping_every(interval: &str, folder: &Path, target: SocketAddr) -> Self {
         let [address] = ports::free_addresses();
         let job = |name, target, labels| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});
         let jobs = [
@@ -140,7 +144,7 @@ impl Prometheus {
             // It also has the metrics `process_*`.
             job("other", address, json!({})),
         ];
-        let global = json!({"scrape_interval": "2s", "evaluation_interval": "1s"});
+        let global = json!({"scrape_interval": interval, "evaluation_interval": "1s"});
         let settings = json!({"global": global, "scrape_configs": jobs, "rule_files": RULE_FILES});
         fs::write(folder.join("prometheus.yaml"), settings.to_string()).unwrap();
         let mut command = Command::new(program("prometheus", "prometheus"));
@@ -180,6 +184,13 @@ impl Prometheus {
                 .unwrap();
         assert_eq!(reply["status"], "success", "{parameter}: {reply}");
         reply["data"].take()
+    }
+
+    /// The value of the first series, if that is a number.
+    pub fn number(&self, query: &str) -> Option<f64> {
+        let data = self.api("query?query=", query);
+        let value: f64 = data["result"][0]["value"][1].as_str()?.parse().unwrap();
+        value.is_finite().then_some(value)
     }
 
     /// The labels of each series that has a number.

@@ -642,6 +642,8 @@ const INTRODUCTION: &str = "\
   and alerts continue to work. They also have `controller_class` and, in a pod, `controller_namespace` and
   `controller_pod`.
 - `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, or empty.
+- `status` is the 5xx of a failed backend even if an error page has a lower one, so that
+  [canary releases](progressive-delivery.md) see the failure.
 - `host` is a host of an Ingress, `_` for rules without a host, and `_unknown` for requests to any other host. `path`
   is the path in the Ingress.
 - The number of series depends only on the configuration, not on clients: unusual methods count as `OTHER`, and after

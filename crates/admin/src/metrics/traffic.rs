@@ -93,7 +93,7 @@ fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) 
     let as_nginx = settings.has_nginx_metrics();
 
     let mut add = |route: &'a Route, mut labels: RouteLabels<'a>| {
-        if route.stats.counters().next().is_none() {
+        if route.request_stats().counters().next().is_none() {
             return;
         }
         if as_nginx && !settings.metrics_per_host {
@@ -101,7 +101,7 @@ fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) 
         }
         // Routes can share their counters, which must not be counted twice.
         let same = traffic.entry(labels).or_default();
-        for counters in route.stats.counters() {
+        for counters in route.request_stats().counters() {
             if !same.iter().any(|known| std::ptr::eq(*known, counters)) {
                 same.push(counters);
             }
@@ -111,6 +111,11 @@ fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) 
     let unmatched = crate::hosts(snapshot).filter_map(|host| host.unmatched.as_deref());
     for route in crate::routes(snapshot).chain(unmatched) {
         add(route, RouteLabels::of(route));
+        if let RouteAction::Split(split) = &route.action {
+            for backend in split.routes() {
+                add(backend, RouteLabels::of(backend));
+            }
+        }
         if let Some(canary) = &route.canary {
             let mut labels = RouteLabels::of_canary(&canary.route);
             // ingress-nginx labels a canary with the Service of the main route.

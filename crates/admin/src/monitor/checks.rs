@@ -99,7 +99,7 @@ impl<'a> Checks<'a> {
     ) -> impl Iterator<Item = Problem> {
         let mut found: Vec<_> = shares
             .iter()
-            .filter_map(|served| Some((served.share, self.check_route(served)?)))
+            .filter_map(|served| Some((served, self.check_route(served)?)))
             .collect();
         let is_relayed = shares.iter().any(|served| host.relays(served));
         let failing = found
@@ -107,8 +107,14 @@ impl<'a> Checks<'a> {
             .filter(|(_, problem)| problem.state == State::Fails)
             .count();
 
-        for (share, problem) in &mut found {
-            if *share != Share::Main && failing < shares.len() {
+        // The main backend gets the share of a canary that fails, so it cannot rest then.
+        found.retain(|(served, problem)| {
+            let is_needed = served.share == Share::Main && failing == shares.len();
+            problem.reason != Reason::NoEndpoints || !served.is_resting() || is_needed
+        });
+
+        for (served, problem) in &mut found {
+            if served.share != Share::Main && failing < shares.len() {
                 // Another backend of the rule still serves its share.
                 problem.state = State::Degraded;
                 problem.symptom = "Backend lost";

@@ -328,7 +328,10 @@ impl ServedHost {
     }
 
     pub fn counters(&self) -> Vec<&Counters> {
-        distinct_counters(self.routes.iter().flat_map(ServedRoute::on_all_listeners))
+        // A rule counts the requests that end before one of its weighted backends is selected.
+        let rules = self.routes.iter().map(|served| &served.rule);
+        let backends = self.routes.iter().flat_map(ServedRoute::on_all_listeners);
+        distinct_counters(backends.chain(rules))
     }
 }
 
@@ -369,6 +372,17 @@ impl ServedRoute {
             .conditional
             .as_ref()
             .map(|conditional| &conditional.conditions)
+    }
+
+    /// Whether no client misses this backend if it has no endpoints, while the others of its rule
+    /// work.
+    pub fn is_resting(&self) -> bool {
+        let canary = self.rule.canary.as_ref();
+        // Sessions leave any other backend when it loses its endpoints.
+        let keeps_sessions = self.share == Share::Main && self.route.policy.affinity.is_some();
+        self.weight.is_some_and(|share| share.weight == 0)
+            && canary.is_none_or(|canary| !canary.rules.has_selectors())
+            && !keeps_sessions
     }
 
     /// What selects a canary regardless of its weight. Without values, which some users treat as
@@ -446,7 +460,9 @@ pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<u
 
 /// The listeners and backends of a rule may share their counters.
 fn distinct_counters<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Vec<&'a Counters> {
-    let mut all: Vec<_> = routes.flat_map(|route| route.stats.counters()).collect();
+    let mut all: Vec<_> = routes
+        .flat_map(|route| route.request_stats().counters())
+        .collect();
     all.sort_by_key(|counters| std::ptr::from_ref(*counters));
     all.dedup_by(|a, b| std::ptr::eq(*a, *b));
     all

@@ -7,12 +7,13 @@ mod backend_warnings;
 mod endpoints;
 pub mod not_ready;
 mod shared;
+mod twins;
 mod zones;
 
 use std::sync::Arc;
 
 pub(crate) use endpoints::tcp_service_port;
-use endpoints::{find_endpoints, find_port};
+use endpoints::{find_endpoints, find_port, is_scaled_to_zero};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::{Balancing, SharedByIngresses};
@@ -21,7 +22,7 @@ use portcullis_snapshot::backends::endpoint_health::HealthCheck;
 use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::objects::{PortProtocol, ServicePortRef};
 use portcullis_store::routes::streams::{StreamService, StreamServices};
-use portcullis_store::routes::{RouteSet, RuleField, ServiceBackend};
+use portcullis_store::routes::{Role, RouteSet, RuleField, ServiceBackend};
 use portcullis_store::{Store, annotations};
 
 use crate::routing::classes::Classes;
@@ -96,12 +97,12 @@ pub(crate) fn compile_cluster(
     let (cluster, problem) = build(store, settings, key, PortProtocol::Tcp, options, previous);
 
     if let Some(problem) = problem {
-        report_to_ingresses(users, key, settings, &problem, &mut diagnostics);
+        report_to_ingresses(store, users, key, settings, &problem, &mut diagnostics);
         diagnostics.extend(setting.and_then(|setting| about_setting(setting, &problem)));
         diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
     } else if let Some((problem, affects)) = backend_warnings::about(&cluster, settings) {
         for set in users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS) {
-            diagnostics.extend(problem_of(set, key, settings, &problem));
+            diagnostics.extend(problem_of(store, set, key, settings, &problem));
         }
     }
     (Some(cluster), diagnostics)
@@ -109,6 +110,7 @@ pub(crate) fn compile_cluster(
 
 /// Reports `problem` on the first users of a backend, and counts the others.
 fn report_to_ingresses<'a>(
+    store: &Store,
     mut users: impl Iterator<Item = &'a Arc<RouteSet>>,
     key: &ClusterKey,
     settings: &Settings,
@@ -116,7 +118,7 @@ fn report_to_ingresses<'a>(
     diagnostics: &mut Vec<Diagnostic>,
 ) {
     for set in users.by_ref().take(MAX_DIAGNOSTICS) {
-        diagnostics.extend(problem_of(set, key, settings, problem));
+        diagnostics.extend(problem_of(store, set, key, settings, problem));
     }
 
     let more = users.count();
@@ -266,7 +268,9 @@ fn build(
 
     let mut balancing = Balancing::default();
     if let Some(service) = store.service(&key.service) {
-        let hints = match find_port(service, &key.port, protocol) {
+        let port = find_port(service, &key.port, protocol);
+        let dual_stack = port.and_then(|port| twins::pair(store, service, &port, &endpoints));
+        let hints = match port {
             Some(port) if !endpoints.is_empty() => {
                 zones::hints(store, settings, &key.service, &port, &endpoints)
             }
@@ -279,6 +283,7 @@ fn build(
         );
         balancing = Balancing {
             hints,
+            dual_stack,
             shared,
             ..stated
         };
@@ -308,18 +313,33 @@ fn build(
 
 /// The diagnostic for the first field of `set` that names the backend.
 fn problem_of(
+    store: &Store,
     set: &RouteSet,
     key: &ClusterKey,
     settings: &Settings,
     problem: &BackendProblem,
 ) -> Option<Diagnostic> {
-    let field = match mention(set, key, settings)? {
+    let mention = mention(set, key, settings)?;
+
+    // Autoscalers and delivery controllers remove all pods on purpose, so the Ingress has no
+    // mistake. The monitor reports the routes whose clients get 503.
+    let is_resting = matches!(&set.role, Role::Canary(rules) if rules.is_resting());
+    let is_intended = problem.reason == Reason::NoEndpoints
+        && matches!(mention, Mention::Rule(_))
+        && (is_resting || is_scaled_to_zero(store, &key.service));
+    let severity = if is_intended {
+        Severity::Info
+    } else {
+        problem.severity
+    };
+
+    let field = match mention {
         Mention::Annotation(name) => annotations::field_in(set, name, settings),
         Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
         Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
     };
     Some(Diagnostic::new(
-        problem.severity,
+        severity,
         set.object(),
         field,
         problem.reason,

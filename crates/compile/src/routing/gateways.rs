@@ -33,6 +33,7 @@ mod protocol;
 mod redirects;
 mod requesters;
 mod rules;
+mod service_stats;
 pub mod services;
 mod sharing;
 mod single_sets;

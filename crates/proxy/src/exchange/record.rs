@@ -41,6 +41,9 @@ pub struct Record {
     is_broken: bool,
     method: Method,
     pub status: StatusCode,
+    /// The 5xx status of a failed backend, if the client gets a page with a lower one. Metrics
+    /// count the failure, or a broken release would pass its analysis.
+    pub hidden_failure: Option<StatusCode>,
     pub route: Option<Arc<Route>>,
     /// The time until the backend responded or failed. `None` if the request was not forwarded.
     pub upstream: Option<Duration>,
@@ -82,6 +85,7 @@ impl Record {
             method: request.method().clone(),
             // 499, like in nginx, if the client cancels the request before the response starts.
             status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
+            hidden_failure: None,
             route: None,
             upstream: None,
             received: 0,
@@ -297,6 +301,14 @@ impl Record {
         logged.earlier.extend(logged.page.take());
     }
 
+    /// Records that an error page with the status `page` replaces the response `error`.
+    pub fn set_error_page(&mut self, error: StatusCode, page: StatusCode) {
+        // A request that was not forwarded, for example over a rate limit, is no failure.
+        if self.upstream.is_some() && error.is_server_error() && !page.is_server_error() {
+            self.hidden_failure = Some(error);
+        }
+    }
+
     pub fn is_without_body(&self) -> bool {
         self.method == Method::HEAD
             || matches!(
@@ -348,10 +360,11 @@ impl Record {
         let stats = self
             .route
             .as_ref()
-            .map_or(&self.journal.stats.unrouted, |route| &route.stats);
+            .map_or(&self.journal.stats.unrouted, |route| route.request_stats());
+        let status = self.hidden_failure.unwrap_or(self.status);
         let observation = Observation {
             method: &self.method,
-            status: self.status,
+            status,
             duration,
             upstream: self.upstream,
             received: self
@@ -364,7 +377,7 @@ impl Record {
 
         if let (Some(nginx), Some(buckets)) = (&self.nginx, &self.journal.buckets) {
             let measured = nginx.measured(&observation);
-            stats.observe_as_nginx(&self.method, self.status, buckets, &measured);
+            stats.observe_as_nginx(&self.method, status, buckets, &measured);
         }
         duration
     }

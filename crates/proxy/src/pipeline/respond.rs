@@ -116,6 +116,9 @@ fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>)
         append_challenges(response.headers(), page.headers_mut());
     }
 
+    context
+        .record
+        .set_error_page(response.status(), page.status());
     *response = page;
     context.plan.error_page = None;
 }
@@ -315,6 +318,7 @@ async fn fetch_error_page(
     let mut page = match page.await {
         Some(mut page) => {
             record_page(&page, sent, context);
+            context.record.set_error_page(status, page.status());
             from_backend(&mut page, None, context);
             page
         }

@@ -16,6 +16,18 @@ pub struct CanaryRules {
     pub total: u32,
 }
 
+impl CanaryRules {
+    /// Whether a header or a cookie can override the weight.
+    pub fn has_selectors(&self) -> bool {
+        self.header.is_some() || self.cookie.is_some()
+    }
+
+    /// Whether no rule selects the canary, as between two releases.
+    pub fn is_resting(&self) -> bool {
+        self.weight == 0 && !self.has_selectors()
+    }
+}
+
 /// Selects the canary by a request field (`canary-by-header`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct HeaderRule {

@@ -381,8 +381,10 @@ pub struct Route {
     pub canary: Option<Box<Canary>>,
     /// Restricts the route to some of the requests for its path.
     pub conditional: Option<Box<Conditional>>,
-    /// Preserved when the route changes.
+    /// Preserved when the route changes. Its address identifies the rule.
     pub stats: Arc<RouteStats>,
+    /// Replaces `stats` for counting, if a route of the Gateway API forwards to one Service.
+    pub service_stats: Option<Arc<RouteStats>>,
 }
 
 /// Conditions of a route, and the next one for the same path.
@@ -414,6 +416,12 @@ impl Drop for Conditional {
 }
 
 impl Route {
+    /// Where the requests of this route are counted.
+    #[inline]
+    pub fn request_stats(&self) -> &RouteStats {
+        self.service_stats.as_ref().unwrap_or(&self.stats)
+    }
+
     /// A route of `object` for the path `/` of any host.
     pub fn catch_all(
         kind: Kind,
@@ -435,6 +443,7 @@ impl Route {
             canary: None,
             conditional: None,
             stats: Arc::default(),
+            service_stats: None,
         }
     }
 

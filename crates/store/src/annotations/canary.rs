@@ -53,7 +53,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// have the same host, path, path type and namespace. If a path has several canaries, the
     /// oldest one applies. All other options, including TLS, come from the main Ingress: other
     /// annotations of a canary have no effect, except `affinity` if `affinity-canary-behavior` is
-    /// `legacy`.
+    /// `legacy`. A path with the same Service and port as in the main Ingress is no canary.
     "canary": SWITCH => |stated, on| stated.canary.is_enabled = on,
         TAKES_NO_PATH, "`false`", "true";
     /// Request header that selects the canary (`always`) or the main backend (`never`). With other

@@ -323,6 +323,13 @@ fn is_allowed(address: &IpAddr, settings: &Settings) -> bool {
     !settings.source.capabilities().shared || !external_names::is_local(address)
 }
 
+/// Whether the Service has EndpointSlices, but no pods. Kubernetes then keeps a placeholder slice,
+/// which has no ports either.
+pub(super) fn is_scaled_to_zero(store: &Store, service: &ObjectName) -> bool {
+    let mut slices = store.endpoint_slices_of(service).peekable();
+    slices.peek().is_some() && slices.all(|slice| slice.endpoints.is_empty())
+}
+
 /// Explains why a port has no endpoint.
 fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, settings: &Settings) -> String {
     let name = quoted(&service.name);
@@ -334,6 +341,12 @@ fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, settings: &Set
             backend_warnings::DEFINE_ENDPOINTS
         };
         return format!("Service {name} has no EndpointSlice.{advice}");
+    }
+
+    if is_scaled_to_zero(store, service) {
+        return format!(
+            "Service {name} has no ready endpoint: it is scaled to zero, or selects no pod."
+        );
     }
 
     if slices.all(|slice| slice_ports(slice, port).is_empty()) {

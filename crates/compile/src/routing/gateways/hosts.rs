@@ -24,6 +24,7 @@ use super::attach::ByHost;
 use super::listener_precedence::{self, Cession};
 use super::parents::Parent;
 use super::rules::{Candidate, RouteBuilder, RuleTarget};
+use super::service_stats::ServiceStats;
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use super::unattached::Unattached;
@@ -145,6 +146,7 @@ struct HostBuilder<'a, 'b> {
     now: Timestamp,
     previous_stats: HashMap<MatchKey, Arc<RouteStats>>,
     stats: HashMap<MatchKey, Arc<RouteStats>>,
+    service_stats: ServiceStats,
     guarded: Vec<GuardedHost>,
     found: Vec<Diagnostic>,
     recheck_at: Option<Timestamp>,
@@ -166,6 +168,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             now: input.now,
             previous_stats: previous.stats.iter().cloned().collect(),
             stats: HashMap::new(),
+            service_stats: ServiceStats::continuing(&previous.service_stats),
             guarded: Vec::new(),
             found: Vec::new(),
             recheck_at: None,
@@ -183,6 +186,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             .cloned()
             .collect();
         state.stats = self.stats.into_iter().collect();
+        state.service_stats = self.service_stats.finish();
         state.guarded = self.guarded.into();
         self.found
     }
@@ -548,6 +552,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             target,
             candidate,
             self.stats.entry(key).or_insert_with_key(previous).clone(),
+            &mut self.service_stats,
         )
     }
 }

@@ -24,6 +24,7 @@ use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
 use super::for_routes::CheckedForRoutes;
 use super::listeners::CheckedListener;
+use super::service_stats::ServiceStats;
 use super::state::MatchKey;
 use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
@@ -126,6 +127,7 @@ impl<'a> RouteBuilder<'a> {
         target: RuleTarget<'_>,
         candidate: Candidate<'_>,
         stats: Arc<RouteStats>,
+        service_stats: &mut ServiceStats,
     ) -> Route {
         let rule = candidate.rule;
         let (policy, refusal) = self.policy(target, candidate);
@@ -146,7 +148,7 @@ impl<'a> RouteBuilder<'a> {
         } else if let Some(action) = own_response(redirect, candidate.route.effects()) {
             built.action = action;
         } else {
-            built = self.forward(built, target, candidate);
+            built = self.forward(built, target, candidate, service_stats);
         }
 
         if !built.action.forwards() {
@@ -196,6 +198,7 @@ impl<'a> RouteBuilder<'a> {
             canary: None,
             conditional: None,
             stats,
+            service_stats: None,
         }
     }
 
@@ -401,12 +404,20 @@ impl<'a> RouteBuilder<'a> {
     }
 
     /// Backends share the requests by weight. The share of an invalid one gets 500.
-    fn forward(&mut self, built: Route, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
+    fn forward(
+        &mut self,
+        built: Route,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+        service_stats: &mut ServiceStats,
+    ) -> Route {
         let backends = &*candidate.rule.backends;
         if let [only] = backends
             && only.weight > 0
         {
-            return self.route_to(only, built, target, candidate);
+            let mut route = self.route_to(only, built, target, candidate);
+            service_stats.assign(&mut route);
+            return route;
         }
 
         let mut legs = Vec::new();
@@ -415,7 +426,7 @@ impl<'a> RouteBuilder<'a> {
             legs.push((backend, leg));
         }
         Route {
-            action: weights::split(legs, self.derived()),
+            action: weights::split(legs, self.derived(), service_stats),
             ..built
         }
     }

@@ -20,6 +20,7 @@ use super::listener_certificates::Inherited;
 use super::listeners::{CheckedListener, ListenerId};
 use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};
+use super::service_stats::KeptServiceStats;
 use super::unattached::Unattached;
 use crate::access::outranked::guarded::GuardedHost;
 
@@ -85,6 +86,7 @@ pub(super) struct HostState {
     pub attachments: Box<[Arc<Attachment>]>,
     /// Shared by all listeners, and continued in the next snapshot.
     pub stats: Box<[(MatchKey, Arc<RouteStats>)]>,
+    pub service_stats: KeptServiceStats,
     pub guarded: Box<[GuardedHost]>,
     /// An Ingress keeps the host on one of the listeners.
     pub is_kept: bool,

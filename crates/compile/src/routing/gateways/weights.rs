@@ -7,10 +7,15 @@ use portcullis_snapshot::backends::split::{Split, WeightedShare};
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_store::routes::gateway::BackendRef;
 
+use super::service_stats::ServiceStats;
 use crate::derived::{Change, Derived};
 
 /// Splits requests by weight. A backend with weight 0 only keeps its sessions.
-pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> RouteAction {
+pub(super) fn split(
+    legs: Vec<(&BackendRef, Route)>,
+    derived: &Derived,
+    service_stats: &mut ServiceStats,
+) -> RouteAction {
     // Redirects and CORS respond before access control, so the backend must be chosen early.
     let is_early = legs
         .iter()
@@ -19,6 +24,9 @@ pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> Route
         .into_iter()
         .filter(|(backend, leg)| backend.weight > 0 || leg.policy.affinity.is_some());
     let mut legs: Vec<_> = legs.map(|(backend, leg)| (backend.weight, leg)).collect();
+    for (_, leg) in &mut legs {
+        service_stats.assign(leg);
+    }
 
     // With session affinity, each leg must know its range of the weights. A Service can be listed
     // more than once, so its legs are numbered.

@@ -68,6 +68,7 @@ impl HostWide {
         if let Some(shortest) = siblings.min_by_key(|route| (route.path.len(), &route.path)) {
             route.path = shortest.path.clone();
             route.stats = shortest.stats.clone();
+            route.service_stats.clone_from(&shortest.service_stats);
         }
         Some(Arc::new(route))
     }

@@ -8,9 +8,9 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::canary::CanaryRules;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::hosts::guards::Guard;
-use portcullis_store::routes::{Role, RouteSet, Rule};
+use portcullis_store::routes::{Role, RouteSet, Rule, RuleField};
 
-use super::claims::PathClaims;
+use super::claims::{Claimed, PathClaims};
 use super::paths::Key;
 use super::syntax::Syntax;
 use super::{Hosts, paths};
@@ -48,14 +48,24 @@ impl<'a> Hosts<'a> {
                 };
 
                 let canary = CanaryRule { set, rules, rule };
-                if let Some((reason, why)) = conflict(&canary, claims, &canaries, &key) {
+                if canary.is_copied_default(ingresses) {
+                    continue;
+                }
+
+                let main = claims.get(&key);
+                let is_copy = main.is_some_and(|main| canary.has_backend_of(&main.claimed));
+                if !is_copy && let Some((reason, why)) = conflict(&canary, claims, &canaries, &key)
+                {
                     found.push(canary.refused(&key, host, reason, &why));
                     continue;
                 }
-                if let Some(main) = claims.get(&key) {
+
+                if let Some(main) = main {
                     found.extend(self.report_ignored_guard(set, main.set));
                 }
-                canaries.insert(key, canary);
+                if !is_copy {
+                    canaries.insert(key, canary);
+                }
             }
         }
         canaries
@@ -136,6 +146,22 @@ fn conflict(
 }
 
 impl CanaryRule<'_> {
+    /// Argo Rollouts and Flagger copy all paths of a host, and change only those of their own
+    /// Service. As in ingress-nginx, a backend is never its own canary.
+    fn has_backend_of(&self, main: &Claimed<'_>) -> bool {
+        matches!(main, Claimed::Rule(rule) | Claimed::Refusal(rule) if rule.answer == self.rule.answer)
+    }
+
+    /// Flagger also copies `defaultBackend`, which must not become the canary of a rule for `/`.
+    fn is_copied_default(&self, ingresses: &HostIngresses<'_, '_>) -> bool {
+        let mut defaults = ingresses
+            .sets
+            .iter()
+            .filter_map(|set| set.default.as_deref());
+        matches!(self.rule.field, RuleField::DefaultBackend)
+            && defaults.any(|default| default.answer == self.rule.answer)
+    }
+
     fn refused(
         &self,
         (_, path): &Key,

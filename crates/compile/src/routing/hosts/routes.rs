@@ -196,6 +196,7 @@ impl<'a> Hosts<'a> {
             canary: None,
             conditional: None,
             stats: Arc::default(),
+            service_stats: None,
         }
     }
 

@@ -244,6 +244,25 @@ fn missing_objects_are_warnings() {
 }
 
 #[test]
+fn a_service_that_is_scaled_to_zero_is_no_warning() {
+    let mut world = World::new();
+    let new = ingress("new", "d.example.com", "/", LATER);
+    let labels = json!({ "kubernetes.io/service-name": "web" });
+    let mut slice = json!({
+        "metadata": { "namespace": "shop", "name": "web-0", "labels": labels },
+        "addressType": "IPv4", "ports": null, "endpoints": null,
+    });
+    world.apply("discovery.k8s.io/v1", "EndpointSlice", &slice);
+    assert_eq!(world.judge(None, &new), AdmissionDecision::default());
+
+    // With pods, a slice without the port is a mistake.
+    slice["endpoints"] = json!([{ "addresses": ["10.0.0.1"] }]);
+    world.apply("discovery.k8s.io/v1", "EndpointSlice", &slice);
+    let warnings = world.judge(None, &new).warnings.concat();
+    assert!(warnings.contains("has a port without a name"), "{warnings}");
+}
+
+#[test]
 fn ingresses_of_other_controllers_are_allowed() {
     let mut world = World::new();
     let mut foreign = ingress("new", "a.example.com", "/old", LATER);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::header::SET_COOKIE;
-use http::{HeaderName, HeaderValue};
+use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::Snapshot;
@@ -76,7 +76,7 @@ impl Destination {
             cluster: &self.cluster,
             policy: &self.route.policy,
             preference: self.preference(),
-            stats: Some(&self.route.stats),
+            stats: Some(self.route.request_stats()),
         }
     }
 
@@ -239,7 +239,7 @@ pub fn choose(
             if let RouteAction::Respond(response) = &route.action {
                 return Err(fixed_response(request, response));
             }
-            let cluster = find_cluster(snapshot, &route, visitor.sender)?.clone();
+            let cluster = find_cluster(snapshot, &route, visitor.sender, record)?.clone();
             Ok::<_, Box<Refusal>>((route, cluster))
         })?,
     };
@@ -291,7 +291,8 @@ fn split_traffic(
             record.route.insert(chosen.clone()).clone()
         }
         (None, RouteAction::Split(split)) => {
-            weighted::choose(&main, split, headers, &snapshot.clusters).clone()
+            let chosen = weighted::choose(&main, split, headers, &snapshot.clusters);
+            record.route.insert(chosen.clone()).clone()
         }
         (None, _) => main,
     }
@@ -302,6 +303,7 @@ fn find_cluster<'s>(
     snapshot: &'s Snapshot,
     route: &Route,
     sender: Sender,
+    record: &mut Record,
 ) -> Result<&'s Arc<Cluster>, Box<Refusal>> {
     let own = match &route.action {
         RouteAction::Forward(key) => snapshot.clusters.get(key),
@@ -322,6 +324,11 @@ fn find_cluster<'s>(
         && let Some(fallback) = snapshot.clusters.get(key)
         && !fallback.endpoints.is_empty()
     {
+        // Unlike the canary of an Ingress, a backend of the Gateway API keeps its share without
+        // endpoints. The page of the default backend is no success of that Service.
+        if route.service_stats.is_some() {
+            record.hidden_failure = Some(StatusCode::SERVICE_UNAVAILABLE);
+        }
         return Ok(fallback);
     }
     own.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))

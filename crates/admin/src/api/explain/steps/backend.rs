@@ -23,6 +23,10 @@ impl Steps<'_> {
         for served in shares {
             let problem = self.checks.check_route(served);
             if served.backend() != Some(&cluster.key) {
+                // A backend that gets no requests is no part of the answer.
+                if served.is_resting() {
+                    continue;
+                }
                 // Another backend of the rule affects only its own share of the requests.
                 self.add_problem(
                     Stage::Backend,
