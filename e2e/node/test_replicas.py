@@ -86,6 +86,7 @@ class Replicas(Case):
         self.rotate()
         for command, part in {
             "certs": "default/shop-tls",
+            "changes": "Gateway started",
             "hosts": HOST,
             "problems": "No problems",
             "status": "ingresses: listed",

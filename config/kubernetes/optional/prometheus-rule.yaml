@@ -161,6 +161,23 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "{{ $value | humanizePercentage }} of the requests to Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }} fail"
+    - alert: PortcullisRequestsAbandoned
+      expr: |
+        (sum by (namespace, exported_namespace, ingress) (rate(portcullis_requests_abandoned_total[5m])) > 0.03)
+          / sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests[5m])) > 0.2
+      for: 5m
+      labels: { severity: warning }
+      annotations:
+        summary: "Clients give up on {{ $value | humanizePercentage }} of the requests to Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }}"
+    # A median near 10 s, the last bucket, is taken for long polls.
+    - alert: PortcullisResponsesSlow
+      expr: |
+        histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[5m]))) > 1 < 9.5
+          > 5 * histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[1h] offset 30m)))
+      for: 10m
+      labels: { severity: warning }
+      annotations:
+        summary: "Responses of Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }} take {{ $value | humanizeDuration }}, over five times as long as before"
     - alert: PortcullisShedsLoad
       expr: increase(portcullis_load_shed_total{action=~"request_refused|connection_closed|backend_limit|request_buffer_full"}[5m]) > 0
       labels: { severity: warning }

@@ -19,6 +19,7 @@ mod failure_series;
 pub mod history;
 pub mod hosts;
 pub mod inventory;
+pub mod preceding;
 pub mod problem;
 pub mod publishing;
 pub mod reasons;

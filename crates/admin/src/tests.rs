@@ -1,5 +1,6 @@
 //! Tests of the admin port over a real socket.
 
+mod causes;
 mod monitor;
 
 use std::sync::Arc;

@@ -10,7 +10,9 @@ use portcullis_settings::flags::INGRESS_NGINX_DEFAULTS;
 pub(super) const CONTROLLER: &str = "/nginx-ingress-controller";
 /// The name under which kubectl finds this program.
 const PLUGIN: &str = "kubectl-portcullis";
-const FOR_CLUSTERS: [&str; 6] = ["certs", "explain", "grants", "hosts", "problems", "status"];
+const FOR_CLUSTERS: [&str; 7] = [
+    "certs", "changes", "explain", "grants", "hosts", "problems", "status",
+];
 
 /// All arguments, including the program name.
 pub fn arguments() -> Vec<OsString> {

@@ -11,7 +11,7 @@ use portcullis_telemetry::version;
 use super::arguments::{arguments, is_plugin};
 use super::output::{WRONG_USAGE, print_error, wrong_usage};
 use super::{
-    ca, certs, check, diff, explain, generation, grants, hosts, manual, migrate, mistakes,
+    ca, certs, changes, check, diff, explain, generation, grants, hosts, manual, migrate, mistakes,
     own_container, policy, problems, proxy, restart, serve, status, tickets, trust,
 };
 use crate::demo_command as demo;
@@ -50,6 +50,7 @@ enum Command {
     Certs(certs::CertsArgs),
     Hosts(hosts::HostsArgs),
     Problems(problems::ProblemsArgs),
+    Changes(changes::ChangesArgs),
     Explain(explain::ExplainArgs),
     Status(status::StatusArgs),
     Grants(grants::GrantsArgs),
@@ -138,6 +139,7 @@ pub fn run() -> ExitCode {
         Command::Certs(args) => args.run(),
         Command::Hosts(args) => args.run(),
         Command::Problems(args) => args.run(),
+        Command::Changes(args) => args.run(),
         Command::Explain(args) => args.run(),
         Command::Status(args) => args.run(),
         Command::Grants(args) => args.run(),

@@ -66,6 +66,8 @@ fn table(answer: &Value) -> Text {
         "ENDPOINTS",
         "REQ/S",
         "ERRORS",
+        "GAVE UP",
+        "LATENCY",
         "SINCE",
         "CAUSE",
         "ACCESS",
@@ -90,6 +92,8 @@ fn table(answer: &Value) -> Text {
             .into(),
             format!("{:.1}", rate("rate")).into(),
             format!("{:.1}%", rate("error_rate") * 100.0).into(),
+            format!("{:.1}%", rate("abandoned_rate") * 100.0).into(),
+            latency(host).into(),
             string(host, "since").into(),
             match string(host, "cause") {
                 "" if number(host, "configuration_errors") > 0 => "configuration error".into(),
@@ -105,6 +109,17 @@ fn table(answer: &Value) -> Text {
         number(answer, "more_services"),
     ));
     text
+}
+
+fn latency(host: &Value) -> String {
+    match host["latency_ms"].as_f64() {
+        None => "-".into(),
+        // The histogram has no buckets below 5 ms and above 10 s.
+        Some(..5.0) => "<5ms".into(),
+        Some(10_000.0..) => ">10s".into(),
+        Some(milliseconds @ ..1000.0) => format!("{milliseconds:.0}ms"),
+        Some(milliseconds) => format!("{:.1}s", milliseconds / 1000.0),
+    }
 }
 
 fn destination(route: &Value) -> String {

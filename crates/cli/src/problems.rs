@@ -81,6 +81,9 @@ fn table(answer: &Value) -> Text {
             string(problem, "message").into(),
         ]);
         table.add(["".into(), Cell::new(effect(problem), Tone::Faint)]);
+        if let Some(change) = preceding_change(problem) {
+            table.add(["".into(), Cell::new(change, Tone::Faint)]);
+        }
         for line in repair(problem) {
             table.add(["".into(), line]);
         }
@@ -108,6 +111,16 @@ fn effect(problem: &Value) -> String {
         string(problem, "since"),
         hosts.join(", ")
     )
+}
+
+fn preceding_change(problem: &Value) -> Option<String> {
+    let change = &problem["preceded_by"];
+    let at = change["at"].as_str()?;
+    let mut parts = ["text", "object", "detail"]
+        .map(|key| string(change, key))
+        .to_vec();
+    parts.retain(|part| !part.is_empty());
+    Some(format!("After the change at {at}: {}", parts.join(": ")))
 }
 
 fn origin(diagnostic: &Value) -> String {

@@ -30,7 +30,7 @@ pub mod retries;
 mod spare;
 pub mod stream;
 pub mod substitution;
-mod tcp;
+pub(crate) mod tcp;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -70,7 +70,8 @@ use portcullis_tls::spiffe::SpiffeId;
 use self::addresses::FindCluster;
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
-use self::choice::outcome::{AbandonmentGuard, RequestTimeout};
+use self::choice::abandonment::{AbandonmentGuard, is_subscription};
+use self::choice::outcome::RequestTimeout;
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, UpstreamError, connect_timeout, no_endpoint};
@@ -284,7 +285,8 @@ impl Upstream {
             let may_move = &|| {
                 parts.method.is_idempotent()
                     && body.is_possible()
-                    && self.newer_without(configured, endpoint).is_some()
+                    && (choice.health().is_some_and(|health| !health.is_reachable())
+                        || self.newer_without(configured, endpoint).is_some())
             };
             let attempt = Attempt {
                 pools,
@@ -302,7 +304,13 @@ impl Upstream {
 
             // The block keeps the outcome out of the future during the delay.
             let (delay, newer) = {
-                let waiting = AbandonmentGuard::start(&choice, &self.deadlines);
+                let waiting = AbandonmentGuard::start(&choice, &self.deadlines, || {
+                    // The route's timeout drops the attempt too, but counts as a 504.
+                    let timeout = retries.rule.and_then(|rule| rule.request_timeout);
+                    timeout.is_some_and(|timeout| self.deadlines.now().since(started) >= timeout)
+                        || !body.has_arrived()
+                        || is_subscription(&parts.headers)
+                });
                 let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => {
                         self.send_http1(&attempt, head, body.start()).await

@@ -5,6 +5,7 @@ pub mod abandoned_requests;
 pub mod address_rule;
 pub mod affinity;
 pub mod clusters;
+pub mod connect_history;
 pub mod endpoint_ejection;
 pub mod endpoint_health;
 pub mod endpoint_host;

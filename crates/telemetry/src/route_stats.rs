@@ -74,6 +74,7 @@ pub struct Counters {
     /// Only new connections to backends, so that requests on reused ones cost nothing.
     pub connect_duration: Histogram,
     reused: AtomicU64,
+    abandoned: AtomicU64,
     pub request_size: Histogram,
     pub response_size: Histogram,
     /// For each of `requests`, then for each of `other`.
@@ -145,6 +146,39 @@ impl RouteStats {
             .observe(micros(duration));
     }
 
+    /// Counts a request whose client gave up on an overdue response.
+    pub fn observe_abandoned(&self) {
+        let counters = self.0.get_or_init(Box::default).of_this_worker();
+        counters.abandoned.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether one in 20 good responses has taken about as long as `wait`, as with long polls.
+    pub fn is_usual_wait(&self, wait: Duration) -> bool {
+        // Faster responses are not held on purpose.
+        const SHORTEST_POLL: Duration = Duration::from_millis(2500);
+        let wait = micros(wait.max(SHORTEST_POLL));
+
+        let mut all = 0;
+        let mut faster = 0;
+        let mut failed = 0;
+        for counters in self.counters() {
+            let mut within_wait = 0;
+            for (bound, count) in counters.response_duration.cumulative() {
+                match bound {
+                    Some(bound) if bound <= wait => within_wait = count,
+                    Some(_) => {}
+                    None => all += count,
+                }
+            }
+            faster += within_wait;
+            failed += counters.by_class()[4];
+        }
+
+        // The timeouts of a hung backend are in the histogram too, and must not excuse it.
+        let slow = all.saturating_sub(faster + failed);
+        slow > 0 && slow >= all / 20
+    }
+
     /// The sets of counters to add up; none before the first request.
     pub fn counters(&self) -> impl Iterator<Item = &Counters> {
         self.0.get().into_iter().flat_map(|shards| {
@@ -168,6 +202,7 @@ impl Default for Counters {
             response_duration: Histogram::new(&DURATION_BOUNDS),
             connect_duration: Histogram::new(&DURATION_BOUNDS),
             reused: AtomicU64::default(),
+            abandoned: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
             response_size: Histogram::new(&SIZE_BOUNDS),
             series: OnceLock::new(),
@@ -225,6 +260,11 @@ impl Counters {
             |histogram: &Histogram| histogram.cumulative().last().map_or(0, |(_, count)| count);
         let reused = total(&self.response_duration).saturating_sub(total(&self.connect_duration));
         self.reused.fetch_max(reused, Ordering::Relaxed).max(reused)
+    }
+
+    /// Requests whose client gave up on an overdue response. They also count with status 499.
+    pub fn abandoned(&self) -> u64 {
+        self.abandoned.load(Ordering::Relaxed)
     }
 
     /// Count by status class, from 1xx to 5xx.

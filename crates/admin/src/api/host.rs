@@ -20,6 +20,7 @@ use super::routes::RouteDetails;
 use super::verdicts::VerdictJson;
 use crate::monitor::changes::{Change, ChangeKind};
 use crate::monitor::errors::ErrorCount;
+use crate::monitor::preceding::preceding_change;
 use crate::monitor::reasons::describe;
 use crate::monitor::survey::{HostVerdict, Survey};
 use crate::rfc3339::Time;
@@ -105,7 +106,13 @@ pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String,
         problems: verdict
             .problems
             .iter()
-            .map(|problem| ProblemJson::new(problem, &Reach::default()))
+            .map(|problem| {
+                ProblemJson::new(
+                    problem,
+                    &Reach::default(),
+                    preceding_change(&log, problem, &[host]),
+                )
+            })
             .collect(),
         diagnostics: verdict
             .other_diagnostics(configuration)

@@ -13,9 +13,12 @@ use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason,
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
+use super::changes::ChangeJson;
 use super::query::{Query, Rejection, Search};
+use crate::monitor::changes::Change;
 use crate::monitor::checks::clock::depends_on_clock;
-use crate::monitor::problem::{Problem, Repair, State};
+use crate::monitor::preceding::preceding_change;
+use crate::monitor::problem::{Problem, Repair, State, is_underlying};
 use crate::monitor::relays::Port;
 use crate::monitor::survey::Survey;
 use crate::rfc3339::Time;
@@ -38,6 +41,9 @@ pub struct ProblemJson<'a> {
     more_hosts: usize,
     ports: Vec<String>,
     more_ports: usize,
+    /// It can be the cause of the problems after it.
+    underlying: bool,
+    preceded_by: Option<ChangeJson<'a>>,
 }
 
 /// Where clients meet a problem.
@@ -48,7 +54,11 @@ pub struct Reach<'a> {
 }
 
 impl<'a> ProblemJson<'a> {
-    pub fn new(problem: &'a Problem, Reach { hosts, ports }: &Reach<'a>) -> Self {
+    pub fn new(
+        problem: &'a Problem,
+        Reach { hosts, ports }: &Reach<'a>,
+        change: Option<&'a Change>,
+    ) -> Self {
         Self {
             state: problem.state,
             reason: problem.reason,
@@ -66,6 +76,8 @@ impl<'a> ProblemJson<'a> {
                 .map(Port::to_string)
                 .collect(),
             more_ports: ports.len().saturating_sub(NAMED_HOSTS),
+            underlying: is_underlying(problem.reason),
+            preceded_by: change.map(ChangeJson::new),
         }
     }
 }
@@ -94,6 +106,7 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
         .collect();
     let exceeded = exceeded::diagnostics(&observed.history.errors, now);
     diagnostics.extend(&exceeded);
+    diagnostics.sort_by_key(|diagnostic| !is_underlying(diagnostic.reason));
 
     let search = query.search();
     causes.retain(|(problem, reach)| matches(problem, reach, &search));
@@ -101,10 +114,14 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
     diagnostics.truncate(limit);
 
-    let problems = causes
-        .iter()
-        .take(limit)
-        .map(|(problem, reach)| ProblemJson::new(problem, reach));
+    let log = state.monitor.changes();
+    let problems = causes.iter().take(limit).map(|(problem, reach)| {
+        ProblemJson::new(
+            problem,
+            reach,
+            preceding_change(&log, problem, &reach.hosts),
+        )
+    });
     Ok(to_json(&Answer {
         problems: problems.collect(),
         diagnostics,
@@ -113,7 +130,7 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     }))
 }
 
-/// The worst first, then the newest.
+/// The worst first, then causes before symptoms, then the newest.
 fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     let mut causes = BTreeMap::new();
     for verdict in &survey.verdicts {
@@ -132,7 +149,7 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     }
 
     let mut causes: Vec<_> = causes.into_values().collect();
-    causes.sort_by_key(|(problem, _)| (problem.state, Reverse(problem.since)));
+    causes.sort_by_key(|(problem, _)| (problem.rank(), Reverse(problem.since)));
     causes
 }
 

@@ -41,6 +41,9 @@ pub struct VerdictJson<'a> {
     endpoints: routes::EndpointCounts,
     rate: f64,
     error_rate: f64,
+    /// The part of `error_rate` in which clients gave up on the backend.
+    abandoned_rate: f64,
+    latency_ms: Option<f64>,
     /// The attempts and the errors of each minute.
     minutes: Vec<[u64; 2]>,
     expires: Option<Time>,
@@ -76,6 +79,8 @@ impl<'a> VerdictJson<'a> {
             endpoints: routes::EndpointCounts::of(&verdict.host, &survey.configuration),
             rate: rounded(history.per_second(minute.requests)),
             error_rate: rounded(minute.errors() as f64 / minute.attempts().max(1) as f64),
+            abandoned_rate: rounded(minute.abandoned as f64 / minute.attempts().max(1) as f64),
+            latency_ms: series.and_then(Series::latency).map(rounded),
             minutes: series
                 .into_iter()
                 .flat_map(Series::minutes)

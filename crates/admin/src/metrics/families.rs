@@ -127,6 +127,8 @@ families! {
         "Hosts with routes.";
     CLUSTERS: Gauge "portcullis_clusters" []
         "Backends of all routes.";
+    ABANDONED: Counter "portcullis_requests_abandoned_total" ROUTE
+        "Requests whose client gave up after 2 s or more without a response head, except long polls, subscriptions and unfinished uploads.";
     ENDPOINTS: Gauge "portcullis_endpoints" []
         "Endpoints of all backends.";
     ENDPOINT_UNHEALTHY: Gauge "portcullis_endpoint_unhealthy" ["namespace", "service", "endpoint", "reason"]

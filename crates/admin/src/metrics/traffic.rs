@@ -158,6 +158,7 @@ pub(super) fn write_requests(
     if is_wanted(&family::REQUESTS) {
         write_counts(out, &traffic, by_class);
     }
+    write_abandoned(out, &traffic);
     if is_wanted(&family::CONNECT_DURATION) {
         write_connect_durations(out, &traffic);
     }
@@ -241,6 +242,17 @@ fn status_label(mut status: String, by_class: bool) -> String {
         status.replace_range(1.., "xx");
     }
     status
+}
+
+/// Only routes that have had an abandoned request get a series.
+fn write_abandoned(out: &mut Exposition, traffic: &Traffic<'_>) {
+    let mut family = out.family(&family::ABANDONED);
+    for (labels, counters) in traffic {
+        let count: u64 = counters.iter().map(|counters| counters.abandoned()).sum();
+        if count > 0 {
+            family.add(&labels.values(), count);
+        }
+    }
 }
 
 fn write_counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {

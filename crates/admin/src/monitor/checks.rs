@@ -1,6 +1,7 @@
 //! Finds the problems of a host from the point of view of its clients.
 
 mod backends;
+mod causes;
 pub mod certificates;
 pub mod clock;
 mod issuance;
@@ -27,6 +28,7 @@ use super::hosts::{ServedHost, ServedRoute, Share};
 use super::problem::{Problem, State, sentence};
 use super::repairs::Repairs;
 
+pub(super) const NO_RESPONSE: &str = "No response";
 const CLOSED_CONNECTION: &str = "Closed connection";
 
 /// Checks hosts against one configuration at one time. Each submodule adds the checks of a subject.

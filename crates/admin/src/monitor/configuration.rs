@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::map::ServedCertificate;
@@ -15,6 +15,7 @@ use portcullis_snapshot::Snapshot;
 
 use super::inventory::Inventory;
 use crate::issuance::Issuance;
+use crate::view::SourceStatus;
 
 const MAX_SEARCHED: usize = 200;
 
@@ -29,6 +30,8 @@ pub struct Configuration {
     pub is_served: bool,
     /// The message of `ClockWrong`, if there is that diagnostic.
     pub wrong_clock: Option<String>,
+    /// The watches and folders that the objects come from.
+    pub sources: Vec<SourceStatus>,
     /// This field and the next three are live state: unlike the rest, their content changes.
     pub last_addresses: Option<Arc<LastAddresses>>,
     pub issuance: Option<Arc<dyn Issuance>>,
@@ -50,6 +53,7 @@ impl Configuration {
             diagnostics,
             is_served: true,
             wrong_clock: None,
+            sources: Vec::new(),
             last_addresses: None,
             issuance: None,
             providers: None,
@@ -90,6 +94,14 @@ impl Configuration {
                     .iter()
                     .any(|flaw| flaw.reason() == diagnostic.reason)
         })
+    }
+
+    /// The error of a file or folder that cannot be read.
+    pub fn unreadable(&self) -> Option<&Diagnostic> {
+        self.diagnostics
+            .iter()
+            .take(MAX_SEARCHED)
+            .find(|diagnostic| diagnostic.reason == Reason::Unreadable)
     }
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {

@@ -44,7 +44,7 @@ struct HostHistory {
     is_configured: bool,
 }
 
-const _: () = assert!(size_of::<(HostPattern, HostHistory)>() + size_of::<Series>() <= 1000);
+const _: () = assert!(size_of::<(HostPattern, HostHistory)>() + size_of::<Series>() <= 1300);
 
 impl History {
     pub fn new(now: Timestamp) -> Self {
@@ -70,15 +70,13 @@ impl History {
             .map(|(_, traffic)| traffic)
     }
 
-    /// Hosts with server errors or failed handshakes in the last minute, or with failed handshakes
-    /// since.
+    /// Hosts with errors or a slowdown in the last minute, or with failed handshakes since.
     pub(super) fn hosts_with_errors(&self) -> impl Iterator<Item = &HostPattern> {
         let has_errors = |host: &HostHistory| {
             host.handshakes.failed > 0
-                || host
-                    .series
-                    .as_ref()
-                    .is_some_and(|series| series.last_minute().errors() > 0)
+                || host.series.as_ref().is_some_and(|series| {
+                    series.last_minute().errors() > 0 || series.slowdown().is_some()
+                })
         };
         self.hosts
             .iter()

@@ -56,6 +56,19 @@ impl Problem {
         self
     }
 
+    /// Sort key: the worst first, and a cause before its symptoms.
+    pub fn rank(&self) -> (State, bool) {
+        (self.state, !is_underlying(self.reason))
+    }
+
+    /// Whether it was found in the responses of the last minute, and so has no known cause.
+    pub fn is_of_responses(&self) -> bool {
+        matches!(
+            self.reason,
+            Reason::ServerErrors | Reason::RequestsAbandoned | Reason::ResponsesSlow
+        )
+    }
+
     /// Equal for all hosts that the same fault affects.
     pub fn cause(&self) -> String {
         match &self.object {
@@ -63,6 +76,20 @@ impl Problem {
             None => self.reason.to_string(),
         }
     }
+}
+
+/// Whether `reason` is a fault of something that the gateway depends on, which causes other
+/// problems and so is listed before them.
+pub fn is_underlying(reason: Reason) -> bool {
+    matches!(
+        reason,
+        Reason::ClockWrong
+            | Reason::MemoryLimit
+            | Reason::NameNotResolved
+            | Reason::NotWatched
+            | Reason::StaleObjects
+            | Reason::Unreadable
+    )
 }
 
 /// Adds a capital letter and a full stop, which some messages of diagnostics lack.

@@ -17,6 +17,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::connect_history::ConnectFault;
 
 use self::mode::Mode;
 use super::configuration::Configuration;
@@ -109,6 +110,41 @@ impl<'a> Repairs<'a> {
         Repair {
             text: format!("Start the backend at {endpoint}, or correct {place}. To check it"),
             code,
+        }
+    }
+
+    /// Like [`Self::backend`], but without the advice that `fault` rules out.
+    pub fn connection(
+        self,
+        service: &ObjectName,
+        endpoint: &Endpoint,
+        relayed: Option<Transport>,
+        fault: Option<ConnectFault>,
+    ) -> Repair {
+        let general = self.backend(service, endpoint, relayed);
+        let text = match fault {
+            None | Some(ConnectFault::NeverListened) => return general,
+            Some(ConnectFault::StoppedListening) => {
+                format!("Start the backend at {endpoint} again. To check it")
+            }
+            Some(ConnectFault::Unreachable) => {
+                format!("Check that the machine of {endpoint} runs, and that no firewall blocks it")
+            }
+        };
+        Repair { text, ..general }
+    }
+
+    pub fn api_server() -> Repair {
+        Repair {
+            text: "Restore this replica's access to the API server. To compare the replicas".into(),
+            code: "portcullis status --cluster".into(),
+        }
+    }
+
+    pub fn unreadable(path: &str) -> Repair {
+        Repair {
+            text: "Correct the path or its permissions. To check them".into(),
+            code: format!("namei -l -- {}", quote(path)),
         }
     }
 

@@ -1,4 +1,6 @@
-//! Traffic of the last 15 minutes in 840 bytes.
+//! Traffic of the last 15 minutes in 1,080 bytes.
+
+use std::ops::Range;
 
 use portcullis_telemetry::histogram::DURATION_BOUNDS;
 use portcullis_telemetry::host_events::HandshakeCounts;
@@ -16,6 +18,9 @@ pub struct Totals {
     classes: [u32; 4],
     /// Cumulative buckets of the request duration.
     durations: [u32; 12],
+    /// Cumulative buckets of the time until the response head of the backend.
+    waits: [u32; 12],
+    abandoned: u32,
 }
 
 impl Totals {
@@ -29,7 +34,14 @@ impl Totals {
                 .map(|(_, count)| count);
             let counts = [upgraded + ok, redirected, rejected, failed]
                 .into_iter()
-                .chain(durations);
+                .chain(durations)
+                .chain(
+                    counters
+                        .response_duration
+                        .cumulative()
+                        .map(|(_, count)| count),
+                )
+                .chain([counters.abandoned()]);
             for (sum, count) in totals.values().zip(counts) {
                 *sum = sum.wrapping_add(count as u32);
             }
@@ -59,32 +71,33 @@ impl Totals {
     }
 
     fn values(&mut self) -> impl Iterator<Item = &mut u32> {
-        self.classes.iter_mut().chain(&mut self.durations)
+        self.classes
+            .iter_mut()
+            .chain(&mut self.durations)
+            .chain(&mut self.waits)
+            .chain([&mut self.abandoned])
+    }
+}
+
+/// Interpolates within a bucket, as Prometheus does.
+fn quantile(buckets: [u32; 12], share: f64) -> Latency {
+    let [.., all] = buckets;
+    if all == 0 {
+        return Latency::default();
     }
 
-    /// Interpolates within a bucket, as Prometheus does.
-    fn quantile(&self, share: f64) -> Latency {
-        let [.., all] = self.durations;
-        if all == 0 {
-            return Latency::default();
+    let rank = f64::from(all) * share;
+    let mut lower = 0.0;
+    let mut below = 0.0;
+    for (bound, count) in DURATION_BOUNDS.into_iter().zip(buckets.map(f64::from)) {
+        let upper = bound as f64 / 1000.0;
+        if count >= rank {
+            return Latency::new(lower + (upper - lower) * (rank - below) / (count - below));
         }
-
-        let rank = f64::from(all) * share;
-        let mut lower = 0.0;
-        let mut below = 0.0;
-        for (bound, count) in DURATION_BOUNDS
-            .into_iter()
-            .zip(self.durations.map(f64::from))
-        {
-            let upper = bound as f64 / 1000.0;
-            if count >= rank {
-                return Latency::new(lower + (upper - lower) * (rank - below) / (count - below));
-            }
-            lower = upper;
-            below = count;
-        }
-        Latency::new(lower)
+        lower = upper;
+        below = count;
     }
+    Latency::new(lower)
 }
 
 /// A count with 12 significant bits and 4 bits of shift: exact up to 4,095, then within 0.05 %.
@@ -106,7 +119,7 @@ impl Count {
 }
 
 /// A duration from 1 ms to 60 s on a logarithmic scale, within 2.2 %. 0 stands for no requests.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Latency(u8);
 
 impl Latency {
@@ -134,6 +147,9 @@ pub struct Sample {
     pub handshakes_failed: Count,
     pub p50: Latency,
     pub p99: Latency,
+    /// The median time until the response head, which streams and downloads do not raise.
+    pub wait: Latency,
+    pub abandoned: Count,
 }
 
 impl Sample {
@@ -142,8 +158,10 @@ impl Sample {
             classes: requests.classes.map(Count::new),
             handshakes: Count::new(handshakes.completed),
             handshakes_failed: Count::new(handshakes.failed),
-            p50: requests.quantile(0.5),
-            p99: requests.quantile(0.99),
+            p50: quantile(requests.durations, 0.5),
+            p99: quantile(requests.durations, 0.99),
+            wait: quantile(requests.waits, 0.5),
+            abandoned: Count::new(requests.abandoned),
         }
     }
 }
@@ -153,6 +171,7 @@ impl Sample {
 pub struct Minute {
     pub requests: u64,
     pub server_errors: u64,
+    pub abandoned: u64,
     pub handshakes: u64,
     pub handshakes_failed: u64,
 }
@@ -165,7 +184,7 @@ impl Minute {
     }
 
     pub fn errors(self) -> u64 {
-        self.server_errors + self.handshakes_failed
+        self.server_errors + self.abandoned + self.handshakes_failed
     }
 }
 
@@ -197,6 +216,7 @@ impl Series {
             Minute {
                 requests: sum(|sample| sample.classes.map(Count::get).iter().sum()),
                 server_errors: sum(|sample| sample.classes[3].get()),
+                abandoned: sum(|sample| sample.abandoned.get()),
                 handshakes: sum(|sample| sample.handshakes.get()),
                 handshakes_failed: sum(|sample| sample.handshakes_failed.get()),
             }
@@ -206,6 +226,39 @@ impl Series {
     pub fn last_minute(&self) -> Minute {
         self.minutes().next_back().unwrap_or_default()
     }
+
+    /// The typical milliseconds until a response head in the last minute. `None` without one.
+    pub fn latency(&self) -> Option<f64> {
+        median_wait(&self.0[SAMPLES - PER_MINUTE..], 1)
+    }
+
+    /// The earlier and the present latency, if the whole last minute was much slower than before.
+    pub fn slowdown(&self) -> Option<(f64, f64)> {
+        // A longer wait is taken for a long poll, which can follow any fast traffic.
+        const SLOW_MILLISECONDS: Range<f64> = 1000.0..9500.0;
+        const FACTOR: f64 = 5.0;
+
+        let (earlier, last_minute) = self.0.split_at(SAMPLES - PER_MINUTE);
+        let is_slow = |sample: &Sample| SLOW_MILLISECONDS.contains(&sample.wait.milliseconds());
+        if !last_minute.iter().all(is_slow) {
+            return None;
+        }
+
+        let before = median_wait(earlier, 2 * PER_MINUTE)?;
+        let now = self.latency()?;
+        (now >= FACTOR * before).then_some((before, now))
+    }
+}
+
+/// In milliseconds. `None` if fewer than `min_samples` have a response.
+fn median_wait(samples: &[Sample], min_samples: usize) -> Option<f64> {
+    let mut waits: Vec<_> = samples.iter().map(|sample| sample.wait).collect();
+    waits.retain(|wait| *wait != Latency::default());
+    if waits.len() < min_samples {
+        return None;
+    }
+    waits.sort_unstable();
+    Some(waits.get(waits.len() / 2)?.milliseconds())
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_telemetry::host_events::CertificateId;
 
 use super::affected::Affected;
-use super::checks::Checks;
 use super::checks::certificates::TlsState;
+use super::checks::{Checks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::History;
 use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
@@ -78,7 +78,10 @@ impl Survey {
     /// The hosts whose verdict can differ at `now`, with the same configuration.
     pub(super) fn hosts_to_recheck(&self, history: &History, now: Timestamp) -> Affected {
         let clusters = self.configuration.snapshot.clusters.0.iter();
-        let failing = clusters.filter(|(_, cluster)| cluster.live().failing().next().is_some());
+        let failing = clusters.filter(|(_, cluster)| {
+            let live = cluster.live();
+            live.failing().next().is_some() || live.unresponsive_endpoints().next().is_some()
+        });
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
         let is_unsteady = |verdict: &&HostVerdict| {
             let mut backends = verdict.host.routes.iter().filter_map(ServedRoute::backend);
@@ -180,6 +183,7 @@ impl Survey {
         for relay in &mut relays {
             let mut problems = checks.check_relay(relay);
             checks.blame_clock(&mut problems);
+            checks.add_causes(None, &mut problems, |problem| pool.onset(problem));
             relay.problems = pool.intern(problems);
         }
 
@@ -325,6 +329,7 @@ fn judge_host(
             checks, &host, &problems, history, rotations, now,
         ));
     }
+    checks.add_causes(Some(&host), &mut problems, |problem| pool.onset(problem));
 
     // Later surveys can skip a healthy host until its certificate expires, unless it depends on a
     // server that can fail at any time.
@@ -347,7 +352,8 @@ fn judge_host(
     }
 }
 
-/// Reports server errors, or else failed handshakes that no rejected certificate explains.
+/// Reports the first of: server errors, abandoned requests, a slowdown, and failed handshakes that
+/// no rejected certificate explains.
 fn traffic_problem(
     checks: &Checks,
     host: &ServedHost,
@@ -357,6 +363,14 @@ fn traffic_problem(
     now: Timestamp,
 ) -> Option<Problem> {
     if let Some(problem) = checks.check_server_errors(host, history) {
+        return Some(problem);
+    }
+
+    let has_hung_endpoint = known.iter().any(|problem| problem.symptom == NO_RESPONSE);
+    if !has_hung_endpoint && let Some(problem) = checks.check_abandoned(host, history) {
+        return Some(problem);
+    }
+    if let Some(problem) = checks.check_latency(host, history) {
         return Some(problem);
     }
 
@@ -377,6 +391,11 @@ struct ProblemPool<'a> {
 }
 
 impl ProblemPool<'_> {
+    fn onset(&self, problem: &Problem) -> Timestamp {
+        let known = self.onsets.get(&onset_key(problem));
+        known.copied().unwrap_or(problem.since)
+    }
+
     fn intern(&mut self, problems: Vec<Problem>) -> Box<[Arc<Problem>]> {
         by_cause(problems)
             .map(|problem| self.intern_one(problem))
@@ -397,7 +416,7 @@ impl ProblemPool<'_> {
 
 /// The worst first, and one for each cause.
 fn by_cause(mut problems: Vec<Problem>) -> impl Iterator<Item = Problem> {
-    problems.sort_by_key(|problem| problem.state);
+    problems.sort_by_key(Problem::rank);
     let mut causes = BTreeSet::new();
     problems.retain(|problem| causes.insert((problem.reason, problem.object.clone())));
     problems.into_iter()

@@ -43,6 +43,8 @@ interface Verdict {
   endpoints: { ready: number; all: number };
   rate: number;
   error_rate: number;
+  abandoned_rate: number;
+  latency_ms: number | null;
   minutes: [attempts: number, errors: number][];
   expires: Time | null;
   soon: boolean;
@@ -111,6 +113,7 @@ interface Problem {
   more_hosts: number;
   ports: string[];
   more_ports: number;
+  preceded_by: Change | null;
 }
 
 interface Diagnostic {

@@ -21,7 +21,7 @@ use crate::monitor::affected::Affected;
 use crate::monitor::configuration::Configuration;
 use crate::server::API;
 
-fn get(state: &AdminState, resource: &str, now: Timestamp) -> Value {
+pub fn get(state: &AdminState, resource: &str, now: Timestamp) -> Value {
     let (_, render) = API
         .iter()
         .find(|(path, _)| path.ends_with(resource))
@@ -30,7 +30,7 @@ fn get(state: &AdminState, resource: &str, now: Timestamp) -> Value {
         .unwrap()
 }
 
-fn gateway() -> (Gateway, Arc<RouteStats>) {
+pub fn gateway() -> (Gateway, Arc<RouteStats>) {
     let mut gateway = Gateway::new(Settings {
         source: Source::Kubernetes,
         ..Settings::default()

@@ -207,6 +207,10 @@ topics! {
         ProxyIgnored: "`PROXY` has no effect for a UDP service.", "Remove it.";
         ResourceBackend: "A `resource` backend is not supported, so requests get 404.",
             "Use a Service, or a [redirect or fixed response](backends.md#rules-without-a-backend).";
+        RequestsAbandoned: "Many recent clients of the host gave up before the backend responded.",
+            "Read the log of the backend.";
+        ResponsesSlow: "The backend of the host responds much more slowly than before.",
+            "Check its load, and what it depends on.";
         ServerErrors: "Many recent requests of the host failed.", "Read the cause on its page, or in the access log.";
         ServiceNotFound: "The Service does not exist in the namespace.", "Create it, or correct the name.";
         ServicePortNotFound: "The Service has no such port.", "Use one of the listed ports.";
@@ -269,7 +273,7 @@ topics! {
         AlternativeNamesMissing: "A new certificate has its name only in the subject, where browsers ignore it.",
             "Get one with subject alternative names, or [accept it](certificates.md#the-gate).";
         AriFailed: "The renewal information of a certificate cannot be fetched.", "Check the connection to its CA.";
-        AwaitingCertificate: "A host that now names no Secret keeps its certificate until one is issued.",
+        AwaitingCertificate: "A host keeps its certificate until one is issued, or switches to ACME unless its Secret is renewed.",
             "Nothing, unless the order fails.";
         AwaitingStaple: "A new certificate requires an OCSP staple, and waits for it.",
             "Nothing, unless its responder fails.";

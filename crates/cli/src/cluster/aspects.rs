@@ -13,6 +13,7 @@ use crate::output::counted;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aspect {
     Certificates,
+    Changes,
     Hosts,
     Issuance,
     Routes,
@@ -40,6 +41,8 @@ impl Aspect {
     pub fn add_facts(self, answer: &Value, facts: &mut Facts) {
         match self {
             Self::Certificates => certificate_facts(answer, facts),
+            // Replicas start at different times, so their histories differ.
+            Self::Changes => {}
             Self::Hosts => host_facts(answer, facts),
             Self::Issuance => add(facts, "served", answer["served"].to_string()),
             Self::Routes => route_facts(answer, facts),
@@ -49,9 +52,10 @@ impl Aspect {
         }
     }
 
-    /// Adds to `answer` what only `other` has: problems and traffic.
+    /// Adds to `answer` what only `other` has: changes, problems and traffic.
     pub fn merge(self, answer: &mut Value, other: &Value) {
         match self {
+            Self::Changes => merge_changes(answer, other),
             Self::Problems => merge_problems(answer, other),
             Self::Hosts => merge_traffic(answer, other),
             // Only the replica that got the handshake has asked.
@@ -163,9 +167,32 @@ fn merge_problems(answer: &mut Value, other: &Value) {
             .filter(|row| !known.contains(&identity(row)));
         rows.extend(new.cloned());
     }
+
+    // The cause that only one replica has must not follow its symptoms.
+    if let Some(Value::Array(problems)) = answer.get_mut("problems") {
+        problems.sort_by_key(|row| (row["state"] != "fails", row["underlying"] != true));
+    }
 }
 
-/// Adds up the request rates of each host, and averages the error rates weighted by them.
+/// Each replica records a change at its own time, so equal ones are paired off, the newest first.
+fn merge_changes(answer: &mut Value, other: &Value) {
+    let Some(Value::Array(rows)) = answer.get_mut("changes") else {
+        return;
+    };
+    let identity = |row: &Value| ["text", "object", "detail"].map(|key| row[key].to_string());
+    let mut unpaired: Vec<_> = rows.iter().map(identity).collect();
+    for row in list(other, "changes") {
+        let wanted = identity(row);
+        match unpaired.iter().position(|known| *known == wanted) {
+            Some(at) => drop(unpaired.swap_remove(at)),
+            None => rows.push(row.clone()),
+        }
+    }
+    rows.sort_by(|a, b| string(b, "at").cmp(string(a, "at")));
+}
+
+/// Adds up the request rates of each host, and averages the error rates weighted by them. The
+/// latency is that of the slowest replica.
 fn merge_traffic(answer: &mut Value, other: &Value) {
     let Some(Value::Array(hosts)) = answer.get_mut("hosts") else {
         return;
@@ -174,19 +201,25 @@ fn merge_traffic(answer: &mut Value, other: &Value) {
         .iter()
         .map(|host| (string(host, "host"), host))
         .collect();
-    let traffic =
-        |host: &Value| ["rate", "error_rate"].map(|key| host[key].as_f64().unwrap_or_default());
+    let traffic = |host: &Value| {
+        ["rate", "error_rate", "abandoned_rate"].map(|key| host[key].as_f64().unwrap_or_default())
+    };
 
     for host in hosts.iter_mut().filter(|host| host.is_object()) {
         let Some(other) = others.get(string(host, "host")) else {
             continue;
         };
-        let [rate, errors] = traffic(host);
-        let [other_rate, other_errors] = traffic(other);
+        let [rate, errors, abandoned] = traffic(host);
+        let [other_rate, other_errors, other_abandoned] = traffic(other);
         if other_rate > 0.0 {
             let total = rate + other_rate;
             host["rate"] = total.into();
             host["error_rate"] = ((rate * errors + other_rate * other_errors) / total).into();
+            host["abandoned_rate"] =
+                ((rate * abandoned + other_rate * other_abandoned) / total).into();
+        }
+        if other["latency_ms"].as_f64() > host["latency_ms"].as_f64() {
+            host["latency_ms"] = other["latency_ms"].clone();
         }
     }
 }
@@ -195,4 +228,31 @@ fn plain(value: &Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_cause_of_one_replica_precedes_the_problems_of_all() {
+        let symptom = json!({"state": "fails", "reason": "EndpointUnhealthy"});
+        let cause = json!({"state": "fails", "reason": "NotWatched", "underlying": true});
+        let mut answer = json!({"problems": [symptom]});
+        Aspect::Problems.merge(&mut answer, &json!({"problems": [cause, symptom]}));
+        assert_eq!(answer["problems"], json!([cause, symptom]));
+    }
+
+    #[test]
+    fn a_change_is_listed_once_and_an_older_replica_adds_its_history() {
+        let lost = |at| json!({"at": at, "text": "Endpoint lost"});
+        let mut answer = json!({"changes": [lost("10:31")]});
+        Aspect::Changes.merge(
+            &mut answer,
+            &json!({"changes": [lost("10:30"), lost("09:00")]}),
+        );
+        assert_eq!(answer["changes"], json!([lost("10:31"), lost("09:00")]));
+    }
 }

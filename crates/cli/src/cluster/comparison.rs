@@ -207,6 +207,9 @@ impl Comparison {
         match self.replicas.len() {
             _ if !is_fine || self.aspect == Aspect::Status => text.append(&self.table(reference)),
             1 => text.line("The gateway has 1 replica."),
+            count if self.aspect == Aspect::Changes => {
+                text.line(format_args!("All {count} replicas have answered."))
+            }
             count => text.line(format_args!("All {count} replicas agree.")),
         }
         text

@@ -3,6 +3,7 @@
 //! All workers share the health of endpoints (`snapshot::backends::endpoint_health`). For a healthy
 //! endpoint, checking it costs a few relaxed loads.
 
+pub mod abandonment;
 pub mod outcome;
 mod selection;
 #[cfg(test)]
@@ -82,6 +83,10 @@ pub struct Attempts {
     pub handovers: u32,
     /// Those of the `handovers` at which the backend accepted earlier requests.
     pub too_late: u32,
+    /// The last attempt failed after it had reached its server.
+    pub has_connected: bool,
+    /// The endpoint of the last attempt was unhealthy when it was selected.
+    was_in_doubt: bool,
     is_relayed: bool,
 }
 
@@ -129,24 +134,58 @@ impl<'a> Choice<'a> {
     }
 
     fn connected(&self) {
-        if let Some(health) = self.health()
-            && health.connected()
-        {
+        let Some(health) = self.health() else { return };
+        health.connects.connected();
+        if health.connected() {
             tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is reachable again");
         }
     }
 
     /// Records a failed attempt to connect.
     pub fn failed(&self, reason: FailureReason) {
-        if let Some(health) = self.health()
-            && health.connect_failed(self.trial, Moment::now(), clock::now())
-        {
+        let Some(health) = self.health() else { return };
+        match reason {
+            FailureReason::ConnectRefused => health.connects.refused(),
+            _ => health.connects.unanswered(),
+        }
+
+        if health.connect_failed(self.trial, Moment::now(), clock::now()) {
             self.cluster.failures.add_one();
             let backend = &self.cluster.key;
             let endpoint = self.endpoint;
+            let cause = explain(reason);
+            let effect = self.effect_of_failure();
             let reason = reason.name();
-            tracing::warn!(%backend, %endpoint, reason, "endpoint is unreachable and gets no requests while others are healthy");
+            tracing::warn!(%backend, %endpoint, reason, "endpoint is unreachable: {cause}; {effect}");
         }
+    }
+
+    fn effect_of_failure(&self) -> &'static str {
+        let cluster = self.cluster;
+        let is_healthy = |at| cluster.health(at).is_some_and(|health| health.is_healthy());
+        if cluster.endpoints.len() == 1 {
+            "the backend has no other endpoint"
+        } else if cluster.twin(self.at).is_some_and(is_healthy) {
+            "its address of the other family is tried instead"
+        } else if (0..cluster.endpoints.len()).any(is_healthy) {
+            "it gets no requests while others are healthy"
+        } else {
+            "no other endpoint is healthy"
+        }
+    }
+}
+
+/// What a failed connection shows, and what to check.
+fn explain(reason: FailureReason) -> &'static str {
+    match reason {
+        FailureReason::ConnectRefused => {
+            "nothing listens on this port (check the port number, and that the server runs)"
+        }
+        FailureReason::ConnectTimeout => {
+            "its host does not respond (check the node, firewalls and network policies)"
+        }
+        FailureReason::NameNotFound => "its name does not resolve (check the name and DNS)",
+        _ => "the connection failed (check that its host is up and has a route)",
     }
 }
 
@@ -206,7 +245,18 @@ impl Attempts {
     }
 
     fn untried(&self, cluster: &Cluster) -> impl Iterator<Item = usize> {
-        (0..cluster.endpoints.len()).filter(|at| !self.contains(*at))
+        (0..cluster.endpoints.len()).filter(move |at| {
+            // The other address of a server only helps if the server was not reached.
+            if self.has_connected {
+                !self.contains_server(cluster, *at)
+            } else {
+                !self.contains(*at)
+            }
+        })
+    }
+
+    fn contains_server(&self, cluster: &Cluster, at: usize) -> bool {
+        self.contains(at) || cluster.twin(at).is_some_and(|twin| self.contains(twin))
     }
 
     fn contains(&self, at: usize) -> bool {

@@ -70,6 +70,16 @@ impl<B: UploadBody> Replay<B> {
         Self(Some(Rc::new(RefCell::new(source))))
     }
 
+    /// Whether the client has sent the whole body.
+    pub fn has_arrived(&self) -> bool {
+        let Some(source) = &self.0 else {
+            return true;
+        };
+        source.try_borrow().is_ok_and(|source| {
+            source.has_ended || source.body.is_end_stream() || matches!(source.kept, Kept::Whole(_))
+        })
+    }
+
     /// Whether another attempt would get the whole body.
     pub fn is_possible(&self) -> bool {
         self.0

@@ -16,6 +16,7 @@ use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::abandoned_requests::AbandonedRequests;
+use super::connect_history::ConnectHistory;
 use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
@@ -34,6 +35,7 @@ pub struct EndpointHealth {
     pub ejection: Ejection,
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
+    pub connects: ConnectHistory,
     pub load: Arc<EndpointLoad>,
     /// The last request with `Expect` had to send its body without `100 Continue`, and got none
     /// later.
@@ -151,8 +153,13 @@ impl EndpointHealth {
         }
     }
 
+    /// Whether connections and health checks succeed. It can still be ejected.
+    pub fn is_reachable(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == State::HEALTHY
+    }
+
     pub fn is_healthy(&self) -> bool {
-        self.state.load(Ordering::Relaxed) == State::HEALTHY && !self.ejection.is_ejected()
+        self.is_reachable() && !self.ejection.is_ejected()
     }
 
     /// Healthy, no suspect and not in slow start: it takes each request for which it is selected.

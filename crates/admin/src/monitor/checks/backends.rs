@@ -6,9 +6,10 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
 
-use super::Checks;
+use super::{Checks, NO_RESPONSE};
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State, plural, sentence};
 use crate::monitor::relays::Transport;
@@ -179,9 +180,17 @@ impl Checks<'_> {
             .filter(|(other, failure)| failure.kind == FailureKind::Ejected && *other != endpoint);
         let others = also_ejected(ejected.map(|(other, _)| other));
 
+        // UDP has no connections whose history could say more.
+        let how = if failure.kind == FailureKind::Connect && relayed != Some(Transport::Udp) {
+            connect_fault(cluster, endpoint)
+        } else {
+            None
+        };
+        let hint = how.map_or("", describe_connect_fault);
+
         let repair = match failure.kind {
             FailureKind::Connect | FailureKind::Check => {
-                self.repairs.backend(service, endpoint, relayed)
+                self.repairs.connection(service, endpoint, relayed, how)
             }
             FailureKind::Ejected => self.repairs.ejected(service, endpoint),
         };
@@ -191,7 +200,7 @@ impl Checks<'_> {
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} {fault}.{others}{health}{zone}"
+                "Endpoint {endpoint} of Service {service} {fault}.{others}{health}{zone}{hint}"
             ),
             repair,
             since: failure.since,
@@ -201,10 +210,23 @@ impl Checks<'_> {
     fn unresponsive(&self, cluster: &Cluster) -> Option<Problem> {
         let endpoint = cluster.unresponsive_endpoints().next()?;
         let service = &cluster.key.service;
+        let hangs = |at| {
+            cluster
+                .health(at)
+                .is_some_and(|health| health.abandoned_requests.is_suspicious())
+        };
+        // A pod with addresses of both families gets its requests at one of them.
+        let all_hang =
+            (0..cluster.endpoints.len()).all(|at| hangs(at) || cluster.twin(at).is_some_and(hangs));
+
         Some(Problem {
-            state: State::Degraded,
+            state: if all_hang {
+                State::Fails
+            } else {
+                State::Degraded
+            },
             reason: Reason::EndpointUnhealthy,
-            symptom: "No response",
+            symptom: NO_RESPONSE,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
                 "Endpoint {endpoint} of Service {service} does not respond before its clients \
@@ -214,6 +236,27 @@ impl Checks<'_> {
             repair: self.repairs.ejected(service, endpoint),
             since: self.now,
         })
+    }
+}
+
+fn connect_fault(cluster: &Cluster, endpoint: &Endpoint) -> Option<ConnectFault> {
+    if matches!(endpoint, Endpoint::Unix(_)) {
+        return None;
+    }
+    let at = cluster
+        .endpoints
+        .iter()
+        .position(|known| **known == *endpoint)?;
+    cluster.health(at)?.connects.fault()
+}
+
+fn describe_connect_fault(fault: ConnectFault) -> &'static str {
+    match fault {
+        ConnectFault::NeverListened => {
+            " It has refused every connection: the port is wrong, or the backend has not started."
+        }
+        ConnectFault::StoppedListening => " It has accepted some before: the backend has stopped.",
+        ConnectFault::Unreachable => " Its address does not answer at all.",
     }
 }
 

@@ -47,7 +47,7 @@ impl Checks<'_> {
         endpoints.find_map(|endpoint| self.name_outage(served, endpoint))
     }
 
-    fn name_outage(&self, served: &ServedRoute, endpoint: &Endpoint) -> Option<Problem> {
+    pub(super) fn name_outage(&self, served: &ServedRoute, endpoint: &Endpoint) -> Option<Problem> {
         let Endpoint::Name { host, port } = endpoint else {
             return None;
         };

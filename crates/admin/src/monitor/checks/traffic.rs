@@ -1,18 +1,22 @@
-//! Problems that only the traffic of the last minute shows: a backend that responds with errors, or
-//! clients that do not trust the certificate.
+//! Problems that only the traffic of the last minute shows: a backend that responds with errors,
+//! late or never, or clients that do not trust the certificate.
 
-use super::Checks;
+use super::{Checks, NO_RESPONSE};
 use crate::monitor::history::History;
 use crate::monitor::hosts::{ServedHost, ServedRoute};
 use crate::monitor::problem::{Problem, State};
 use crate::monitor::reasons::describe;
 use portcullis_base::diagnostics::Reason;
+use portcullis_telemetry::reasons::{Cause, Reason as Refusal};
+use portcullis_telemetry::route_stats::Counters;
 
 /// Fewer errors in a minute say nothing about a host with little traffic.
 const MIN_ERRORS: u64 = 10;
 /// Percentages of requests with a 5xx response.
 const DEGRADED: u64 = 5;
 const FAILS: u64 = 90;
+/// Percentage of abandoned requests. Some users leave a slow page of a healthy backend.
+const ABANDONED: u64 = 20;
 /// Percentage of handshakes. Any client can abort handshakes, so they never make a host fail.
 const HANDSHAKES: u64 = 50;
 
@@ -22,6 +26,12 @@ fn percent(part: u64, all: u64) -> u64 {
     } else {
         part * 100 / all
     }
+}
+
+fn route_with_most(host: &ServedHost, count: fn(&Counters) -> u64) -> Option<&ServedRoute> {
+    host.routes
+        .iter()
+        .max_by_key(|route| route.counters().map(count).sum::<u64>())
 }
 
 impl Checks<'_> {
@@ -34,13 +44,7 @@ impl Checks<'_> {
         }
 
         // The problem names the route with the most 5xx responses, and the latest cause of one.
-        let failures = |route: &&ServedRoute| {
-            let by_class = route.counters().map(|counters| counters.by_class());
-            by_class
-                .map(|[.., server_errors]| server_errors)
-                .sum::<u64>()
-        };
-        let route = host.routes.iter().max_by_key(failures)?;
+        let route = route_with_most(host, |counters| counters.by_class()[4])?;
         let known = history.errors.of(&host.pattern).iter();
         let known = known.filter(|entry| {
             entry
@@ -48,11 +52,12 @@ impl Checks<'_> {
                 .status
                 .is_some_and(|status| status.is_server_error())
         });
-        let why = known
+        let cause = known
             .max_by_key(|entry| (entry.last, entry.count))
-            .map_or("", |entry| describe(entry.error.cause));
+            .map(|entry| entry.error.cause);
+        let why = cause.map_or("", describe);
 
-        Some(Problem {
+        let problem = Problem {
             state: if errors >= FAILS {
                 State::Fails
             } else {
@@ -67,6 +72,69 @@ impl Checks<'_> {
             repair: self
                 .repairs
                 .responses(&host.pattern, route.backend().map(|key| &key.service)),
+            since: self.now,
+        };
+        if cause.map(Cause::name) == Some(Refusal::MemoryLimit.name()) {
+            // The backend has not seen these requests.
+            return Some(Problem {
+                reason: Reason::MemoryLimit,
+                object: None,
+                repair: self
+                    .repairs
+                    .in_settings("Add replicas, or raise memory-limit", "memory-limit"),
+                ..problem
+            });
+        }
+        Some(problem)
+    }
+
+    /// Reports a host if too many of its clients in the last minute gave up on the backend.
+    pub fn check_abandoned(&self, host: &ServedHost, history: &History) -> Option<Problem> {
+        let minute = history.of(&host.pattern)?.last_minute();
+        // A sample can fall between the two counts of a request.
+        let share = percent(minute.abandoned, minute.requests.max(minute.abandoned));
+        if share < ABANDONED {
+            return None;
+        }
+
+        let route = route_with_most(host, Counters::abandoned)?;
+        let service = &route.backend()?.service;
+        Some(Problem {
+            state: if share >= FAILS {
+                State::Fails
+            } else {
+                State::Degraded
+            },
+            reason: Reason::RequestsAbandoned,
+            symptom: NO_RESPONSE,
+            object: Some(route.owner()),
+            message: format!(
+                "In {share}% of the requests of the last minute, the client gave up before \
+                 Service {service} responded."
+            ),
+            repair: self.repairs.responses(&host.pattern, Some(service)),
+            since: self.now,
+        })
+    }
+
+    /// Reports a host whose backend has become much slower.
+    pub fn check_latency(&self, host: &ServedHost, history: &History) -> Option<Problem> {
+        let series = history.of(&host.pattern)?;
+        let (before, now) = series.slowdown()?;
+        if series.last_minute().requests < MIN_ERRORS {
+            return None;
+        }
+
+        let route = route_with_most(host, |counters| counters.response_duration.sum())?;
+        let service = route.backend().map(|key| &key.service);
+        let seconds = now / 1000.0;
+        Some(Problem {
+            state: State::Degraded,
+            reason: Reason::ResponsesSlow,
+            symptom: "Slow responses",
+            object: Some(route.owner()),
+            message: format!("Responses take about {seconds:.0} s instead of {before:.0} ms."),
+            repair: self.repairs.responses(&host.pattern, service),
             since: self.now,
         })
     }

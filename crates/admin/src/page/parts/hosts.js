@@ -1,7 +1,7 @@
 // The table of hosts.
 
 import { h } from "../dom.js";
-import { distance, perSecond, percent } from "../format.js";
+import { distance, latency, perSecond, percent } from "../format.js";
 import { hostLink, link } from "../place.js";
 import { code, commas, counted, empty, mark, pages, rowGroup, small, titleBar, when } from "./common.js";
 import { moreHosts } from "./problems.js";
@@ -97,12 +97,18 @@ function hostRow(host) {
     "tr",
     { class: host.state },
     h("th", { scope: "row", class: "host" }, h("div", { class: "marked" }, mark(host.state), name)),
-    h("td", { class: "sees" }, clientsSee(host)),
+    h("td", { class: "sees" }, clientsSee(host), waiting(host)),
     h("td", { class: "since" }, since && [when(since), small(distance(since))]),
     h("td", { class: `number ${ready < all ? shortage : ""}` }, `${ready} of ${all}`),
     h("td", { class: "number traffic" }, minuteBars(host.minutes), h("span", {}, perSecond(host.rate))),
     h("td", { class: `number ${errors > 0.01 ? "bad" : ""}` }, percent(errors)),
   );
+}
+
+/** @param {Verdict} host */
+function waiting({ abandoned_rate: abandoned, latency_ms: milliseconds }) {
+  if (abandoned >= 0.01) return h("div", {}, small(`${percent(abandoned)} give up`));
+  return milliseconds !== null && h("div", {}, small(`Latency ${latency(milliseconds)}`));
 }
 
 /** @param {Verdict} host */

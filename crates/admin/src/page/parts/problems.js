@@ -29,6 +29,7 @@ export function problemArticle({
   more_ports,
   cause,
   repair,
+  preceded_by: change,
 }) {
   const ofHosts = hosts.length > 0 && [commas(hosts.map(hostName)), moreHosts(cause, more_hosts)];
   const ofPorts = ports.map((port) => h("a", { href: link("ports") }, port));
@@ -39,8 +40,16 @@ export function problemArticle({
     { class: "problem" },
     h("h3", {}, mark(state), message),
     faint(`${symptom} since `, when(since), affected),
+    precedingChange(change),
     repairBox(repair),
   );
+}
+
+/** @param {Change | null} change */
+export function precedingChange(change) {
+  if (!change) return false;
+  const text = [change.text, change.object, change.detail].filter(Boolean).join(": ");
+  return faint("After the change at ", when(change.at), `: ${text}`);
 }
 
 /** @param {Diagnostic} diagnostic */

@@ -7,7 +7,7 @@ import { certificateDetails } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
 import { columns, empty, faint, mark, section, when } from "../parts/common.js";
-import { diagnosticArticle, explainedSteps, problemArticle, repairBox } from "../parts/problems.js";
+import { diagnosticArticle, explainedSteps, precedingChange, problemArticle, repairBox } from "../parts/problems.js";
 import { errorTable, routeList } from "../parts/routes.js";
 
 /** Changes beside a repair; more would push the charts out of sight. */
@@ -32,7 +32,7 @@ export async function hostView({ name, query }) {
   ];
   const verdict = h("p", { class: "verdict" }, mark(host.state), h("span", {}, verdictText(host)));
   return [
-    h("div", { class: "lead" }, h("h1", {}, host.host), verdict),
+    h("div", { class: "lead" }, h("h1", {}, host.host), verdict, worst && precedingChange(worst.preceded_by)),
     // Always present, so that the elements after it keep their place, and their focus, when the state changes.
     h("div", {}, worst && columns(section("Repair", repairBox(worst.repair), others.map(problemArticle)), changes)),
     charts(host.traffic),

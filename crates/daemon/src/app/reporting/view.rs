@@ -94,6 +94,7 @@ impl Control {
             issuance: Some(self.certificates.issuers.status.clone()),
             providers: Some(self.workers.providers.clone()),
             limit_sharing: Some(self.workers.limit_sharing.status.clone()),
+            sources: self.inputs.sources.status(self.settings.source.as_str()),
             wrong_clock: self
                 .reporting
                 .wrong_clock

@@ -8,7 +8,6 @@ use http::StatusCode;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::subscriber::network_of;
-use portcullis_snapshot::backends::abandoned_requests::MIN_WAIT;
 use portcullis_snapshot::backends::clusters::outcomes::Transition;
 use portcullis_snapshot::backends::endpoint_ejection::{Outcome, Role};
 use portcullis_snapshot::backends::endpoint_health::Moment;
@@ -101,40 +100,6 @@ fn outcome_of<B>(response: &Response<ResponseBody<B>>, protocol: PoolProtocol) -
 /// Failed connections make an endpoint unhealthy in their own way.
 fn is_failure(error: &UpstreamError) -> bool {
     error.is_of_backend() && !error.is_stale && error.reason.phase() != Phase::Connect
-}
-
-/// Notes the silence of the endpoint if an attempt is dropped after a long wait.
-pub struct AbandonmentGuard<'a> {
-    choice: &'a Choice<'a>,
-    deadlines: &'a Deadlines,
-    since: Tick,
-}
-
-impl<'a> AbandonmentGuard<'a> {
-    #[inline]
-    pub fn start(choice: &'a Choice<'a>, deadlines: &'a Deadlines) -> Self {
-        Self {
-            choice,
-            deadlines,
-            since: deadlines.now(),
-        }
-    }
-
-    #[inline]
-    pub fn end(self) {
-        std::mem::forget(self);
-    }
-}
-
-impl Drop for AbandonmentGuard<'_> {
-    #[cold]
-    fn drop(&mut self) {
-        if let Some(health) = self.choice.cluster.health(self.choice.at)
-            && self.deadlines.now().since(self.since) >= MIN_WAIT
-        {
-            health.abandoned_requests.abandoned();
-        }
-    }
 }
 
 /// Records a failure if an attempt is dropped because the timeout of the whole request has passed.

@@ -1,0 +1,134 @@
+//! A gateway with outdated knowledge sees faults in healthy backends. These checks name the reason
+//! for that: the API server, a folder or DNS. See ADR 89.
+
+use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::names::kind::Kind;
+
+use super::Checks;
+use crate::monitor::hosts::ServedHost;
+use crate::monitor::problem::{Problem, sentence};
+use crate::monitor::repairs::Repairs;
+
+/// Seconds by which a symptom can precede its cause, because a silent watch is noticed late.
+const DETECTION_DELAY: i64 = 90;
+
+impl Checks<'_> {
+    /// Adds the faults that can explain `problems`. The symptoms stay, because they may be real.
+    /// `host` is `None` for a port, and `onset` says when a problem was first seen.
+    pub fn add_causes(
+        &self,
+        host: Option<&ServedHost>,
+        problems: &mut Vec<Problem>,
+        onset: impl Fn(&Problem) -> Timestamp,
+    ) {
+        let of_responses = problems.iter().find(|problem| problem.is_of_responses());
+        let mut causes = Vec::new();
+        for symptom in &*problems {
+            let candidates = [
+                self.lost_watch(symptom),
+                self.unreadable_path(symptom),
+                host.and_then(|host| self.outdated_addresses(host, symptom)),
+            ];
+            for mut cause in candidates.into_iter().flatten() {
+                // A cause is as bad as its worst effect, so that it is listed first.
+                if let Some(effect) = of_responses {
+                    cause.state = cause.state.min(effect.state);
+                }
+                if onset(&cause) <= onset(symptom) + DETECTION_DELAY {
+                    causes.push(cause);
+                }
+            }
+        }
+        problems.extend(causes);
+    }
+
+    /// The failing watch of the kind whose changes would end `symptom`.
+    fn lost_watch(&self, symptom: &Problem) -> Option<Problem> {
+        let kind = match symptom.reason {
+            Reason::EndpointUnhealthy | Reason::NoEndpoints => "endpointslices",
+            Reason::ServiceNotFound => "services",
+            Reason::SecretNotFound | Reason::CertificateExpired => "secrets",
+            _ => return None,
+        };
+        // A watch covers a kind, one namespace of it, or one object.
+        let object = symptom.object.as_ref()?;
+        let namespace = &object.namespace;
+        let name = &object.name;
+        let covers = |watch: &str| {
+            watch == kind
+                || watch == format!("{kind} of {namespace}")
+                || watch == format!("{kind}/{namespace}/{name}")
+        };
+        let source = self
+            .configuration
+            .sources
+            .iter()
+            .find(|source| source.last_error.is_some() && covers(&source.name))?;
+
+        let name = &source.name;
+        let error = source.last_error.as_ref()?;
+        Some(Problem {
+            reason: if source.stale_since.is_some() {
+                Reason::StaleObjects
+            } else {
+                Reason::NotWatched
+            },
+            object: None,
+            message: sentence(&format!(
+                "This replica gets no changes of {name} from the API server, so it may use \
+                 outdated ones: {error}"
+            )),
+            repair: Repairs::api_server(),
+            since: source.since.0,
+            ..*symptom
+        })
+    }
+
+    /// A file or folder that may have the object which `symptom` lacks, or its new version.
+    fn unreadable_path(&self, symptom: &Problem) -> Option<Problem> {
+        if !matches!(
+            symptom.reason,
+            Reason::ServiceNotFound
+                | Reason::SecretNotFound
+                | Reason::NoEndpoints
+                | Reason::EndpointUnhealthy
+                | Reason::CertificateExpired
+        ) {
+            return None;
+        }
+
+        let diagnostic = self.configuration.unreadable()?;
+        let path = diagnostic.file.as_ref()?.to_string_lossy();
+        let why = sentence(&diagnostic.message);
+        Some(Problem {
+            reason: Reason::Unreadable,
+            object: None,
+            message: format!("Objects of {path} may be missing or outdated. {why}"),
+            repair: Repairs::unreadable(&path),
+            since: self.now,
+            ..*symptom
+        })
+    }
+
+    /// The DNS outage that keeps an unhealthy backend at its last addresses.
+    fn outdated_addresses(&self, host: &ServedHost, symptom: &Problem) -> Option<Problem> {
+        if symptom.reason != Reason::EndpointUnhealthy {
+            return None;
+        }
+
+        let clusters = &self.configuration.snapshot.clusters;
+        let outage = host.routes.iter().find_map(|served| {
+            let key = served.backend()?;
+            if symptom.object != Some(ObjectRef::new(Kind::Service, &key.service)) {
+                return None;
+            }
+            self.name_outage(served, clusters.get(key)?.endpoints.first()?)
+        })?;
+        Some(Problem {
+            state: symptom.state,
+            symptom: symptom.symptom,
+            ..outage
+        })
+    }
+}

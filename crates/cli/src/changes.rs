@@ -1,0 +1,78 @@
+//! `portcullis changes`: the recent changes of a running gateway.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::admin::encoded;
+use super::cluster::comparison::Aspect;
+use super::fields::{list, number, string};
+use super::output::{Text, colors};
+use super::report::{Report, TargetArgs, WatchArgs};
+use super::table::Table;
+
+/// List the recent changes of a running gateway, the newest first
+#[derive(Args, Clone, Debug)]
+pub struct ChangesArgs {
+    /// Only changes with this text in their description, object or hosts
+    search: Option<String>,
+    /// Only changes of this kind
+    #[arg(long, value_parser = ["certificate", "route", "endpoint", "setting", "generation", "state"])]
+    kind: Option<String>,
+    /// The most changes to list
+    #[arg(long, value_name = "NUMBER", default_value_t = 50)]
+    limit: usize,
+    #[command(flatten)]
+    watch: WatchArgs,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl ChangesArgs {
+    /// # Errors
+    /// The gateway does not respond, or the output cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let search = encoded(self.search.as_deref().unwrap_or_default());
+        let kind = self.kind.as_deref().unwrap_or_default();
+        let limit = self.limit;
+        let report = Report {
+            path: &format!("/api/v1/changes?q={search}&kind={kind}&limit={limit}"),
+            aspect: Aspect::Changes,
+            table: &|answer| table(answer, limit),
+            fails: |_| false,
+        };
+        self.target.print(&report, self.watch)
+    }
+}
+
+/// The merged answer of several replicas can have more than `limit` changes.
+fn table(answer: &Value, limit: usize) -> Text {
+    let changes = list(answer, "changes");
+    if changes.is_empty() {
+        return Text::from_line("No changes.");
+    }
+
+    let mut table = Table::new(["TIME", "CHANGE", "OBJECT", "HOSTS", "DETAIL"]);
+    for change in changes.iter().take(limit) {
+        table.add([
+            string(change, "at").into(),
+            string(change, "text").into(),
+            string(change, "object").into(),
+            hosts(change).into(),
+            string(change, "detail").into(),
+        ]);
+    }
+    table.render(colors())
+}
+
+/// The first host, and the number of the others.
+fn hosts(change: &Value) -> String {
+    let [Value::String(first), others @ ..] = list(change, "hosts") else {
+        return String::new();
+    };
+    match number(change, "more_hosts").saturating_add(others.len() as u64) {
+        0 => first.clone(),
+        more => format!("{first} +{more}"),
+    }
+}

@@ -1,0 +1,56 @@
+//! How connections to an endpoint have fared, which tells a wrong port from a stopped backend.
+
+use std::sync::atomic::AtomicU8;
+use std::sync::atomic::Ordering::Relaxed;
+
+const HAS_CONNECTED: u8 = 1;
+const REFUSED: u8 = 2;
+const UNANSWERED: u8 = 4;
+
+/// Whether this generation has ever connected to an endpoint, and how it last failed to.
+#[derive(Debug, Default)]
+pub struct ConnectHistory(AtomicU8);
+
+/// Why an endpoint accepts no connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectFault {
+    /// The machine has refused every connection.
+    NeverListened,
+    /// The machine refuses connections that it has accepted before.
+    StoppedListening,
+    /// The machine does not answer.
+    Unreachable,
+}
+
+impl ConnectHistory {
+    pub fn connected(&self) {
+        // All workers read this cache line, so a healthy endpoint is written only once.
+        if self.0.load(Relaxed) != HAS_CONNECTED {
+            self.0.store(HAS_CONNECTED, Relaxed);
+        }
+    }
+
+    pub fn refused(&self) {
+        self.failed(REFUSED);
+    }
+
+    pub fn unanswered(&self) {
+        self.failed(UNANSWERED);
+    }
+
+    fn failed(&self, how: u8) {
+        _ = self
+            .0
+            .fetch_update(Relaxed, Relaxed, |bits| Some((bits & HAS_CONNECTED) | how));
+    }
+
+    /// `None` unless the last attempt has failed.
+    pub fn fault(&self) -> Option<ConnectFault> {
+        match self.0.load(Relaxed) {
+            REFUSED => Some(ConnectFault::NeverListened),
+            bits if bits & REFUSED != 0 => Some(ConnectFault::StoppedListening),
+            bits if bits & UNANSWERED != 0 => Some(ConnectFault::Unreachable),
+            _ => None,
+        }
+    }
+}
