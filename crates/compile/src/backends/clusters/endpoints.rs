@@ -20,6 +20,8 @@ use crate::backends::external_names::{self, ExternalNameError};
 const MAX_ENDPOINTS: usize = 100_000;
 /// The position of the ports of a Service that lists none.
 const UNLISTED_POSITION: usize = 100;
+/// Kubernetes allows one of each family.
+const MAX_CLUSTER_IPS: usize = 2;
 /// Limit for the ports of a Service in one message.
 const MAX_SHOWN_PORTS: usize = 10;
 
@@ -42,14 +44,20 @@ pub(super) fn find_endpoints(
         return Ok(vec![endpoint]);
     }
 
-    // With `service-upstream`, the ClusterIP is the only endpoint. A headless Service has none, so
-    // its endpoints are used instead.
-    let mut cluster_ips = service.addresses.iter();
-    if key.by_service
-        && let Some(address) = cluster_ips.find(|address| is_allowed(address, settings))
-    {
-        let address = SocketAddr::new(*address, port.number());
-        return Ok(vec![Endpoint::Address(address)]);
+    // With `service-upstream`, the cluster IPs are the endpoints. A headless Service has none, so
+    // its pods are used instead.
+    if key.by_service {
+        let mut cluster_ips: Vec<_> = service
+            .addresses
+            .iter()
+            .filter(|address| is_allowed(address, settings))
+            .take(MAX_CLUSTER_IPS)
+            .map(|address| Endpoint::Address(SocketAddr::new(*address, port.number())))
+            .collect();
+        cluster_ips.sort();
+        if !cluster_ips.is_empty() {
+            return Ok(cluster_ips);
+        }
     }
 
     check_size(store, service, &port)?;
