@@ -28,8 +28,7 @@ class DaemonSet(Case):
 
     def test_a_node_without_power_leaves_the_status_and_returns(self) -> None:
         release = self.install("host-network", HOST_NETWORK)
-        with self.subTest("before the outage"):
-            wait_until_published(addresses_of(NODES))
+        wait_until_published(addresses_of(NODES))
         dead = release.leader().node
         busy, idle = [node for node in NODES if node != dead]
 
@@ -47,7 +46,7 @@ class DaemonSet(Case):
         requests = clients.requests()
         failed = [request for request in requests if request.error]
         report(f"{len(failed)} of {len(requests)} requests failed")
-        self.assertLess(len(failed), len(requests) / 20, failed[:12])
+        self.assertLess(len(failed), len(requests) / 50, failed[:12])
 
         wait_until_published(addresses_of(NODES))
         for address in NODES[dead]:
