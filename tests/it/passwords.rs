@@ -50,6 +50,59 @@ fn status(gateway: &Gateway, host: &str, pair: &str) -> u16 {
 }
 
 #[test]
+fn credentials_can_come_from_files_of_windows() {
+    const KEY: &str = "0123456789abcdef0123";
+    let joined_files = format!("ann:{SHA}\r\n\u{feff}ben:{SHA}");
+    let password = ("auth-type", "basic");
+    let uses = [
+        (
+            "file",
+            "auth",
+            &*joined_files,
+            "auth-secret",
+            vec![password],
+        ),
+        (
+            "map",
+            "ann",
+            SHA,
+            "auth-secret",
+            vec![password, ("auth-secret-type", "auth-map")],
+        ),
+        ("key", "ann", KEY, "api-key-secret", vec![]),
+    ];
+
+    let backend = Backend::echo();
+    let mut setup = Setup::new().service("web", &[backend.address()]);
+    for (kind, key, text, reference, others) in uses {
+        let text = format!("\u{feff}{text}\r\n");
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (bits, bytes) in [(16, utf16), (8, text.into_bytes())] {
+            let name = format!("{kind}{bits}");
+            let secret = secret(&name, &[(key, &STANDARD.encode(bytes))]);
+            let annotations = [&others[..], &[(reference, &*name)]].concat();
+            setup = setup
+                .manifest(secret.replace("stringData", "data"))
+                .ingress(&ingress(&name, &annotations));
+        }
+    }
+
+    let gateway = setup.start();
+    for (kind, field) in [
+        ("file", basic("ann:secret")),
+        ("file", basic("ben:secret")),
+        ("map", basic("ann:secret")),
+        ("key", format!("X-API-Key: {KEY}\r\n")),
+    ] {
+        for bits in [8, 16] {
+            let host = format!("{kind}{bits}.example");
+            assert_eq!(ask(&gateway, &host, &field).status, 200, "{host}");
+            assert_eq!(status(&gateway, &host, "ann:wrong"), 401, "{host}");
+        }
+    }
+}
+
+#[test]
 fn requires_a_valid_password() {
     let backend = Backend::echo();
     let file = format!("ann:{APR1}\nben:{BCRYPT}\n# a remark\ncid:{SHA}\nold:plain\n");

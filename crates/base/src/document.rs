@@ -5,6 +5,7 @@
 //! document may be a Secret.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -82,10 +83,49 @@ impl<'a> Element<'a> {
             Self::Null => "null",
             Self::Bool(_) => "a boolean",
             Self::Integer(_) | Self::Number(_) => "a number",
+            // After a colon or a dash, this character turns a mapping or a list into a string.
+            Self::String(text) if text.contains('\u{a0}') => {
+                "a string with a no-break space (U+00A0)"
+            }
             Self::String(_) => "a string",
             Self::List(_) => "a list",
             Self::Map(_) => "a mapping",
         }
+    }
+
+    /// Removes entries that repeat both key and value of an earlier one, at any depth. Returns
+    /// `false` if a key has different values.
+    #[must_use]
+    pub fn merge_repeated_keys(&mut self) -> bool {
+        let entries = match self {
+            Self::Map(entries) => entries,
+            Self::List(items) => return items.iter_mut().all(Self::merge_repeated_keys),
+            _ => return true,
+        };
+        if !entries
+            .iter_mut()
+            .all(|(_, value)| value.merge_repeated_keys())
+        {
+            return false;
+        }
+
+        let mut seen = HashMap::new();
+        let mut repeats = Vec::new();
+        for (key, value) in &*entries {
+            match seen.insert(key, value) {
+                Some(earlier) if earlier != value => return false,
+                earlier => repeats.push(earlier.is_some()),
+            }
+        }
+
+        for ((key, mut value), is_repeat) in std::mem::take(entries).into_iter().zip(repeats) {
+            if is_repeat {
+                value.wipe();
+            } else {
+                entries.push((key, value));
+            }
+        }
+        true
     }
 
     pub fn into_owned(self) -> Element<'static> {

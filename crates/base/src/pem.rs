@@ -113,13 +113,43 @@ pub fn encoded_length(label: &str, der: &[u8]) -> usize {
 }
 
 fn blocks(text: &[u8]) -> impl Iterator<Item = Result<(SectionKind, Vec<u8>), ()>> + '_ {
-    // The error of the parser may quote the input.
-    <(SectionKind, Vec<u8>)>::pem_slice_iter(text).map(|block| block.map_err(|_| ()))
+    // The parser silently skips a block whose boundary is not at the start of a line.
+    let text = crate::text::decode_secret(text);
+    let mut lines = Zeroizing::new(Vec::with_capacity(text.len() + 1));
+    for line in crate::text::trimmed_lines(&text) {
+        lines.extend_from_slice(line);
+        lines.push(b'\n');
+    }
+
+    let mut blocks = Vec::new();
+    for block in <(SectionKind, Vec<u8>)>::pem_slice_iter(&lines) {
+        // The error of the parser may quote the input.
+        let Ok((kind, der)) = block else {
+            blocks.push(Err(()));
+            break;
+        };
+        blocks.push(Ok((kind, Zeroizing::new(der))));
+    }
+
+    // Blocks that the caller does not take are overwritten, because they can be keys.
+    blocks
+        .into_iter()
+        .map(|block| block.map(|(kind, der)| (kind, der.to_vec())))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_block_is_lost_after_a_byte_order_mark() {
+        let file = "\u{feff}-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
+        let joined = file.repeat(2);
+        let utf16 = joined.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for text in [utf16, joined.into_bytes()] {
+            assert_eq!(certificates(&text).unwrap().len(), 2);
+        }
+    }
 
     #[test]
     fn encoded_blocks_have_the_predicted_length() {

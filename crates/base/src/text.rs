@@ -60,8 +60,24 @@ pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
+/// The byte-order mark in UTF-8.
+const MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// Decodes a credential that was copied from a file, as [`read`] does. Do not use it for random
+/// bytes, which can start like a byte-order mark.
+pub fn decode_secret(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    Zeroizing::new(to_utf8(bytes.to_vec()))
+}
+
+/// The lines that are not blank, without surrounding whitespace. Files that were joined can have a
+/// byte-order mark at the start of any line.
+pub fn trimmed_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| matches!(byte, b'\n' | b'\r'))
+        .map(|line| line.strip_prefix(MARK).unwrap_or(line).trim_ascii())
+        .filter(|line| !line.is_empty())
+}
+
 fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    const MARK: &[u8] = "\u{feff}".as_bytes();
     let bytes = Zeroizing::new(bytes);
     let mut bytes = from_utf16(&bytes).unwrap_or(bytes);
     if bytes.starts_with(MARK) {

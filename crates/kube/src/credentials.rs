@@ -238,7 +238,7 @@ pub(super) async fn configure(
 
     // The token file is read here, to ignore the line break at its end as kubectl does.
     if let Some(path) = &config.auth_info.token_file
-        && let Ok(text) = std::fs::read_to_string(path)
+        && let Ok(text) = portcullis_base::text::read_to_string(path.as_ref())
     {
         config.auth_info.token = Some(text.trim().into());
         config.auth_info.token_file = None;

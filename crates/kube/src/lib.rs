@@ -195,7 +195,7 @@ impl Api {
             token, token_file, ..
         } = &*self.credentials;
         if let Some(file) = token_file
-            && let Ok(token) = std::fs::read_to_string(file)
+            && let Ok(token) = portcullis_base::text::read_to_string(file.as_ref())
         {
             return token.into();
         }

@@ -1,6 +1,8 @@
-//! Options of the YAML parser for all files that Portcullis reads.
+//! Options of the YAML parser for all files that Portcullis reads, and the mistakes that they share.
 
+use portcullis_base::document::Element;
 use serde_saphyr::Options;
+use serde_saphyr::options::DuplicateKeyPolicy;
 
 /// The defaults, without the limits that reject ordinary files: on consecutive comments, and on the
 /// number of aliases for each anchor. The limits on the size of the expanded document stay.
@@ -11,4 +13,37 @@ pub fn options() -> Options {
         budget.enforce_alias_anchor_ratio = false;
     }
     options
+}
+
+/// Parses a document in which keys may be repeated, as charts do that write an annotation from both
+/// template and values. Returns `None` if the values of a key differ: one of them may be a guard.
+pub fn parse_with_repeats(
+    text: &str,
+    mut options: Options,
+) -> Result<Option<Element<'_>>, serde_saphyr::Error> {
+    options.duplicate_keys = DuplicateKeyPolicy::PassThrough;
+    let mut document: Element<'_> = serde_saphyr::from_str_with_options(text, options)?;
+    if document.merge_repeated_keys() {
+        return Ok(Some(document));
+    }
+    document.wipe();
+    Ok(None)
+}
+
+/// The message for the line that [`no_break_space_line`] finds.
+pub const NO_BREAK_SPACE: &str = "the line has a no-break space (U+00A0): replace it with a space";
+
+/// Whether a no-break space, as copied from a web page, stands where YAML needs a space.
+pub fn has_no_break_space(line: &str) -> bool {
+    let content = line.trim_start_matches([' ', '-']);
+    !content.starts_with('#') && (content.starts_with('\u{a0}') || content.contains(":\u{a0}"))
+}
+
+/// The first line that [`has_no_break_space`], counted from 1. Such a line is valid within a
+/// string, so it only explains a document that is known to be wrong.
+pub fn no_break_space_line(text: &str) -> Option<u64> {
+    let (number, _) = (1..)
+        .zip(text.lines())
+        .find(|(_, line)| has_no_break_space(line))?;
+    Some(number)
 }

@@ -11,12 +11,14 @@ use std::path::Path;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::document::Element;
+use portcullis_settings::yaml;
 use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::{Error, NonFiniteFloatPolicy};
+use serde_saphyr::options::DuplicateKeyPolicy;
+use serde_saphyr::{Error, NonFiniteFloatPolicy, Options};
 use zeroize::Zeroizing;
 
 pub use expansion::Expansion;
-use mistakes::{missing_separator, mistake_near};
+use mistakes::{has_misplaced_key, missing_separator, mistake_near};
 
 /// A document with its first line, starting at 1.
 pub struct Document<'a> {
@@ -65,6 +67,16 @@ pub fn documents_if<'a, G>(
         })
 }
 
+/// Options for commands that parse manifests into other types. They accept the same repeated keys
+/// as [`documents`].
+pub fn parser_options(text: &str) -> Options {
+    let mut options = Expansion::default().options(text.as_bytes());
+    if documents(text).all(|document| document.content.is_ok()) {
+        options.duplicate_keys = DuplicateKeyPolicy::LastWins;
+    }
+    options
+}
+
 /// Tries the parsers from the fastest to the most complete.
 fn parse_chunk<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Vec<Document<'a>> {
     if starts_like_json(chunk)
@@ -75,12 +87,32 @@ fn parse_chunk<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Vec<Docu
 
     let content = match plain::parse(chunk) {
         Some(element) => Ok(element),
-        None => parse_yaml(line, chunk, expansion),
+        None => parse_yaml(line, chunk, expansion)
+            .and_then(|element| check_indentation(line, chunk, element)),
     };
     match content {
         Ok(Element::Null) => Vec::new(),
         content => vec![Document { line, content }],
     }
+}
+
+/// Rejects a document that is indented with no-break spaces. It starts at line `first` of its file.
+fn check_indentation<'a>(
+    first: u64,
+    chunk: &str,
+    mut element: Element<'a>,
+) -> Result<Element<'a>, ManifestError> {
+    if has_misplaced_key(&element)
+        && let Some(line) = yaml::no_break_space_line(chunk)
+    {
+        element.wipe();
+        return Err(ManifestError {
+            line: first + line - 1,
+            reason: Reason::InvalidYaml,
+            problem: yaml::NO_BREAK_SPACE,
+        });
+    }
+    Ok(element)
 }
 
 /// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a
@@ -224,12 +256,29 @@ const MAX_JOINED_COMMENTS: usize = 32;
 const MAX_REPARSED: usize = 1 << 20;
 
 fn parse_element<'a>(text: &'a str, expansion: &Expansion) -> Result<Element<'a>, Error> {
+    // The strict parser runs first, because only its error has the line of a repeated key.
+    match serde_saphyr::from_str_with_options(text, element_options(text, expansion)) {
+        Err(error) if matches!(cause_of(&error), Error::DuplicateMappingKey { .. }) => {
+            yaml::parse_with_repeats(text, element_options(text, expansion))?.ok_or(error)
+        }
+        result => result,
+    }
+}
+
+fn cause_of(mut error: &Error) -> &Error {
+    while let Error::AliasError { error: inner, .. } = error {
+        error = inner;
+    }
+    error
+}
+
+fn element_options(text: &str, expansion: &Expansion) -> Options {
     let mut options = expansion.options(text.as_bytes());
     // A snippet would quote the text.
     options.with_snippet = false;
     // A commit hash such as `12e4567` then only affects its own field.
     options.non_finite_float_policy = NonFiniteFloatPolicy::PassThrough;
-    serde_saphyr::from_str_with_options(text, options)
+    options
 }
 
 /// Inserts a space at the error, if that is a `#` which follows a quote or a bracket.
@@ -264,14 +313,12 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
         .location()
         .map_or(1, |location| location.line())
         .max(1);
-    let mut inner = error;
-    while let Error::AliasError { error, .. } = inner {
-        inner = error;
-    }
 
-    let (reason, problem) = match inner {
+    let (reason, problem) = match cause_of(error) {
         Error::Eof { .. } => (Reason::InvalidYaml, "unexpected end of the YAML text"),
-        Error::DuplicateMappingKey { .. } => match missing_separator(chunk) {
+        Error::DuplicateMappingKey { .. } => match missing_separator(chunk)
+            .or_else(|| Some((yaml::no_break_space_line(chunk)?, yaml::NO_BREAK_SPACE)))
+        {
             Some((line, problem)) => {
                 line_in_chunk = line;
                 (Reason::DuplicateKey, problem)
@@ -350,6 +397,10 @@ mod tests {
         for text in [
             "a: 'x'# note\n",
             "---\r\n\u{feff}a: x\r\n",
+            "a: x\na: 'x'# note\n",
+            "a: x\nb: [{c: [1], c: [1]}]\n",
+            "b: &b {a: z, a: z}\n<<: *b\na: x\n",
+            "a: x\nb: |\n  \u{a0}Note:\u{a0}text\n",
             "a: x\ncommit: 12e4567\n",
             &(joined(32) + "a: x"),
         ] {
@@ -361,6 +412,13 @@ mod tests {
     #[test]
     fn invisible_and_copied_mistakes_are_named() {
         for (text, start) in [
+            (
+                "a:\n\u{a0}\u{a0}b: 1\n",
+                "line 2: the line has a no-break space",
+            ),
+            ("a:\n-\u{a0}b: 1\n", "line 2: the line has a no-break space"),
+            ("a: 1\na: 1\na: 2\n", "line 2: duplicate key"),
+            ("- a: {b: 1}\n  a: {c: 1}\n", "line 2: duplicate key"),
             ("a:\n\tb: 1\n", "line 2: the line is indented with a tab"),
             ("a:\u{a0}1\nb: 2\n", "line 1: the line has a no-break space"),
             (

@@ -86,8 +86,9 @@ pub struct KeySet(Box<[Key]>);
 impl KeySet {
     /// Ignores unsupported keys and those for encryption; at least one key must remain.
     pub fn from_json(document: &[u8]) -> Result<Self, KeySetError> {
+        let document = portcullis_base::text::decode_secret(document);
         let document: Value =
-            serde_json::from_slice(document).map_err(|_| KeySetError::Malformed)?;
+            serde_json::from_slice(&document).map_err(|_| KeySetError::Malformed)?;
         let listed = document
             .get("keys")
             .and_then(Value::as_array)

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use portcullis_base::text;
 use portcullis_sources::directory::content::SETTINGS_FILES;
 use portcullis_store::manifest::files::Listing;
-use portcullis_store::manifest::{Expansion, has_manifest_extension};
+use portcullis_store::manifest::{has_manifest_extension, parser_options};
 use portcullis_store::objects::ObjectName;
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -94,7 +94,7 @@ impl Folder {
     }
 
     fn add_documents(&mut self, file: &Path, bytes: &[u8]) -> Result<(), DiffError> {
-        let mut options = Expansion::default().options(bytes);
+        let mut options = parser_options(&String::from_utf8_lossy(bytes));
         options.strict_booleans = true;
         options.with_snippet = false;
         let documents: Vec<Json> = serde_saphyr::from_slice_multiple_with_options(bytes, options)

@@ -11,7 +11,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 use portcullis_settings::Settings;
 use portcullis_settings::log_line::NGINX_DEFAULT;
-use portcullis_store::manifest::{Expansion, documents};
+use portcullis_store::manifest::{documents, parser_options};
 use serde_json::{Value, json};
 
 use super::controller::{Controller, difference, is_template, string, strings};
@@ -110,10 +110,7 @@ impl Values {
 
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;
-        match serde_saphyr::from_str_with_options(
-            &text,
-            Expansion::default().options(text.as_bytes()),
-        ) {
+        match serde_saphyr::from_str_with_options(&text, parser_options(&text)) {
             Ok(mut values @ Value::Object(_)) => {
                 add_missing(&mut values, defaults());
                 Ok(Self(values))

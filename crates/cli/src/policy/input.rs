@@ -10,8 +10,8 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::document::Element;
 use portcullis_base::text;
 use portcullis_snapshot::mesh::policies::{Authorization, Scope};
-use portcullis_store::manifest::Expansion;
 use portcullis_store::manifest::files::Listing;
+use portcullis_store::manifest::parser_options;
 use portcullis_store::objects::{
     AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName,
     PeerAuthentication, policy_document,
@@ -279,7 +279,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
             .collect::<Result<Vec<Value>, _>>()
     };
     let yaml = || {
-        let mut options = Expansion::default().options(text.as_bytes());
+        let mut options = parser_options(text);
         options.strict_booleans = true;
         serde_saphyr::from_multiple_with_options(text, options)
     };

@@ -1,6 +1,5 @@
 //! The flags for a login by OpenID Connect, as annotations and a Secret.
 
-use std::fs;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -61,7 +60,7 @@ impl LoginArgs {
             check(name, value)?;
         }
 
-        let secret = fs::read_to_string(file)
+        let secret = portcullis_base::text::read_to_string(file)
             .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         if id.trim().is_empty() || secret.trim().is_empty() {
             return Err(format!(

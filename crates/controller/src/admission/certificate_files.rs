@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use portcullis_base::text::decode_secret;
 use portcullis_settings::Settings;
 use portcullis_tls::services::{Protocol, ServiceTls, ServiceTlsError};
 use rustls_pki_types::pem::PemObject;
@@ -96,14 +97,15 @@ impl CertificateFiles {
             return Ok(());
         }
 
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+        let chain: Result<Vec<_>, _> =
+            CertificateDer::pem_slice_iter(&decode_secret(&text)).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty());
         let chain = chain
             .ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
 
         let key = Zeroizing::new(read(&self.key).await?);
         // The parser's error may quote a line of the key.
-        let key = PrivateKeyDer::from_pem_slice(&key);
+        let key = PrivateKeyDer::from_pem_slice(&decode_secret(&key));
         let key = key.map_err(|_| CertificateFilesError::Pem(self.key.clone(), "private key"))?;
 
         let tls = ServiceTls::new((chain, key), Protocol::Http1)?;

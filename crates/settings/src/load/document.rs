@@ -5,10 +5,12 @@ use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, MapAccess, Visitor};
+use serde_saphyr::options::DuplicateKeyPolicy;
 use serde_saphyr::{Spanned, UserMessageFormatter};
 
 use super::LoadError;
 use crate::value::Raw;
+use crate::yaml;
 
 pub(super) struct SettingEntry {
     pub key: String,
@@ -43,20 +45,42 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
             });
         }
     };
+    let entries = entries.map(|entries| entries.0).unwrap_or_default();
+    if let Some(entry) = entries
+        .iter()
+        .find(|entry| yaml::has_no_break_space(&entry.key))
+    {
+        return Err(no_break_space(file, entry.line));
+    }
     Ok(Document {
-        entries: entries.map(|entries| entries.0).unwrap_or_default(),
+        entries,
         is_manifest,
     })
 }
 
+fn no_break_space(file: &Path, line: u64) -> LoadError {
+    LoadError::Syntax {
+        file: file.to_owned(),
+        line,
+        message: yaml::NO_BREAK_SPACE.into(),
+    }
+}
+
 fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
-    let mut options = crate::yaml::options();
+    let mut options = yaml::options();
     options.strict_booleans = true;
     options.with_snippet = false;
     options.leading_zero_numbers_as_strings = true;
     options.underscored_numbers_as_strings = true;
+    if let Ok(Some(_)) = yaml::parse_with_repeats(text, options.clone()) {
+        options.duplicate_keys = DuplicateKeyPolicy::FirstWins;
+    }
 
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        if let Some(line) = yaml::no_break_space_line(text) {
+            return no_break_space(file, line);
+        }
+
         let line = error.location().map_or(0, |location| location.line());
         let message = error.render_with_formatter(&UserMessageFormatter);
         // `LoadError` already contains the position.
@@ -117,6 +141,26 @@ impl<'de> Visitor<'de> for EntriesVisitor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_can_be_repeated_with_the_same_value() {
+        let count = |text| {
+            parse(Path::new("s"), text)
+                .map(|document| document.entries.len())
+                .ok()
+        };
+        assert_eq!(count("a: 1\na: 1\n"), Some(1));
+        assert_eq!(count("a: 1\na: 1\na: 2\n"), None);
+    }
+
+    #[test]
+    fn a_no_break_space_is_named() {
+        for text in ["a: 1\nb:\u{a0}2\n", "a: 1\n\u{a0}b: 2\n", "a:\n-\u{a0}b\n"] {
+            let error = parse(Path::new("s"), text).err().unwrap();
+            assert_eq!(error.to_string(), format!("s:2: {}", yaml::NO_BREAK_SPACE));
+        }
+        assert!(parse(Path::new("s"), "a: 'Note:\u{a0}b'\n").is_ok());
+    }
 
     #[test]
     fn comments_and_aliases_can_be_many() {

@@ -74,8 +74,8 @@ impl Users {
     /// nginx.
     pub fn of_file(file: &[u8]) -> Self {
         let mut users = Self::default();
-        for line in file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
-            if line.is_empty() || line.starts_with(b"#") {
+        for line in portcullis_base::text::trimmed_lines(file) {
+            if line.starts_with(b"#") {
                 continue;
             }
             let mut parts = line.splitn(2, |byte| *byte == b':');

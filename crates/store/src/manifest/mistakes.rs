@@ -1,5 +1,8 @@
 //! The likely causes of YAML errors, each with its line in the document.
 
+use portcullis_base::document::Element;
+use portcullis_settings::yaml::{NO_BREAK_SPACE, has_no_break_space, no_break_space_line};
+
 /// Typical results of copying and typing. The parser reports them in their own line or in one next
 /// to it.
 pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
@@ -13,6 +16,20 @@ pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
     near.filter_map(|(number, line)| Some((number, invisible(line)?)))
         .chain(doubtful)
         .next()
+        // After a no-break space, the parser can read many lines as one string before it fails.
+        .or_else(|| Some((no_break_space_line(chunk)?, NO_BREAK_SPACE)))
+}
+
+/// Whether a key is indented with no-break spaces. That is valid YAML, but moves the key out of its
+/// mapping, so that a guard would be lost.
+pub fn has_misplaced_key(element: &Element<'_>) -> bool {
+    match element {
+        Element::Map(entries) => entries
+            .iter()
+            .any(|(key, value)| has_no_break_space(key) || has_misplaced_key(value)),
+        Element::List(items) => items.iter().any(has_misplaced_key),
+        _ => false,
+    }
 }
 
 /// Mistakes that are certain, but hard to see.
@@ -21,9 +38,7 @@ fn invisible(line: &str) -> Option<&'static str> {
         line if line.starts_with('\t') => {
             Some("the line is indented with a tab: YAML requires spaces")
         }
-        line if line.starts_with('\u{a0}') || line.contains(":\u{a0}") => {
-            Some("the line has a no-break space (U+00A0): replace it with a space")
-        }
+        line if has_no_break_space(line) => Some(NO_BREAK_SPACE),
         line if line.starts_with("```") => Some("the line is a Markdown code fence: remove it"),
         _ => None,
     }

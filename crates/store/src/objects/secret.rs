@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::shared_name;
+use portcullis_base::text::decode_secret;
 use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairWarning, Part};
 use portcullis_snapshot::access::api_keys::ApiKeys;
 use portcullis_snapshot::access::limit_server::Account;
@@ -404,8 +405,8 @@ fn decode_authorities(
         .unwrap_or_default();
 
     Some(Arc::new(Authorities {
-        roots: String::from_utf8_lossy(&roots).into(),
-        revocations: String::from_utf8_lossy(&lists).into(),
+        roots: String::from_utf8_lossy(&decode_secret(&roots)).into(),
+        revocations: String::from_utf8_lossy(&decode_secret(&lists)).into(),
     }))
 }
 
@@ -449,10 +450,14 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
 /// Set are kept as errors: `compile` reports them for the routes that name the Secret, and closes
 /// those.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
-    let file =
-        decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
+    let file = decode_value(object, "auth", diagnostics)
+        .map(|file| Arc::new(Users::of_file(&decode_secret(&file))));
 
-    let values = decode_values(object, diagnostics);
+    let mut values = decode_values(object, diagnostics);
+    for value in values.values_mut() {
+        *value = decode_secret(value);
+    }
+
     let mut users = Users::default();
     for (name, hash) in &values {
         users.add(name.as_bytes(), hash);
@@ -480,7 +485,7 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
 /// A value that was written with `echo` ends with a line break, which is not part of it.
 fn decode_account(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Arc<Account>> {
     let mut line = |key| {
-        let mut value = decode_value(object, key, diagnostics)?;
+        let mut value = decode_secret(&decode_value(object, key, diagnostics)?);
         while matches!(value.last(), Some(b'\r' | b'\n')) {
             value.pop();
         }

@@ -53,7 +53,7 @@ impl TicketKey {
         let decoded = if FILE_LENGTHS.contains(&file.len()) {
             None
         } else {
-            decode(file)
+            decode(&portcullis_base::text::decode_secret(file))
         };
         let bytes = decoded.as_ref().map_or(file, |bytes| bytes.as_slice());
 

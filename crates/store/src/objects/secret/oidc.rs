@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::text::decode_secret;
 use portcullis_snapshot::access::oidc::Credentials;
 use zeroize::Zeroizing;
 
@@ -37,7 +38,10 @@ fn credentials(
     let mut text = |key| {
         let text = value(key).and_then(|bytes| {
             Some(Zeroizing::new(
-                str::from_utf8(&bytes).ok()?.trim().to_owned(),
+                str::from_utf8(&decode_secret(&bytes))
+                    .ok()?
+                    .trim()
+                    .to_owned(),
             ))
         });
         text.filter(|text| !text.is_empty())
