@@ -16,6 +16,7 @@ use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 
 mod side_by_side;
+mod text_report;
 mod verdicts;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ingress-nginx");

@@ -2,6 +2,8 @@
 //!
 //! Exit codes: 0 without errors, 1 with errors, 2 for wrong usage.
 
+mod missing;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,6 +18,7 @@ use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
 use serde::Serialize;
 
+use self::missing::MissingKind;
 use super::examine::{Examined, examine};
 use super::output::{Colors, Format, Text, Tone, colors, counted, exit_code};
 
@@ -28,6 +31,15 @@ pub struct Check {
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     output: Format,
+    /// Kinds of objects that a cluster will supply, separated by commas; a missing one is no error
+    #[arg(
+        long,
+        value_enum,
+        value_name = "KINDS",
+        value_delimiter = ',',
+        ignore_case = true
+    )]
+    allow_missing: Vec<MissingKind>,
     /// Settings file of the gateway
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
@@ -58,8 +70,9 @@ impl Check {
         super::mistakes::warn_about_root(&self.paths);
         let CheckResult {
             objects,
-            diagnostics,
+            mut diagnostics,
         } = check(self.paths, loaded)?;
+        missing::allow(&mut diagnostics, &self.allow_missing);
 
         let json = Json {
             diagnostics: &diagnostics,
@@ -146,6 +159,10 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: Colors) -> Text {
         diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
         add_rows(&mut text, &diagnostics, colors);
         text.line("");
+    }
+
+    if let Some(hint) = missing::hint(diagnostics) {
+        text.line(hint);
     }
 
     let count = |severity| {
@@ -298,6 +315,7 @@ DIR/b.yaml
         let check = || Check {
             paths: vec![folder.path().into()],
             output: Format::Json,
+            allow_missing: Vec::new(),
             settings: None,
             ingress_class: None,
             controller_class: None,

@@ -39,7 +39,7 @@ use input::Input;
 use installation::Installation;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_daemon::runtime;
-use report::Report;
+use report::{Invocation, Report, relevant_differences};
 use tokio::task::LocalSet;
 
 use self::differences::GENERAL;
@@ -114,6 +114,7 @@ impl MigrateArgs {
             return args.run();
         }
 
+        super::mistakes::warn_about_paths(&self.paths);
         let runtime = runtime::current_thread()?;
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
         if let Some(file) = &self.write_values {
@@ -148,6 +149,7 @@ impl MigrateArgs {
         let (ingresses, skipped) = Judge::new(&examined, &controller, &differences).all();
         let causes = causes::count(&ingresses);
         let report = Report {
+            relevant: relevant_differences(&examined, &controller, &ingresses),
             causes,
             ingresses,
             skipped,
@@ -159,12 +161,23 @@ impl MigrateArgs {
         };
 
         let text = match self.output {
-            Output::Text => report.to_text(colors()),
+            Output::Text => report.to_text(&self.invocation(), colors()),
             Output::Markdown => Text::document(&report.to_markdown()),
             Output::Json => Text::json(&report)?,
         };
         text.print()?;
         Ok(exit_code(!report.is_failure()))
+    }
+
+    fn invocation(&self) -> Invocation<'_> {
+        let arguments = std::env::args_os().skip(1);
+        Invocation {
+            arguments: arguments
+                .map(|word| word.to_string_lossy().into())
+                .collect(),
+            reads_cluster: self.cluster,
+            written_values: self.write_values.as_deref(),
+        }
     }
 
     async fn read(&self) -> anyhow::Result<(Installation, Examined)> {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{fs, io};
 
 use portcullis_base::state_files;
@@ -160,15 +160,4 @@ fn secret(name: &str, pair: &CertificateAndKey) -> String {
 
 fn indented(pem: &str) -> String {
     pem.lines().map(|line| format!("    {line}\n")).collect()
-}
-
-/// Quotes the path for a shell if necessary.
-pub fn shell(path: &Path) -> String {
-    let text = portcullis_base::text::printable(path.display());
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+".contains(c);
-    if text.chars().all(plain) {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use super::Rotations;
 use super::accidents::Accident;
-use super::files::{BOTH, DemoFiles, FILES, OCSP, ROTATED, WILD, shell};
+use super::files::{BOTH, DemoFiles, FILES, OCSP, ROTATED, WILD};
 use super::gateway::Gateway;
 use super::load::LoadStats;
 use crate::container;
+use crate::output::shell;
 
 /// The name of the root certificate after the user has copied it out of the container.
 const COPIED_ROOT: &str = "demo-ca.crt";
@@ -51,10 +52,10 @@ impl Terminal {
                 "Files",
                 format!(
                     "{}   edit them, changes apply immediately",
-                    shell(&files.manifests())
+                    shell(files.manifests())
                 ),
             ),
-            ("Log", shell(&files.log())),
+            ("Log", shell(files.log())),
         ] {
             text += &format!("  {}  {value}\n", self.paint(FAINT, &format!("{name:<5}")));
         }
@@ -201,7 +202,7 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
         commands.push(("The root certificate, which the other commands need", copy));
         COPIED_ROOT.to_owned()
     } else {
-        shell(&files.root_certificate())
+        shell(files.root_certificate())
     };
 
     let curl = |more: &str| {

@@ -1,11 +1,15 @@
 //! The report, and its form in Markdown.
 
+mod next_step;
+mod relevance;
 mod text;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::text::is_unprintable;
 use serde::Serialize;
 
+pub(super) use self::next_step::Invocation;
+pub(super) use self::relevance::relevant_differences;
 use super::causes::CountedCause;
 use super::compatibility::Skipped;
 use super::differences::General;
@@ -21,6 +25,9 @@ pub(super) struct Report {
     /// Flags, ConfigMap keys and chart values with a different effect. An error prevents requests.
     pub settings: Vec<Diagnostic>,
     pub general: &'static [General],
+    /// The part of `general` that the text report prints.
+    #[serde(skip)]
+    pub relevant: Vec<&'static General>,
     /// Errors of files and objects, which the verdicts do not cover.
     pub unread: Vec<Diagnostic>,
     /// Annotations and policies that look like restrictions, and have no effect.
@@ -48,12 +55,12 @@ impl Report {
             .filter(move |ingress| ingress.compatibility == compatibility)
     }
 
-    /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
-    fn notes(&self) -> impl Iterator<Item = ([&'static str; 2], &Vec<Diagnostic>)> {
+    /// The lists of diagnostics that are not empty, with their titles.
+    fn notes(&self) -> impl Iterator<Item = (&'static str, &Vec<Diagnostic>)> {
         let all = [
-            (["NOT ENFORCED", "Not enforced"], &self.unenforced),
-            (["NOT READ", "Not read"], &self.unread),
-            (["TLS PEERS", "TLS peers"], &self.peers),
+            ("Not enforced", &self.unenforced),
+            ("Not read", &self.unread),
+            ("TLS peers", &self.peers),
         ];
         all.into_iter()
             .filter(|(_, diagnostics)| !diagnostics.is_empty())
@@ -136,9 +143,9 @@ impl Report {
             .map(|general| format!("{}: {}", general.request, general.message));
         section(&mut out, "For every Ingress", general);
 
-        for ([_text_title, markdown_title], diagnostics) in self.notes() {
+        for (title, diagnostics) in self.notes() {
             let notes = diagnostics.iter().map(|note| escaped(&note.to_string()));
-            section(&mut out, markdown_title, notes);
+            section(&mut out, title, notes);
         }
         out
     }

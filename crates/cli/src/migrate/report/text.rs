@@ -1,9 +1,10 @@
 //! The report as text of at most 120 columns.
 
 use portcullis_admin::monitor::problem::plural;
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::text::printable;
 
-use super::{Report, verdict_of};
+use super::{Invocation, Report, verdict_of};
 use crate::migrate::verdict::Compatibility;
 use crate::output::{Colors, Text, Tone};
 
@@ -12,50 +13,79 @@ const WIDTH: usize = 120;
 const MARGIN: usize = 11;
 
 impl Report {
-    /// The report for a terminal, with the summary in the last line.
-    pub fn to_text(&self, colors: Colors) -> Text {
+    /// The report for a terminal: the worst first, and the next command in the last line.
+    pub fn to_text(&self, invocation: &Invocation<'_>, colors: Colors) -> Text {
         let mut page = Page {
             text: Text::default(),
             colors,
         };
 
-        page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, row| {
-            page.row(
-                row.verdict.label(),
-                &format!("{:<MARGIN$}", row.ingresses),
-                &row.cause.title(),
-            );
-        });
-        for ([text_title, _markdown_title], diagnostics) in self.notes() {
-            page.section(text_title, "", diagnostics, |page, note| {
-                page.item(&note.to_string())
+        // For one Ingress, this table would only repeat its rows.
+        if self.ingresses.len() > 1 {
+            page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, row| {
+                page.row(
+                    row.verdict.label(),
+                    &format!("{:<MARGIN$}", row.ingresses),
+                    &row.cause.title(),
+                );
             });
         }
-
-        page.section("VERDICT", "SETTING", &self.settings, |page, setting| {
-            page.row(verdict_of(setting).label(), "", &setting.field);
-            page.detail(&setting.message);
-        });
-        page.section("VERDICT", "INGRESS", &self.ingresses, |page, ingress| {
-            page.row(ingress.compatibility.label(), "", &ingress.name());
-            for row in &ingress.differences {
-                page.detail(&format!("{}: {}", row.request(), row.text()));
-            }
-        });
+        page.notes("NOT READ", &self.unread);
+        self.add_verdicts(&mut page, &[Compatibility::Refused]);
+        page.notes("TLS PEERS", &self.peers);
+        page.notes("NOT ENFORCED", &self.unenforced);
+        self.add_verdicts(
+            &mut page,
+            &[Compatibility::Differs, Compatibility::Unchanged],
+        );
 
         page.section("SKIPPED", "", &self.skipped_classes(), |page, line| {
             page.item(line)
         });
-        page.section("FOR EVERY INGRESS", "", self.general, |page, general| {
-            page.item(&format!("{}: {}", general.request, general.message));
-        });
+        page.section(
+            "ALSO DIFFERENT",
+            " (--output markdown adds rare requests and details)",
+            &self.relevant,
+            |page, general| {
+                page.item(&format!("{}: {}", general.request, general.message));
+            },
+        );
 
         let unread = match self.unread.len() {
             0 => String::new(),
             count => format!("; the input has {}", plural(count, "error")),
         };
         page.text.line(self.summary() + &unread);
+
+        let (conclusion, command) = self.next_step(invocation);
+        page.text.line(conclusion);
+        // The command is not wrapped, so that it can be copied.
+        page.text.line(format!("  {command}"));
         page.text
+    }
+
+    /// Adds the settings and the Ingresses that have one of `verdicts`.
+    fn add_verdicts(&self, page: &mut Page, verdicts: &[Compatibility]) {
+        let settings: Vec<_> = self
+            .settings
+            .iter()
+            .filter(|setting| verdicts.contains(&verdict_of(setting)))
+            .collect();
+        page.section("VERDICT", "SETTING", &settings, |page, setting| {
+            page.row(verdict_of(setting).label(), "", &setting.field);
+            page.detail(&setting.message);
+        });
+
+        let ingresses: Vec<_> = verdicts
+            .iter()
+            .flat_map(|verdict| self.of(*verdict))
+            .collect();
+        page.section("VERDICT", "INGRESS", &ingresses, |page, ingress| {
+            page.row(ingress.compatibility.label(), "", &ingress.name());
+            for row in &ingress.differences {
+                page.detail(&format!("{}: {}", row.request(), row.text()));
+            }
+        });
     }
 }
 
@@ -93,6 +123,10 @@ impl Page {
             }
             self.text.line("");
         }
+    }
+
+    fn notes(&mut self, title: &str, notes: &[Diagnostic]) {
+        self.section(title, "", notes, |page, note| page.item(&note.to_string()));
     }
 
     fn row(&mut self, (label, tone): (&str, Tone), count: &str, text: &str) {

@@ -1,0 +1,110 @@
+//! The end of the text report: one sentence, and the command to run next.
+
+use std::path::Path;
+
+use portcullis_base::diagnostics::Reason;
+
+use super::Report;
+use crate::migrate::verdict::Compatibility;
+use crate::output::shell;
+
+/// How `migrate` was called.
+pub struct Invocation<'a> {
+    /// Without the name of the program.
+    pub arguments: Vec<String>,
+    pub reads_cluster: bool,
+    pub written_values: Option<&'a Path>,
+}
+
+impl Invocation<'_> {
+    /// The command line without `flags`, each of which has a value.
+    fn without(&self, flags: &[&str]) -> String {
+        let mut words = vec!["portcullis".to_owned()];
+        let mut arguments = self.arguments.iter();
+        while let Some(argument) = arguments.next() {
+            let name = argument.split('=').next().unwrap_or_default();
+            if !flags.contains(&name) {
+                words.push(shell(argument));
+            } else if name == argument {
+                arguments.next();
+            }
+        }
+        words.join(" ")
+    }
+}
+
+impl Report {
+    /// Returns the conclusion and the next command.
+    pub(super) fn next_step(&self, invocation: &Invocation<'_>) -> (String, String) {
+        // `--write-values` never overwrites its file, so it would fail the second time.
+        let again = invocation.without(&["--write-values"]);
+        let has_only_foreign_files = !self.unread.is_empty()
+            && self
+                .unread
+                .iter()
+                .all(|error| error.reason == Reason::NotAManifest);
+        if has_only_foreign_files && self.ingresses.is_empty() {
+            return self.step_without_ingresses(invocation);
+        }
+        if !self.unread.is_empty() {
+            return (
+                "The report is incomplete: correct the input under NOT READ, then run:".into(),
+                again,
+            );
+        }
+        if self.is_failure() {
+            return (
+                "Requests would fail after the move: correct the causes at the top, then run:"
+                    .into(),
+                again,
+            );
+        }
+        if self.ingresses.is_empty() {
+            return self.step_without_ingresses(invocation);
+        }
+
+        let has_differences = self.of(Compatibility::Differs).next().is_some()
+            || !self.settings.is_empty()
+            || self.notes().next().is_some();
+        let start = if has_differences {
+            "Nothing is refused: if the differences are acceptable,"
+        } else {
+            "Nothing is refused, so"
+        };
+        match invocation.written_values {
+            Some(file) => (
+                format!("{start} add your image to the values and install the chart:"),
+                format!(
+                    "helm install portcullis config/helm/portcullis -n portcullis \
+                     --create-namespace -f {}",
+                    shell(file)
+                ),
+            ),
+            None => (
+                format!("{start} create the values for the chart:"),
+                format!("{again} --write-values portcullis-values.yaml"),
+            ),
+        }
+    }
+
+    fn step_without_ingresses(&self, invocation: &Invocation<'_>) -> (String, String) {
+        if let Some(other) = self.skipped.iter().find(|other| !other.class.is_empty()) {
+            let command = invocation.without(&["--write-values", "--ingress-class"]);
+            return (
+                "No Ingress has the class of ingress-nginx: if yours has another name, run:".into(),
+                format!("{command} --ingress-class {}", shell(&other.class)),
+            );
+        }
+
+        let command = if invocation.reads_cluster {
+            "kubectl get ingress --all-namespaces"
+        } else {
+            "portcullis migrate --cluster"
+        };
+        (
+            "No Ingress of ingress-nginx was found: to see those of the current cluster, run:"
+                .into(),
+            command.into(),
+        )
+    }
+}

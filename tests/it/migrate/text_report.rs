@@ -1,0 +1,146 @@
+//! What `migrate` and `check` print for the manifests of a chart, and the commands that they suggest.
+
+use std::fs;
+
+use tempfile::TempDir;
+
+use crate::launcher::portcullis;
+
+const CHART: &str = "\
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: web
+  annotations:
+    nginx.ingress.kubernetes.io/proxy-body-size: 20m
+    nginx.ingress.kubernetes.io/proxy-body-size: 20m
+spec:
+  ingressClassName: nginx
+  tls: [{hosts: [a.example], secretName: web-tls}]
+  rules:
+  - host: a.example
+    http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {ports: [{port: 80}]}
+";
+
+const GATEWAY: &str = "---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: own}
+spec: {controllerName: portcullis.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: edge}
+spec:
+  gatewayClassName: own
+  listeners: [{name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: edge}]}}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: api}
+spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: api, port: 81}]}]}
+";
+
+fn folder_with(manifests: &str) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("chart.yaml"), manifests).unwrap();
+    folder
+}
+
+/// Returns whether the command succeeded, and its standard error followed by its output.
+fn run(folder: &TempDir, command: &str) -> (bool, String) {
+    let arguments = command.split_whitespace().skip(1);
+    let output = portcullis()
+        .current_dir(folder)
+        .args(arguments)
+        .output()
+        .unwrap();
+    let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    (output.status.success(), text)
+}
+
+#[test]
+fn the_last_lines_lead_to_the_installation() {
+    let folder = folder_with(CHART);
+    let mut command = "portcullis migrate chart.yaml --ingress-class=other".to_owned();
+    for expected in ["--ingress-class nginx", "--write-values", "helm install"] {
+        let (passed, text) = run(&folder, &command);
+        command = text.lines().last().unwrap().into();
+        assert!(passed && command.contains(expected), "{text}");
+        assert!(text.lines().count() < 25, "{text}");
+    }
+}
+
+#[test]
+fn a_failure_ends_with_a_command_that_can_run_again() {
+    let folder = folder_with(&CHART.replace(
+        "proxy-body-size: 20m",
+        "server-snippet: access_by_lua_file a;",
+    ));
+    let (passed, text) = run(&folder, "portcullis migrate --write-values new chart.yaml");
+    assert!(
+        !passed && text.ends_with("  portcullis migrate chart.yaml\n"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_general_difference_needs_its_feature() {
+    for (annotation, note) in [
+        ("limit-rps: '5'", "a path with limits"),
+        ("backend-protocol: HTTPS", "a backend with TLS"),
+    ] {
+        let is_printed = |manifests: &str| {
+            run(&folder_with(manifests), "portcullis migrate .")
+                .1
+                .contains(note)
+        };
+        assert!(!is_printed(CHART), "{note}");
+        assert!(
+            is_printed(&CHART.replace("proxy-body-size: 20m", annotation)),
+            "{note}"
+        );
+    }
+}
+
+#[test]
+fn the_configuration_of_nginx_gets_a_hint() {
+    let folder = folder_with("");
+    fs::write(folder.path().join("nginx.conf"), "server {}").unwrap();
+    let (passed, text) = run(&folder, "portcullis migrate nginx.conf");
+    assert!(
+        !passed && text.contains("reads Kubernetes manifests"),
+        "{text}"
+    );
+    assert!(text.lines().count() < 10, "{text}");
+}
+
+#[test]
+fn check_allows_only_missing_objects_of_the_named_kinds() {
+    let check = |manifests: &str, flag| {
+        let command = format!("portcullis check . --ingress-class nginx {flag}");
+        run(&folder_with(manifests), &command)
+    };
+    let manifests = [CHART, GATEWAY].concat();
+    let both = "--allow-missing secrets,services";
+
+    let (passed, text) = check(&manifests, "");
+    assert!(!passed && text.contains(both), "{text}");
+    let (passed, text) = check(&manifests, "--allow-missing secrets");
+    assert!(
+        !passed && text.contains("--allow-missing services"),
+        "{text}"
+    );
+    let (passed, text) = check(&manifests, both);
+    assert!(passed && text.contains("web-tls"), "{text}");
+    let (_, text) = check(CHART, "--allow-missing secrets,endpointslices");
+    assert!(text.contains("0 errors, 0 warnings"), "{text}");
+
+    let (passed, text) = check(&manifests.replace("api, port", "web, port"), both);
+    assert!(!passed && text.contains("no TCP port 81"), "{text}");
+}
