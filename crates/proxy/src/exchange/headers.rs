@@ -285,7 +285,12 @@ fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
     let listed = headers
         .get_all(CONNECTION)
         .any(|value| has_token(value, "upgrade"));
-    if listed {
+    // Some proxies in front replace `Connection`. ingress-nginx opens their WebSockets anyway.
+    if listed
+        || headers
+            .get_all(UPGRADE)
+            .any(|value| has_token(value, "websocket"))
+    {
         upgrade::offer(headers)
     } else {
         None

@@ -42,7 +42,7 @@ fn removes_hop_by_hop_fields() {
 }
 
 #[test]
-fn upgrades_need_both_fields_and_exclude_h2c() {
+fn upgrades_other_than_websocket_need_both_fields_and_exclude_h2c() {
     let websocket = [
         ("Connection", "keep-alive, Upgrade"),
         ("Upgrade", "websocket"),
@@ -53,8 +53,14 @@ fn upgrades_need_both_fields_and_exclude_h2c() {
     );
     assert_eq!(
         strip_request(&mut headers(&[("Upgrade", "websocket")]), false),
-        None
+        Some(HeaderValue::from_static("websocket"))
     );
+    for protocols in ["SPDY/3.1", "websocket, h2c"] {
+        assert_eq!(
+            strip_request(&mut headers(&[("Upgrade", protocols)]), false),
+            None
+        );
+    }
     let h2c = [
         ("Connection", "Upgrade, HTTP2-Settings"),
         ("Upgrade", "h2c"),
