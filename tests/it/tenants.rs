@@ -1,5 +1,6 @@
 //! Two namespaces on one host: `shop` owns it, and the objects of `blog` are younger.
 
+mod creation_order;
 mod neighbors;
 mod restrictions;
 
@@ -158,7 +159,7 @@ fn annotations_of_a_guest_change_no_response_of_the_owner() {
         ),
         ("server-snippet", "unknown_directive on;", "503"),
         ("server-snippet", "deny all;", "403"),
-        ("server-snippet", "location /cart { return 404; }", "503"),
+        ("server-snippet", "location ~ . { return 410; }", "410"),
         ("server-snippet", "add_header X-Blog 1;", "blog"),
         ("auth-tls-secret", "missing", "503"),
         ("use-regex", "true", "blog"),

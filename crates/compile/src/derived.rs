@@ -47,6 +47,12 @@ pub(crate) enum Change {
     Closed,
     /// The snippet of a guest, and that of the host.
     GuestSnippet(Identity, Option<Identity>),
+    /// The locations of a guest that precede a route. Shorter prefixes are dropped first, so their
+    /// number identifies them.
+    GuestLocations {
+        kept: usize,
+        is_pattern: bool,
+    },
     /// The options of the host, and the effects of the route.
     BackendTls(Identity, Identity),
     /// The effects of the route with the defaults of the Gateway.

@@ -259,6 +259,19 @@ impl RouteSet {
         self.effects.refusal == Some(Cause::Object)
     }
 
+    /// Whether it has a redirect, or a snippet that can contain one.
+    pub fn may_redirect(&self) -> bool {
+        let mut snippets = self
+            .effects
+            .snippet
+            .iter()
+            .chain(&self.host_effects.snippet);
+        self.effects.redirect.is_some()
+            || self.effects.rewriting.redirect.is_some()
+            || self.host_effects.app_root.is_some()
+            || snippets.any(|snippet| !snippet.is_passive())
+    }
+
     /// Canaries define neither hosts nor certificates.
     pub fn is_canary(&self) -> bool {
         matches!(self.role, Role::Canary(_))

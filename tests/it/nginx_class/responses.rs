@@ -8,6 +8,36 @@ use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
 
 #[test]
+fn a_rule_without_paths_has_the_redirects_of_its_ingress() {
+    const URL: &str = "https://new.example/";
+    let cases = [
+        ("permanent-redirect", URL, 301),
+        ("rewrite-target", URL, 302),
+        ("app-root", "/app", 302),
+        ("configuration-snippet", "rewrite ^ /new permanent;", 301),
+        ("server-snippet", "return 308 /new;", 308),
+    ];
+    let manifests = cases.map(|(name, value, _)| {
+        let ingress = Ingress::hostless(name).annotation(name, value).yaml();
+        format!("{ingress}  rules: [{{host: {name}.example}}]\n")
+    });
+
+    for class in [NGINX, OWN] {
+        let gateway = Setup::new()
+            .setting(class)
+            .manifest(manifests.concat())
+            .start();
+        for (name, _, status) in cases {
+            let response = gateway.client().get(&format!("{name}.example"), "/");
+            assert_eq!(response.status, status, "{class}: {name}");
+        }
+
+        let diagnostics = gateway.api("diagnostics").to_string();
+        assert!(diagnostics.contains("EmptyRule") && !diagnostics.contains("get 404"));
+    }
+}
+
+#[test]
 fn a_rewritten_path_starts_with_two_slashes_only_on_a_host_without_guards() {
     let web = Backend::echo();
     let app = Ingress::new("a", A)

@@ -59,7 +59,8 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
             served(host).partition(|set| set.is_canary());
         let mut redirecting = store.routes_redirecting(host);
         redirecting.retain(|set| classes.serves_as_main(set));
-        let alias = Aliases { store, classes }.request(host);
+        let aliases = Aliases { store, classes };
+        let alias = aliases.request(host);
 
         // The oldest claim determines the owner. ACME challenges count only if there is no other.
         let with_rules = || {
@@ -84,8 +85,11 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         // The host is an alias if its owner requests that, and has no rules of its own for it.
         let alias = alias.filter(|(_, set)| is_own(set) && !with_rules().any(|set| is_own(&set)));
         let origin = alias.map(|(origin, _)| origin);
-        if let Some(origin) = origin {
-            for set in served(origin).filter(|set| !set.has_host(host)) {
+        if let Some((origin, requester)) = alias {
+            // A guest must not publish the paths of other namespaces under a name of its own.
+            let copies_all = aliases.owns(requester, origin);
+            let copied = served(origin).filter(|set| copies_all || is_own(set));
+            for set in copied.filter(|set| !set.has_host(host)) {
                 if set.is_canary() {
                     canaries.push(set);
                 } else {

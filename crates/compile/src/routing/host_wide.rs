@@ -5,6 +5,7 @@
 //! The exception is a guest's requirement for client certificates, which covers the host if it can
 //! be enforced.
 
+mod guest_snippets;
 mod guests;
 mod locations;
 pub(crate) mod snippets;
@@ -21,11 +22,14 @@ use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_snippets::Snippet;
+use portcullis_snippets::locations::LocationBlock;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, StatedTls};
 use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
 
+use self::guest_snippets::RouteSnippets;
+use super::hosts::policies::RulePath;
 use super::ownership::{CLOSES, Ownership};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
@@ -53,6 +57,8 @@ pub(crate) struct HostWide {
     backend_tls: Option<Arc<StatedTls>>,
     /// The owner closes all paths.
     refusal: Option<Closure>,
+    /// The setting `location-snippet`.
+    location_snippet: Option<Arc<Snippet>>,
     /// By namespace.
     guests: BTreeMap<Arc<str>, GuestOptions>,
 }
@@ -62,6 +68,7 @@ pub(crate) struct HostWide {
 struct GuestOptions {
     refusal: Option<Closure>,
     snippets: Vec<Arc<Snippet>>,
+    of_routes: RouteSnippets,
     has_tls: bool,
 }
 
@@ -106,6 +113,13 @@ impl HostWide {
         }
 
         host.report_restricted_guests(settings, ownership, &guests, found);
+        for guest in &guests {
+            let setting = settings.location_snippet.snippet();
+            for snippet in guest.effects.snippet.iter().chain(&setting) {
+                host.options_of(guest.name()).of_routes.add(snippet);
+            }
+        }
+
         for guest in guests {
             let mut limits = Vec::from_iter(host.limit_snippet(settings, derived, &own, guest));
             // If the owner states cipher suites, those of a guest have never applied.
@@ -157,6 +171,7 @@ impl HostWide {
             backend_tls: backend_tls.map(Arc::from),
             snippet: snippets::of_host(settings, own, derived),
             owner: Some(owner),
+            location_snippet: settings.location_snippet.snippet(),
             ..Self::default()
         };
 
@@ -223,7 +238,8 @@ impl HostWide {
             return Some(self.close_guest(guest, SERVER_SNIPPET));
         }
         let snippet = snippet?;
-        if !snippets::fits_routes(snippet) {
+        let of_routes = self.options_of(guest.name()).of_routes;
+        if !guest_snippets::fits_routes(snippet, guest, of_routes) {
             return Some(self.close_guest(guest, SERVER_SNIPPET));
         }
 
@@ -232,11 +248,10 @@ impl HostWide {
             known.push(snippet.clone());
         }
 
-        // Any statement could deny requests.
-        let severity = if snippet.is_passive() {
-            Severity::Warning
-        } else {
+        let severity = if guest_snippets::concerns_owner(snippet, own) {
             Severity::Error
+        } else {
+            Severity::Warning
         };
         Some(GuestLimit {
             annotation: SERVER_SNIPPET,
@@ -316,11 +331,54 @@ impl HostWide {
                 self.snippet.as_ref().map(Identity::of),
             );
             derived.change(policy, change, |policy| {
-                snippets::prepend(policy, &snippet, self.snippet.as_deref())
+                let setting = self.location_snippet.as_deref();
+                guest_snippets::prepend(policy, &snippet, self.snippet.as_deref(), setting)
             });
         }
 
         self.refusal.as_ref().or(guest.refusal.as_ref()).cloned()
+    }
+
+    /// Follows [`Self::apply`], and removes the locations of a guest's `server-snippet` over which
+    /// the route for `path` takes precedence.
+    pub fn drop_outranked_locations(
+        &self,
+        object: &ObjectName,
+        path: RulePath<'_>,
+        policy: &mut Arc<RoutePolicy>,
+        derived: &Derived,
+    ) {
+        let (Some(guest), Some(snippet)) = (self.guests.get(&object.namespace), &policy.snippet)
+        else {
+            return;
+        };
+        // The locations of a route are either all its own, or all from the `server-snippet`.
+        if guest
+            .snippets
+            .iter()
+            .all(|server| server.locations.is_empty())
+        {
+            return;
+        }
+
+        let is_pattern = path.pattern.is_some();
+        let stays = |location: &LocationBlock| {
+            guest_snippets::precedes_route(location, path.text, is_pattern)
+        };
+        let kept = snippet
+            .locations
+            .iter()
+            .filter(|location| stays(location))
+            .count();
+        derived.change(
+            policy,
+            Change::GuestLocations { kept, is_pattern },
+            |policy| {
+                if let Some(snippet) = &mut policy.snippet {
+                    Arc::make_mut(snippet).locations.retain(stays);
+                }
+            },
+        );
     }
 }
 

@@ -365,7 +365,7 @@ impl<'a> Hosts<'a> {
             }
             stating.find(may_redirect)
         } else {
-            root
+            root.or_else(|| self.covering_set(ingresses, claims))
         };
 
         if let Some(set) = deciding

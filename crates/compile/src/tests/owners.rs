@@ -163,15 +163,10 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
         (
             "server-snippet",
             "location /cart { return 403; }",
-            "503 server-snippet",
+            GUEST,
             Error,
         ),
-        (
-            "server-snippet",
-            "rewrite ^ /blog last;",
-            "503 server-snippet",
-            Error,
-        ),
+        ("server-snippet", "rewrite ^ /blog last;", GUEST, Error),
         (
             "server-snippet",
             "if ($host) { break; }",
@@ -413,7 +408,7 @@ fn another_spelling_does_not_take_a_path() {
 }
 
 #[test]
-fn the_default_backend_of_a_host_is_that_of_its_owner() {
+fn the_default_backend_of_a_guest_yields_to_the_owner() {
     let taken = world([owner("/cart").default_service("web"), guest("/")]);
     assert_eq!(
         (taken.serves(HOST, "/other").as_str(), conflict(&taken)),
@@ -422,8 +417,11 @@ fn the_default_backend_of_a_host_is_that_of_its_owner() {
     let added = world([owner("/cart"), guest("/blog").default_service("web")]);
     assert_eq!(
         (added.serves(HOST, "/other").as_str(), conflict(&added)),
-        ("404", Some(Warning))
+        (GUEST, Some(Warning))
     );
+    let late = ingress("late").created(3).path(HOST, "/", "web");
+    let yielded = world([owner("/cart"), guest("/blog").default_service("web"), late]);
+    assert_eq!(yielded.serves(HOST, "/other"), OWN);
     let of_cluster = ingress("guest")
         .within("b")
         .created(2)
@@ -665,6 +663,16 @@ fn a_guest_neither_aliases_nor_redirects_the_host() {
         (redirected.serves(HOST, "/").as_str(), conflict(&redirected)),
         ("404", Some(Warning))
     );
+}
+
+#[test]
+fn the_alias_of_a_guest_bypasses_no_restriction_of_the_owner() {
+    for (name, value) in [("server-snippet", "deny all;"), ("auth-tls-secret", "ca")] {
+        let mut world = world([owner("/"), guest("/blog").with("server-alias", "blog.test")]);
+        assert_eq!(world.serves("blog.test", "/blog"), GUEST);
+        world.apply([owner("/").with(name, value).object()]);
+        assert_eq!(world.serves("blog.test", "/blog"), "404", "{name}");
+    }
 }
 
 #[test]

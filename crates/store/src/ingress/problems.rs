@@ -116,9 +116,12 @@ fn check_empty_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         return Vec::new();
     }
 
-    let message = if responds(&set.effects) {
-        "The rule has no paths. For the redirect or fixed response to cover the host, add the path \
-         / with pathType Prefix."
+    let message = if set.may_redirect() {
+        "The rule has no paths, so its redirect or snippet may stop covering the host if that has \
+         an older Ingress. To prevent that, add the path / with pathType Prefix."
+    } else if responds(&set.effects) {
+        "The rule has no paths. For the fixed response to cover the host, add the path / with \
+         pathType Prefix."
     } else {
         "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a \
          path or spec.defaultBackend."

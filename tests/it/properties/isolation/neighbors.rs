@@ -61,6 +61,8 @@ const ANNOTATIONS: &[&[(&str, &str)]] = &[
     &[("server-snippet", "deny all;")],
     &[("server-snippet", "allow all;")],
     &[("server-snippet", "location /app { return 200; }")],
+    &[("server-snippet", "location ~ . { rewrite ^ /app last; }")],
+    &[("server-snippet", "rewrite ^ /app break;")],
     &[("server-snippet", "rewrite ^ /blog last;")],
     &[(
         "server-snippet",

@@ -1,7 +1,9 @@
 //! Aliases of hosts (`server-alias`): additional names with the same routes.
 //!
-//! Only the owner of a host defines its aliases, and of its route sets only the oldest one with
-//! aliases. If several hosts request the same alias, the host of the oldest route set gets it, as
+//! An alias of a host's owner has all routes of the host, and one of a guest only those of its
+//! namespace. In each namespace, only the oldest route set with aliases defines them.
+//!
+//! If several hosts request the same alias, the host of the oldest route set gets it, as
 //! in ingress-nginx. Whether the alias is used also depends on the other claims to its name: see
 //! [`HostIngresses`].
 
@@ -12,6 +14,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_store::budget::MAX_ROUTES;
+use portcullis_store::routes::effects::ClientCertificates;
 use portcullis_store::routes::{RouteSet, Rule};
 use portcullis_store::{Store, annotations};
 
@@ -37,11 +40,39 @@ impl<'a> Aliases<'a, '_> {
     /// The host whose routes `alias` would use, with the set that requests it.
     pub fn request(self, alias: &HostPattern) -> Option<(&'a HostPattern, &'a Arc<RouteSet>)> {
         self.requesting(alias).into_iter().find_map(|set| {
-            let host = set
-                .named_hosts()
-                .take(MAX_ORIGINS)
-                .find(|host| self.decides(set, host))?;
+            let host = set.named_hosts().take(MAX_ORIGINS).find(|host| {
+                self.decides(set, host)
+                    && (self.owns(set, host) || !self.owner_precludes(alias, host))
+            })?;
             Some((host, set))
+        })
+    }
+
+    /// Whether the namespace of `set` owns `host`.
+    pub fn owns(self, set: &RouteSet, host: &HostPattern) -> bool {
+        self.oldest(host)
+            .is_some_and(|oldest| oldest.owner.shares_namespace_with(&set.owner))
+    }
+
+    /// Whether the owner of `host` requests `alias` itself, or protects all paths of the host,
+    /// which the alias of a guest would bypass.
+    fn owner_precludes(self, alias: &HostPattern, host: &HostPattern) -> bool {
+        let Some(oldest) = self.oldest(host) else {
+            return false;
+        };
+        let sets = self.store.routes_for(host).into_iter();
+        let mut own = sets.filter(|set| {
+            self.classes.serves_as_main(set) && set.owner.shares_namespace_with(&oldest.owner)
+        });
+        own.any(|set| {
+            let effects = &set.host_effects;
+            effects.aliases.binary_search(alias).is_ok()
+                || effects.refusal.is_some()
+                || effects.client_certificates != ClientCertificates::default()
+                || effects
+                    .snippet
+                    .as_ref()
+                    .is_some_and(|snippet| !snippet.is_passive())
         })
     }
 
@@ -66,19 +97,29 @@ impl<'a> Aliases<'a, '_> {
         settings: &Settings,
     ) -> Vec<Diagnostic> {
         // The request is fulfilled, if only because another object has the same alias for the host.
-        if ingresses.origin.is_some_and(|origin| set.has_host(origin)) {
+        let origin = ingresses.origin.filter(|origin| set.has_host(origin));
+        if let (Some(origin), Some(requester)) = (origin, ingresses.requester)
+            && self.owns(requester, origin)
+        {
             return Vec::new();
         }
         let alias = ingresses.host;
         let field = annotations::field_in(set, ANNOTATION, settings);
-        let first = set.named_hosts().next();
+        let first = origin.or(set.named_hosts().next());
 
-        // The namespace of the set must own both its host and the alias.
+        // For all routes, the namespace of the set must own both its host and the alias.
         if let Some(host) = first
             && let Some(oldest) = self.oldest(host)
             && !oldest.owner.shares_namespace_with(&set.owner)
         {
-            let consequence = format!("has no effect: add rules for {alias} instead");
+            let consequence = if origin.is_some() && !ingresses.is_guest(set) {
+                format!(
+                    "has only the paths of its own namespace. For the others, add the alias {alias} to an \
+                     Ingress of the owner"
+                )
+            } else {
+                format!("has no effect: add rules for {alias} instead")
+            };
             let ownership = Ownership {
                 host,
                 oldest: &oldest.owner,
@@ -118,14 +159,11 @@ impl<'a> Aliases<'a, '_> {
         requesting
     }
 
-    /// Whether the aliases of `set` apply to `host`.
+    /// Whether `set` defines the aliases of `host` for its namespace.
     fn decides(self, set: &RouteSet, host: &HostPattern) -> bool {
-        let Some(oldest) = self.oldest(host) else {
-            return false;
-        };
         let mut aliasing = self.store.routes_aliasing(host).into_iter();
         let first = aliasing.find(|other| {
-            self.classes.serves_as_main(other) && other.owner.shares_namespace_with(&oldest.owner)
+            self.classes.serves_as_main(other) && other.owner.shares_namespace_with(&set.owner)
         });
         first.is_some_and(|first| first.name() == set.name())
     }

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::closure::Cause;
-use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_snippets::Snippet;
-use portcullis_snippets::script::{RewriteFlag, Statement};
 use portcullis_store::routes::RouteSet;
 
 use crate::derived::Derived;
@@ -46,56 +44,6 @@ pub(crate) fn refusal(settings: &Settings, set: &RouteSet) -> Option<Cause> {
     set.host_effects
         .refusal
         .filter(|cause| settings.allow_snippet_annotations || *cause == Cause::Object)
-}
-
-/// Whether the snippet of a server has the same effect as part of a route. It has not if it takes
-/// part in the selection of the route, or could skip the statements of the route.
-pub(crate) fn fits_routes(snippet: &Snippet) -> bool {
-    fn fits(statement: &Statement) -> bool {
-        match statement {
-            Statement::Set(..) | Statement::SetQuery(_) | Statement::Return(_) => true,
-            Statement::If(_, branch) => branch.statements.iter().all(fits),
-            Statement::Rewrite(rewrite) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
-            Statement::SetBackend(_) | Statement::Break => false,
-        }
-    }
-    snippet.locations.is_empty() && snippet.statements.iter().all(fits)
-}
-
-/// Limits the `server-snippet` of a guest to one of its routes, by running it before the route's
-/// own snippet.
-///
-/// `server` must pass [`fits_routes`]. `host` is the snippet that applies to the whole host.
-pub(crate) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&Snippet>) {
-    let mut headers = server.headers.clone();
-    if let Some(own) = &policy.headers {
-        headers.extend(own);
-    }
-    policy.headers = (!headers.is_empty()).then(|| headers.into());
-    // A passive snippet only sets header fields, which the policy has now.
-    if server.is_passive() {
-        return;
-    }
-
-    let mut all = server.clone();
-    // The access rules of a route replace those of servers.
-    if policy
-        .snippet
-        .as_ref()
-        .is_some_and(|own| !own.access.is_empty())
-    {
-        all.access = Default::default();
-    } else if let Some(host) = host
-        && !server.access.is_empty()
-    {
-        // In one list, an `allow` of the host would end the search before a `deny` of the server.
-        all.access.limit_to(&host.access);
-    }
-
-    if let Some(own) = &policy.snippet {
-        all.extend(own);
-    }
-    policy.snippet = Some(all.into());
 }
 
 /// The setting with `allow` or `deny` rules, which cannot be enforced for connections without HTTP.

@@ -6,9 +6,9 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use guests::{claim_rest, outranks, remove_respellings, report_taken};
+use guests::{claim_default_backends, claim_rest, outranks, remove_respellings, report_taken};
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::work::{self, Allowance};
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
@@ -78,12 +78,16 @@ impl<'a> Hosts<'a> {
             self.claim_rules(set, ingresses, syntax, &mut of_rules, found);
         }
         let mut claims = of_rules.valid;
-        for set in &sets {
+        let (guests, own): (Vec<_>, Vec<_>) = sets
+            .into_iter()
+            .partition(|set| ingresses.is_guest(set) && *ingresses.host != HostPattern::Any);
+        for set in own {
             self.claim_default_backend(set, ingresses, &mut claims, found);
         }
         for (key, claim) in of_rules.uncertain {
             claims.entry(key).or_insert(claim);
         }
+        claim_default_backends(ingresses, &guests, &mut claims, found);
         remove_respellings(ingresses, &mut claims, found);
 
         // Only now is it known which rule would get the requests for an invalid path.
@@ -153,14 +157,6 @@ impl<'a> Hosts<'a> {
         let Some(rule) = &set.default else {
             return;
         };
-
-        if ingresses.is_guest(set) && *ingresses.host != HostPattern::Any {
-            let field = rule.field.to_string();
-            let consequence =
-                "has no effect there. To serve the remaining requests, add the path /";
-            found.extend(ingresses.report(set, field, Severity::Warning, consequence));
-            return;
-        }
 
         claim_rest(ingresses, claims, PathClaim::of_rule(set, rule), found);
         found.extend(self.outranked_default(ingresses.host, set, rule, claims));

@@ -1,4 +1,4 @@
-//! Path semantics that apply only with the controller class of ingress-nginx.
+//! Path semantics of ingress-nginx. Most apply only with its controller class.
 
 use std::sync::Arc;
 
@@ -6,7 +6,8 @@ use http::StatusCode;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::redirects::{Location, Redirect};
-use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::PathSyntax;
+use portcullis_store::routes::{PathType, RouteSet, Rule};
 
 use super::Hosts;
 use super::claims::{Claimed, PathClaim, PathClaims};
@@ -17,22 +18,34 @@ impl<'a> Hosts<'a> {
         self.settings.is_nginx()
     }
 
+    /// Whether a slash is added to the path of `rule` before it is compared with `rewrite-target`.
+    pub(super) fn adds_slash(&self, set: &RouteSet, rule: &Rule) -> bool {
+        self.is_nginx()
+            && rule.path_type == PathType::Prefix
+            && !rule.path.ends_with('/')
+            && set.host_effects.paths == PathSyntax::Plain
+    }
+
     /// The set whose annotations apply to the paths without a rule: the oldest one of the owner.
     /// Sets with only ACME challenges come last.
+    ///
+    /// With another controller class, that set must redirect the host by a rule without paths.
     pub(super) fn covering_set(
         &self,
         ingresses: &HostIngresses<'a, '_>,
         claims: &PathClaims<'a>,
     ) -> Option<&'a Arc<RouteSet>> {
-        let is_needed = self.is_nginx()
-            && *ingresses.host != HostPattern::Any
+        let is_needed = *ingresses.host != HostPattern::Any
             && !claims.contains_key(&(PathMatch::Prefix, "/".into()));
         if !is_needed {
             return None;
         }
-        ingresses
+
+        let oldest = ingresses
             .own()
-            .min_by_key(|set| set.index.has_only_challenges)
+            .min_by_key(|set| set.index.has_only_challenges)?;
+        let redirects_host = ingresses.rules_of(oldest).is_empty() && oldest.may_redirect();
+        (self.is_nginx() || redirects_host).then_some(oldest)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.

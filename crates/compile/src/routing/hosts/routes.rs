@@ -142,6 +142,7 @@ impl<'a> Hosts<'a> {
         let options = common.options;
         let tls_cause = options.inherit_backend_tls(effects, self.store, &mut policy, derived);
         let by_host = options.apply(claim.set.name(), &mut policy, derived);
+        options.drop_outranked_locations(claim.set.name(), path, &mut policy, derived);
 
         let by_route = own_cause
             .or(tls_cause)
@@ -188,7 +189,7 @@ impl<'a> Hosts<'a> {
             owner: claim.set.name().clone(),
             kind: Kind::Ingress,
             created: claim.set.owner.created,
-            rewrite: rule.and_then(|rule| self.rewrite(rule, pattern, &policy)),
+            rewrite: rule.and_then(|rule| self.rewrite(claim.set, rule, pattern, &policy)),
             policy: fit_cookie_path(policy, *kind, &self.policies.derived),
             action,
             withheld,
@@ -275,6 +276,7 @@ impl<'a> Hosts<'a> {
     /// The changes that a rule makes to forwarded requests.
     fn rewrite(
         &self,
+        set: &RouteSet,
         rule: &Rule,
         pattern: Option<&Arc<PathPattern>>,
         policy: &RoutePolicy,
@@ -285,10 +287,11 @@ impl<'a> Hosts<'a> {
             .as_ref()
             .and_then(|host| host.of(&rule.answer));
         // A target that equals the path of the rule is no rewrite.
+        let gains_slash = self.adds_slash(set, rule);
         let target = rewriting
             .target
             .as_ref()
-            .filter(|target| target.as_str() != &*rule.path)
+            .filter(|target| gains_slash || target.as_str() != &*rule.path)
             .cloned();
 
         let prefix = rewriting.prefix.clone();

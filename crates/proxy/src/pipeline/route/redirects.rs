@@ -35,7 +35,11 @@ pub fn follow(
             fill(request, redirect, &values())
                 .ok_or("the request has no Host header, or results in an invalid redirect"),
         ),
-        (RouteAction::Forward(_) | RouteAction::Split(_), Some((rewrite, url))) => {
+        // A redirect needs no backend, so it also works for a rule without paths.
+        (
+            RouteAction::Forward(_) | RouteAction::Split(_) | RouteAction::NotFound,
+            Some((rewrite, url)),
+        ) => {
             let location =
                 HeaderValue::try_from(url.fill(&rewrite.captures(request.path()), &values()));
             (

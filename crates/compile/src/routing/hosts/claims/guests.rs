@@ -80,6 +80,34 @@ pub(in crate::routing::hosts) fn claim_rest<'a>(
     }
 }
 
+/// The default backend of a guest serves `/` if nothing else does.
+pub(super) fn claim_default_backends<'a>(
+    ingresses: &HostIngresses<'_, '_>,
+    guests: &[&'a Arc<RouteSet>],
+    claims: &mut PathClaims<'a>,
+    found: &mut Vec<Diagnostic>,
+) {
+    for set in guests {
+        let Some(rule) = &set.default else {
+            continue;
+        };
+
+        let root: Key = (PathMatch::Prefix, "/".into());
+        // A rule of the owner without paths is meant for the whole host.
+        let is_taken = claims.contains_key(&root)
+            || ingresses
+                .own()
+                .any(|own| ingresses.rules_of(own).is_empty());
+        let consequence = if is_taken {
+            "has no effect there, because another rule gets the remaining requests: remove it"
+        } else {
+            claims.insert(root, PathClaim::of_rule(set, rule));
+            "gets the remaining requests only while no rule has the path /. Use that path instead"
+        };
+        found.extend(ingresses.report(set, rule.field.to_string(), Severity::Warning, consequence));
+    }
+}
+
 /// Removes the paths that differ from an older one of another namespace only in their type or in a
 /// final slash.
 pub(super) fn remove_respellings(

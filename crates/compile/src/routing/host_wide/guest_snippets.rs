@@ -1,0 +1,218 @@
+//! The `server-snippet` of a guest. It becomes part of the guest's routes, so it sees no request
+//! for another namespace, and can do nothing that a `configuration-snippet` cannot.
+
+use std::mem;
+use std::sync::Arc;
+
+use portcullis_snapshot::routing::hosts::RoutePolicy;
+use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
+use portcullis_snippets::locations::{LocationBlock, LocationPath};
+use portcullis_snippets::request_text::RequestText;
+use portcullis_snippets::script::{Branch, Condition, RewriteFlag, Statement};
+use portcullis_store::routes::RouteSet;
+
+/// The variable that is set once the statements have run for a request.
+const HAS_RUN: &str = "portcullis_server_snippet_has_run";
+
+/// Limit for the paths of an owner that are compared with each location.
+const MAX_COMPARED_PATHS: usize = 16;
+
+/// What the routes of a namespace have in their own snippets.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RouteSnippets {
+    have_statements: bool,
+    have_locations: bool,
+}
+
+impl RouteSnippets {
+    pub fn add(&mut self, snippet: &Snippet) {
+        self.have_statements |= !snippet.statements.is_empty();
+        self.have_locations |= !snippet.locations.is_empty();
+    }
+}
+
+/// Whether all restrictions still hold if `server`, the snippet of `guest`, joins `routes`.
+pub(super) fn fits_routes(server: &Snippet, guest: &RouteSet, routes: RouteSnippets) -> bool {
+    let overrides_route =
+        |statement: &Statement| matches!(statement, Statement::SetBackend(_) | Statement::Break);
+    if has_statement(&server.statements, overrides_route) {
+        return false;
+    }
+
+    let has_rewrites = has_statement(&server.statements, is_internal_rewrite);
+    let has_locations = !server.locations.is_empty();
+    // The path alone does not select a route of the Gateway API.
+    if guest.owner.kind.is_route() {
+        return !has_rewrites && !has_locations;
+    }
+
+    let could_skip_statements = has_rewrites && routes.have_statements;
+    let could_hide_locations = has_locations && routes.have_locations;
+    let loses_backend_tls = !server.services.is_empty() && guest.host_effects.backend_tls.is_some();
+    !(could_skip_statements || could_hide_locations || loses_backend_tls)
+}
+
+fn has_statement(statements: &[Statement], is_wanted: fn(&Statement) -> bool) -> bool {
+    statements.iter().any(|statement| match statement {
+        Statement::If(_, branch) => has_statement(&branch.statements, is_wanted),
+        _ => is_wanted(statement),
+    })
+}
+
+fn is_internal_rewrite(statement: &Statement) -> bool {
+    match statement {
+        Statement::Rewrite(rewrite) => !matches!(rewrite.then, RewriteFlag::Redirect(_)),
+        _ => false,
+    }
+}
+
+/// Whether `server` could deny requests for the sets of the `owner`, if it covered the host.
+pub(super) fn concerns_owner(server: &Snippet, owner: &[&Arc<RouteSet>]) -> bool {
+    if server.locations.is_empty() {
+        return !server.is_passive();
+    }
+    if !server.statements.is_empty() || !server.access.is_empty() || !server.rates.rules.is_empty()
+    {
+        return true;
+    }
+
+    let mut rules = owner.iter().flat_map(|set| set.rules()).enumerate();
+    rules.any(|(position, rule)| {
+        position >= MAX_COMPARED_PATHS
+            || server
+                .locations
+                .iter()
+                .any(|location| may_overlap(location, &rule.path))
+    })
+}
+
+fn may_overlap(location: &LocationBlock, path: &str) -> bool {
+    match &location.path {
+        LocationPath::Exact(own) | LocationPath::Prefix { path: own, .. } => {
+            let may_be_pattern = path.contains(['\\', '+', '*', '?', '(', '|', '[', '{', '$']);
+            may_be_pattern || own.starts_with(path) || path.starts_with(&**own)
+        }
+        LocationPath::Pattern(_) => true,
+    }
+}
+
+/// Limits the `server-snippet` of a guest to one of its routes, by running it before the route's
+/// own snippet.
+///
+/// `server` must pass [`fits_routes`]. `host` is the snippet that applies to the whole host, and
+/// `setting` is the operator's `location-snippet`.
+pub(super) fn prepend(
+    policy: &mut RoutePolicy,
+    server: &Snippet,
+    host: Option<&Snippet>,
+    setting: Option<&Snippet>,
+) {
+    let mut headers = server.headers.clone();
+    if let Some(own) = &policy.headers {
+        headers.extend(own);
+    }
+    policy.headers = (!headers.is_empty()).then(|| headers.into());
+    // A passive snippet only sets header fields, which the policy has now.
+    if server.is_passive() {
+        return;
+    }
+
+    let mut all = server.clone();
+    if has_statement(&all.statements, is_internal_rewrite) {
+        all.statements = run_once(mem::take(&mut all.statements));
+    }
+    all.common_statements = all.statements.len();
+
+    if let Some(host) = host
+        && !server.access.is_empty()
+    {
+        // In one list, an `allow` of the host would end the search before a `deny` of the server.
+        all.access.limit_to(&host.access);
+    }
+    inherit_from_server(&mut all);
+
+    // The access rules of a route replace those of servers.
+    if policy
+        .snippet
+        .as_ref()
+        .is_some_and(|own| !own.access.is_empty())
+    {
+        all.access = Default::default();
+    }
+
+    if let Some(own) = &policy.snippet {
+        // No location skips the operator's statements, which come first unless they are deferred.
+        if let Some(setting) = setting
+            && own.deferred_statements == 0
+        {
+            all.common_statements += setting.statements.len();
+        }
+        all.extend(own);
+    }
+    policy.snippet = Some(all.into());
+}
+
+/// The statements of a server run once, although its rewrite leads to a route that has them too.
+fn run_once(mut statements: Vec<Statement>) -> Vec<Statement> {
+    select_route_after_rewrites(&mut statements);
+    let Ok(has_run) = RequestText::parse_with_own(&format!("${HAS_RUN}"), &[HAS_RUN.into()]) else {
+        return statements;
+    };
+
+    statements.insert(0, Statement::Set(HAS_RUN.into(), RequestText::literal("1")));
+    let is_first_run = Condition::Equals {
+        text: has_run,
+        value: RequestText::literal("1"),
+        is_negated: true,
+    };
+    let branch = Branch {
+        statements: statements.into(),
+        fields: Box::default(),
+        input: Box::default(),
+        pass: None,
+    };
+    vec![Statement::If(is_first_run, branch)]
+}
+
+/// In a server, the new path selects the route even after `rewrite … break`.
+fn select_route_after_rewrites(statements: &mut [Statement]) {
+    for statement in statements {
+        match statement {
+            Statement::If(_, branch) => select_route_after_rewrites(&mut branch.statements),
+            Statement::Rewrite(rewrite) if rewrite.then == RewriteFlag::Break => {
+                rewrite.then = RewriteFlag::Last;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Copies into the locations that can forward what they would otherwise inherit from the route.
+fn inherit_from_server(server: &mut Snippet) {
+    for location in &mut server.locations {
+        if location.snippet.pass.is_none() && location.snippet.locations.is_empty() {
+            continue;
+        }
+
+        let block = Arc::make_mut(&mut location.snippet);
+        block.proxy = block.proxy.within(server.proxy);
+        block.proxy.sets_host.get_or_insert(false);
+        if block.access.is_empty() {
+            block.access = server.access.clone();
+        }
+        // With the route's `satisfy: any`, a login would lift the `deny` of the location.
+        block.proxy.satisfy.get_or_insert(Satisfy::All);
+    }
+}
+
+/// Whether a location of a server takes its requests from the route with this path.
+pub(super) fn precedes_route(location: &LocationBlock, path: &str, is_pattern: bool) -> bool {
+    match &location.path {
+        LocationPath::Prefix { is_final, .. } if is_pattern => {
+            *is_final || !location.snippet.locations.is_empty()
+        }
+        LocationPath::Prefix { path: prefix, .. } => prefix.len() > path.len(),
+        LocationPath::Exact(_) | LocationPath::Pattern(_) => true,
+    }
+}

@@ -1,0 +1,290 @@
+//! A site beside the login Ingress of another namespace, in both orders of creation.
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
+
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::{Ingress, secret, service};
+use crate::nginx_class::NGINX;
+
+const SNIPPET: &str = "server-snippet";
+const OLDER: &str = "2024-01-01T00:00:00Z";
+const LOGIN_CREATED: &str = "2025-01-01T00:00:00Z";
+const YOUNGER: &str = "2026-01-01T00:00:00Z";
+
+/// Each site has a host of its own, which replaces `HOST`.
+struct Site {
+    /// Without any, it has a default backend.
+    paths: &'static [&'static str],
+    annotations: &'static [(&'static str, &'static str)],
+    has_tls: bool,
+    /// URLs, each with the target that the site's backend gets, or else the status.
+    answers: &'static [(&'static str, &'static str)],
+    /// The option cannot be limited to the site, which gets 503 if it is the younger one.
+    needs_host: bool,
+    /// The site can affect the login path.
+    covers_login: bool,
+}
+
+const PLAIN: Site = Site {
+    paths: &["/"],
+    annotations: &[],
+    has_tls: false,
+    answers: &[("http://HOST/a", "/a")],
+    needs_host: false,
+    covers_login: false,
+};
+
+const SITES: &[Site] = &[
+    Site {
+        annotations: &[(SNIPPET, "location /metrics { deny all; }")],
+        answers: &[
+            ("http://HOST/", "/"),
+            ("http://HOST/metrics", "403"),
+            ("http://HOST/%6detrics/a", "403"),
+        ],
+        ..PLAIN
+    },
+    Site {
+        paths: &["/", "/api/v1"],
+        annotations: &[(
+            SNIPPET,
+            "location ~ [.]env$ { return 410; } location /api { deny all; }",
+        )],
+        answers: &[
+            ("http://HOST/api/v1/.env", "410"),
+            ("http://HOST/api/v1/a", "/api/v1/a"),
+            ("http://HOST/api/v2", "403"),
+        ],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[(
+            SNIPPET,
+            "location /a/ { proxy_pass http://web.default.svc.cluster.local/b/; }",
+        )],
+        answers: &[("http://HOST/a/1", "/b/1"), ("http://HOST/a", "301")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[(
+            SNIPPET,
+            "if ($arg_no) { return 410; } location = /a { return 204; }",
+        )],
+        answers: &[("http://HOST/a", "204"), ("http://HOST/a?no=1", "410")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[(SNIPPET, "rewrite ^/a(.*) /a/a$1 last;")],
+        answers: &[("http://HOST/a/1", "/a/a/1")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[(SNIPPET, "rewrite ^/a /b break; location /b { deny all; }")],
+        answers: &[("http://HOST/a", "403")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[
+            ("server-alias", "alias.HOST"),
+            (SNIPPET, "location /b { deny all; }"),
+        ],
+        answers: &[
+            ("http://alias.HOST/a", "/a"),
+            ("http://alias.HOST/b", "403"),
+        ],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[("from-to-www-redirect", "true")],
+        answers: &[("http://www.HOST/a", "308")],
+        ..PLAIN
+    },
+    Site {
+        paths: &[],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[("app-root", "/a")],
+        answers: &[("http://HOST/", "302"), ("http://HOST/a", "/a")],
+        ..PLAIN
+    },
+    Site {
+        paths: &["/[0-9]+"],
+        annotations: &[("use-regex", "true")],
+        answers: &[("http://HOST/12", "/12")],
+        ..PLAIN
+    },
+    Site {
+        paths: &["/(.*)"],
+        annotations: &[("rewrite-target", "/b/$1")],
+        answers: &[("http://HOST/a", "/b/a")],
+        ..PLAIN
+    },
+    Site {
+        paths: &["/a"],
+        annotations: &[("rewrite-target", "/a")],
+        answers: &[("http://HOST/a/1", "/a")],
+        ..PLAIN
+    },
+    Site {
+        has_tls: true,
+        answers: &[("http://HOST/a", "308"), ("https://HOST/a", "/a")],
+        ..PLAIN
+    },
+    Site {
+        has_tls: true,
+        covers_login: true,
+        annotations: &[("auth-tls-secret", "ca")],
+        answers: &[("https://HOST/a", "400")],
+        ..PLAIN
+    },
+    Site {
+        needs_host: true,
+        annotations: &[("ssl-ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384")],
+        ..PLAIN
+    },
+    Site {
+        needs_host: true,
+        covers_login: true,
+        annotations: &[
+            ("ssl-passthrough", "true"),
+            ("backend-protocol", "HTTP"),
+            ("app-root", "/a"),
+        ],
+        answers: &[("http://HOST/", "302")],
+        ..PLAIN
+    },
+    Site {
+        needs_host: true,
+        annotations: &[
+            (SNIPPET, "location /b { deny all; }"),
+            ("configuration-snippet", "location ~ c { return 204; }"),
+        ],
+        ..PLAIN
+    },
+    Site {
+        needs_host: true,
+        annotations: &[
+            (SNIPPET, "rewrite ^/b /c last;"),
+            ("configuration-snippet", "if ($arg_no) { return 403; }"),
+        ],
+        ..PLAIN
+    },
+];
+
+impl Site {
+    fn manifests(&self, host: &str, created: &str) -> String {
+        let mut site = Ingress::new(host, host).created(created);
+        if self.paths.is_empty() {
+            site = site.path("Prefix", "/other", "web").default_backend("web");
+        }
+        for path in self.paths {
+            site = site.path("Prefix", path, "web");
+        }
+        for (name, value) in self.annotations {
+            site = site.annotation(name, &value.replace("HOST", host));
+        }
+        if self.has_tls {
+            site = site.tls("tls");
+        }
+
+        let login = Ingress::new(host, host)
+            .created(LOGIN_CREATED)
+            .path("Prefix", "/oauth2", "login");
+        site.yaml() + &in_login_namespace(&login.yaml())
+    }
+}
+
+fn in_login_namespace(yaml: &str) -> String {
+    yaml.replace("namespace: default", "namespace: sso")
+}
+
+/// The target that `backend` gets for `url`, or else the status.
+fn answer(gateway: &Gateway, backend: &Backend, url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap();
+    let (host, path) = rest.split_at(rest.find('/').unwrap());
+    let mut client = if scheme == "https" {
+        gateway.tls_client(host)
+    } else {
+        gateway.client()
+    };
+
+    let earlier = backend.requests().len();
+    let status = client.get(host, path).status;
+    match backend.requests().get(earlier) {
+        Some(request) => request.target.clone(),
+        None => status.to_string(),
+    }
+}
+
+#[test]
+fn a_site_works_beside_a_login_ingress_in_either_order() {
+    let web = Backend::echo();
+    let login = Backend::echo();
+    let authority = Authority::new("site");
+    let pair = authority.leaf(&["*.shop.test"]).issue();
+    let certificate = CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap();
+    let client_ca = serde_json::json!({
+        "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "ca" },
+        "stringData": { "ca.crt": authority.pem() },
+    });
+    let sites = || {
+        (0..)
+            .map(|number| format!("site-{number}.shop.test"))
+            .zip(SITES)
+    };
+
+    let mut wrong = Vec::new();
+    for created in [OLDER, YOUNGER] {
+        let manifests: String = sites()
+            .map(|(host, site)| site.manifests(&host, created))
+            .collect();
+        let gateway = Setup::new()
+            .setting(NGINX)
+            .setting("enable-ssl-passthrough: true")
+            .service("web", &[web.address()])
+            .manifest(in_login_namespace(&service("login", &[login.address()])))
+            .manifest(secret("tls", &pair))
+            .manifest(format!("---\n{client_ca}\n{manifests}"))
+            .start();
+
+        for (host, site) in sites() {
+            let mut expect = |backend: &Backend, url: &str, expected: &str| {
+                let found = answer(&gateway, backend, &url.replace("HOST", &host));
+                if found != expected {
+                    wrong.push(format!("{created} {:?} {url}: {found}", site.annotations));
+                }
+            };
+
+            let is_closed = site.needs_host && created == YOUNGER;
+            for (url, expected) in site.answers {
+                expect(&web, url, if is_closed { "503" } else { expected });
+            }
+            if is_closed || !site.covers_login {
+                expect(&login, "https://HOST/oauth2/start", "/oauth2/start");
+            }
+            if site.has_tls {
+                assert_eq!(gateway.tls_client(&host).wire.certificate(), certificate);
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn a_location_of_a_younger_site_skips_no_statement_of_the_operator() {
+    let site = Site {
+        annotations: &[(SNIPPET, "location /a { return 204; }")],
+        ..PLAIN
+    };
+    let gateway = Setup::new()
+        .setting("location-snippet: 'if ($arg_no) { return 410; }'")
+        .manifest(site.manifests("shop.test", YOUNGER))
+        .start();
+
+    let statuses = ["/a", "/a?no=1"].map(|path| gateway.client().get("shop.test", path).status);
+    assert_eq!(statuses, [204, 410]);
+}
