@@ -6,6 +6,7 @@
 //! these lists.
 
 mod conditions;
+mod urls;
 
 pub(super) use conditions::Case;
 use serde::Serialize;
@@ -105,6 +106,29 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
                   the redirect of app-root and in X-Original-URL start with https. ingress-nginx \
                   takes the scheme of its own connection.",
         request: conditions::scheme_of_balancer,
+    },
+    Difference {
+        reason: "ForwardedUrl",
+        subject: "URL variables or from-to-www-redirect behind a load balancer",
+        message: "$scheme and $https follow X-Forwarded-Proto of a trusted proxy. $best_http_host \
+                  and the port of the www redirect follow Host. ingress-nginx takes them from its \
+                  own connection, from X-Forwarded-Host and from X-Forwarded-Port.",
+        request: urls::forwarded_url,
+    },
+    Difference {
+        reason: "MapAfterRewrite",
+        subject: "a variable of map beside a rewrite",
+        message: "A map that reads the path or the query gets a new value after a rewrite. nginx \
+                  keeps the value of its first use: copy it with set before the rewrite.",
+        request: urls::map_after_rewrite,
+    },
+    Difference {
+        reason: "PrefixEqualsTarget",
+        subject: "a Prefix path that equals rewrite-target",
+        message: "All requests below the path are rewritten to it, as before. ingress-nginx also \
+                  matches all paths of the host as regular expressions, in any case. Here this \
+                  rewrite does not change how paths match.",
+        request: urls::prefix_equals_target,
     },
     Difference {
         reason: "HttpsBeforeAppRoot",
@@ -397,8 +421,9 @@ pub(super) const GENERAL: &[General] = &[
         reason: "CanonicalPath",
         request: "/a/../b",
         message: "Unless the host has only a plain route for /, the backend gets the path without \
-                  dot segments, and on a host with access rules, a rewritten path starts with one \
-                  slash. ingress-nginx forwards both as they are. It also matches rules against \
+                  dot segments and with one slash at its start. On a host with access rules, a \
+                  rewritten path starts with one slash too. ingress-nginx forwards both as they \
+                  are. It also matches rules against \
                   the decoded path; here, a request gets 400 if that, the path without \
                   ;parameters, or a rewrite to the same Service would avoid access rules. A \
                   rewrite keeps %2F where it puts a group into a query or a redirect, and never \

@@ -542,3 +542,18 @@ spec:
     http:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: cms
+  annotations:
+    nginx.ingress.kubernetes.io/rewrite-target: /cms
+    nginx.ingress.kubernetes.io/configuration-snippet: proxy_set_header X-Page $scheme:$page;
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: cms.example.com
+    http:
+      paths:
+      - { path: /cms, pathType: Prefix, backend: { service: { name: shop, port: { number: 80 } } } }

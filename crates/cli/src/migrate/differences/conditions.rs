@@ -37,7 +37,7 @@ pub struct Case<'a> {
 
 impl Case<'_> {
     /// The URL of the first route that is affected.
-    fn find(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
+    pub(super) fn find(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
         self.routes
             .iter()
             .find(|served| is_affected(served))
@@ -45,7 +45,7 @@ impl Case<'_> {
     }
 
     /// Any request for the Ingress, if it `is_affected`.
-    fn when(&self, is_affected: bool) -> Option<String> {
+    pub(super) fn when(&self, is_affected: bool) -> Option<String> {
         if !is_affected {
             return None;
         }
@@ -58,12 +58,12 @@ impl Case<'_> {
         Some(url(&rules.host, !self.set.tls.is_empty(), "/"))
     }
 
-    fn annotation(&self, name: &str) -> Option<&str> {
+    pub(super) fn annotation(&self, name: &str) -> Option<&str> {
         annotation(self.ingress, name)
     }
 
     /// Whether the value of an annotation contains one of `texts`, in any case.
-    fn mentions(&self, texts: &[&str]) -> bool {
+    pub(super) fn mentions(&self, texts: &[&str]) -> bool {
         let mut values = self
             .ingress
             .metadata
