@@ -210,6 +210,21 @@ fn requests_that_are_not_passed_through_reach_the_backend_with_tls() {
 }
 
 #[test]
+fn satisfy_all_in_a_snippet_overrides_the_annotation() {
+    let web = Backend::echo();
+    let ingress = with_password(Ingress::new("a", A).path("Prefix", "/", "web"))
+        .annotation("allowlist-source-range", "127.0.0.1")
+        .annotation("satisfy", "any")
+        .annotation("configuration-snippet", "satisfy all;");
+    let gateway = Setup::new()
+        .service("web", &[web.address()])
+        .manifest(USERS)
+        .ingress(&ingress)
+        .start();
+    assert_eq!(gateway.client().get(A, "/").status, 401);
+}
+
+#[test]
 fn requests_that_only_nginx_forwards_have_a_reason_of_their_own() {
     let web = Backend::echo();
     let gateway = Setup::new()
@@ -218,7 +233,7 @@ fn requests_that_only_nginx_forwards_have_a_reason_of_their_own() {
         .manifest(USERS)
         .ingress(&Ingress::new("a", A).path("Prefix", "/", "web"))
         .ingress(&with_password(
-            Ingress::new("admin", A).path("Prefix", "/admin", "web"),
+            Ingress::new("admin", A).path("Prefix", "/admin", "console"),
         ))
         .start();
     let targets = [

@@ -7,6 +7,7 @@
 mod bodies;
 mod conditions;
 pub(super) mod declarations;
+mod defaults;
 mod error_pages;
 mod fields;
 mod forwarding;
@@ -120,6 +121,8 @@ struct Reader<'a> {
     findings: &'a mut Findings,
     /// `limit_req_dry_run` of this block or an enclosing one.
     is_dry_run: Option<bool>,
+    /// The block has a `proxy_pass`, before or after the current directive.
+    has_proxy_pass: bool,
     /// The current directive failed because of a variable.
     lacks_variable: bool,
     /// The limit that a regular expression of the current directive exceeds.
@@ -222,6 +225,7 @@ impl<'a> Reader<'a> {
             scope,
             findings,
             is_dry_run: None,
+            has_proxy_pass: false,
             lacks_variable: false,
             excess: None,
         }
@@ -237,6 +241,10 @@ impl<'a> Reader<'a> {
         {
             self.is_dry_run = Some(is_on);
         }
+
+        self.has_proxy_pass = directives
+            .iter()
+            .any(|directive| directive.name == "proxy_pass");
 
         for directive in directives {
             self.read_directive(directive);
@@ -325,6 +333,8 @@ impl<'a> Reader<'a> {
             && is_reserved(variable)
         {
             causes.add_variable(variable, hints::for_assignment(variable));
+        } else if let ("try_files", [.., fallback]) = (name, arguments) {
+            causes.add_directive(name, hints::for_fallback(fallback));
         } else {
             causes.add_directive(name, hints::instead_of(name));
         }
@@ -395,7 +405,14 @@ impl<'a> Reader<'a> {
                 self.findings.left_out.insert(name.into());
                 Some(())
             }
+            // nginx finds no file of the application, and such a location answers 404 anyway.
+            ("try_files", [_, .., "=404"])
+                if self.context == Context::Location && !self.has_proxy_pass =>
+            {
+                Some(())
+            }
             _ if ignored::is_tuning(name) => Some(()),
+            _ if defaults::is_default(name, arguments, self.context) => Some(()),
             _ => {
                 let groups = self.allowed_groups(name);
                 groups.iter().find_map(|apply| apply(self, name, arguments))
@@ -430,13 +447,19 @@ impl<'a> Reader<'a> {
         text
     }
 
-    /// `None` if it is invalid, beyond a limit, or has look-around or references.
+    /// `None` if it is invalid, beyond a limit, or has look-behind or references.
     fn pattern(&mut self, text: &str, case: Case) -> Option<BoundedRegex> {
         let options = Options {
             ignores_case: case == Case::Insensitive,
             ..Options::default()
         };
-        match BoundedRegex::with(text, options, Bounds::USUAL) {
+        let parsed = match BoundedRegex::with(text, options, Bounds::USUAL) {
+            Err(RegexError::Syntax(_)) => {
+                BoundedRegex::with_look_ahead(text, options, Bounds::USUAL)
+            }
+            parsed => parsed,
+        };
+        match parsed {
             Ok(pattern) => Some(pattern),
             Err(RegexError::Syntax(_)) => None,
             Err(error) => {

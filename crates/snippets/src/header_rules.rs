@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue};
+use http::header::CONTENT_TYPE;
+use http::{HeaderName, HeaderValue, StatusCode};
+use portcullis_base::fields::Fields;
 
 use super::body_rules::BodyRules;
 use super::cookie_flags::CookieFlags;
@@ -67,6 +69,31 @@ pub enum ResponseRule {
     RemovePrefix(Box<str>),
     /// Only the last one applies, for the statuses of `Add`.
     Expires(Expiry),
+    /// A `Set` or a removal that is only for some responses.
+    Only(Arc<ResponseFilter>, Arc<Self>),
+}
+
+/// The options `-s` and `-t` of `more_set_headers`. An empty list matches all responses.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ResponseFilter {
+    pub statuses: Vec<StatusCode>,
+    pub media_types: Vec<Box<str>>,
+}
+
+impl ResponseFilter {
+    pub fn matches(&self, status: StatusCode, headers: &Fields) -> bool {
+        let content_type = headers
+            .get(CONTENT_TYPE)
+            .and_then(|value| value.to_str().ok());
+        let has_type = |media_type: &str| {
+            content_type
+                .and_then(|value| value.strip_prefix(media_type))
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with(';'))
+        };
+
+        (self.statuses.is_empty() || self.statuses.contains(&status))
+            && (self.media_types.is_empty() || self.media_types.iter().any(|own| has_type(own)))
+    }
 }
 
 /// `expires`: sets `Expires` and `Cache-Control`.
@@ -119,6 +146,14 @@ impl HeaderRules {
 }
 
 impl ResponseRule {
+    /// The change itself, whichever responses it is for.
+    pub fn change(&self) -> &Self {
+        match self {
+            Self::Only(_, rule) => rule,
+            _ => self,
+        }
+    }
+
     /// Whether it is an `add_header`.
     pub fn is_added(&self) -> bool {
         matches!(self, Self::Add { .. })

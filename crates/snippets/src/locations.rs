@@ -67,13 +67,14 @@ pub(super) fn matches_path(pattern: &BoundedRegex, path: &str) -> bool {
     } else {
         path.as_bytes().into()
     };
-    if pattern.is_match(&bytes) {
-        return true;
-    }
 
     match bytes.strip_suffix(b"\n") {
-        Some(line) if pattern.as_str().contains('$') => pattern.is_match(line),
-        _ => false,
+        Some(line) if pattern.as_str().contains('$') => {
+            // A line feed must not get a path past `(?!admin$)`.
+            let may_negate_end = pattern.as_str().contains("(?!");
+            pattern.is_match(line) || (!may_negate_end && pattern.is_match(&bytes))
+        }
+        _ => pattern.is_match(&bytes),
     }
 }
 

@@ -391,6 +391,30 @@ fn the_snippet_for_the_login_service_does_not_rewrite() {
 }
 
 #[test]
+fn a_response_filter_has_at_most_64_values() {
+    let with_statuses = |count| {
+        read(&format!(
+            "more_set_headers -s '{}' 'X: y';",
+            "404 ".repeat(count)
+        ))
+    };
+    assert!(with_statuses(64).is_ok());
+    assert!(with_statuses(65).is_err());
+}
+
+#[test]
+fn the_advice_for_try_files_depends_on_its_fallback() {
+    for (fallback, advice) in [
+        ("=403", "return CODE;"),
+        ("/index.html", "rewrite ^ /PATH? last;"),
+        ("/index.php$request_uri", "delete it"),
+    ] {
+        let error = read(&format!("try_files $uri {fallback};")).unwrap_err();
+        assert!(error.to_string().contains(advice), "{error}");
+    }
+}
+
+#[test]
 fn errors_name_the_unsupported_directive() {
     for (snippet, directive) in [
         ("auth_basic staff;", "auth_basic"),
@@ -400,8 +424,19 @@ fn errors_name_the_unsupported_directive() {
         ),
         ("if ($host = a) { location /x { deny all; } }", "location"),
         ("return 301;", "return"),
-        ("rewrite ^/(?!a) /b permanent;", "rewrite"),
-        ("more_set_headers -s 404 'X: y';", "more_set_headers"),
+        ("rewrite ^/(?<!a) /b permanent;", "rewrite"),
+        ("more_set_headers -s 40x 'X: y';", "more_set_headers"),
+        ("more_set_headers -s 404;", "more_set_headers"),
+        (
+            "proxy_pass_request_headers off;",
+            "proxy_pass_request_headers",
+        ),
+        ("ssl_protocols TLSv1.3;", "ssl_protocols"),
+        ("try_files $uri =404;", "try_files"),
+        (
+            "location /a { try_files $uri =404; proxy_pass http://web.shop.svc; }",
+            "try_files",
+        ),
         ("add_header X $no_such_variable;", "$no_such_variable"),
         ("add_header X 5$;", "$"),
         ("deny everybody;", "deny"),

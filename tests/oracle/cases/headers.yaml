@@ -149,3 +149,18 @@
   - configuration-snippet: root /srv;
   requests: GET /
   refused: { 1: ClosedWhenUnsupported }
+
+- name: fields for some statuses and types
+  ingresses:
+  - configuration-snippet: |
+      default_type text/css;
+      more_set_headers -s '404 500' 'X-Failed: $status' 'X-Second: 1';
+      more_set_headers 'X-Found: 1' -s 200;
+      more_set_headers -t 'text/css text/xml' -s 200 'Content-Type: text/x-own' 'X-Style: 1';
+      more_clear_headers -s 500 'X-Sec*';
+      if ($uri = /style) { return 200 a; }
+  requests: |
+    GET /
+    GET /status/404
+    GET /status/500
+    GET /style

@@ -119,3 +119,45 @@
   requests: |
     GET /a?b
     GET /a?b | X-Other: 1
+
+- name: look-ahead in locations, conditions and rewrites
+  ingresses:
+  - server-snippet: |
+      default_type text/plain;
+      rewrite ^/old/(?!kept)(.*) /new/$1 last;
+      if ($arg_mode ~ ^(?!read).) { return 403; }
+      location ~ /\.(?!well-known) { deny all; }
+      location ~* ^/users/(?!me$)(?<who>\w+) { return 200 "user $who"; }
+  requests: |
+    GET /.git/config
+    GET /%2egit
+    GET /.well-known/a
+    GET /old/a
+    GET /old/kept
+    GET /?mode=read
+    GET /?mode=write
+    GET /users/ann
+    GET /users/ME
+    GET /users/me%0A
+
+- name: try_files finds no file
+  ingresses:
+  - server-snippet: |
+      location /updater { try_files $uri $uri/ =404; index index.php; }
+      location /denied { try_files $uri =404; deny all; }
+  requests: |
+    GET /
+    GET /updater/a
+    GET /denied
+
+- name: directives that repeat a default
+  ingresses:
+  - server-snippet: |
+      autoindex off; merge_slashes on; satisfy all; mirror off; ssi off; root html; index index.html;
+      ssl_early_data off; ssl_reject_handshake off; recursive_error_pages off; disable_symlinks off;
+    configuration-snippet: |
+      proxy_pass_request_headers on; proxy_pass_request_body on; proxy_force_ranges off; proxy_store off;
+      proxy_limit_rate 0; limit_rate 0; if_modified_since exact; auth_delay 0s; gunzip off; aio off; satisfy all;
+  requests: |
+    GET /a//b | X-Own: 1
+    POST /form

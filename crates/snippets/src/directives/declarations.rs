@@ -155,7 +155,9 @@ pub(crate) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
     }
 
     let has_names = pattern.contains("(?<") || pattern.contains("(?P<");
-    if has_names && let Ok(tree) = ast::parse::Parser::new().parse(pattern) {
+    // The parser does not know look-ahead. A plain group in its place keeps the numbers.
+    let plain = || pattern.replace("(?!", "(?:").replace("(?=", "(?:");
+    if has_names && let Ok(tree) = ast::parse::Parser::new().parse(&plain()) {
         ast::visit(&tree, Names(Vec::new())).unwrap_or_default()
     } else {
         Vec::new()

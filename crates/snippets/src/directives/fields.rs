@@ -1,23 +1,33 @@
 //! Directives for the header fields of requests and responses.
 
+use std::sync::Arc;
+
 use http::HeaderName;
 use http::header::{CONNECTION, HOST, UPGRADE};
 
 use super::{Case, Reader, units};
 use crate::cookie_flags::{CookieFlags, Cookies};
-use crate::header_rules::{Expiry, InputRule, ResponseRule};
+use crate::header_rules::{Expiry, InputRule, ResponseFilter, ResponseRule};
 use crate::replacements::{Replacement, ResponsePart};
 use crate::request_text::RequestText;
 use crate::variables::is_reserved;
 use crate::{Context, replacements};
 
+/// The most values of `-s` and `-t` in one directive. Each response is compared with all of them.
+const MAX_FILTER_VALUES: usize = 64;
+
 impl Reader<'_> {
     /// Reads the directives that change the fields of any response; these are also allowed in `if`.
     /// Returns `None` for other directives, and for unsupported arguments.
     pub(super) fn read_response_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        let (filter, arguments) = match name {
+            "more_set_headers" | "more_clear_headers" => split_filter(arguments)?,
+            _ => (None, arguments.to_vec()),
+        };
+
         // The rules are collected first, so that an unsupported argument adds none of them.
         let mut rules = Vec::new();
-        match (name, arguments) {
+        match (name, &*arguments) {
             ("more_set_headers", fields) if has_only_fields(fields) => {
                 for field in fields {
                     let (name, value) = name_and_value(field)?;
@@ -54,7 +64,12 @@ impl Reader<'_> {
             _ => return None,
         }
 
-        self.snippet.headers.response.append(&mut rules);
+        for rule in rules {
+            self.snippet.headers.response.push(match &filter {
+                Some(filter) => ResponseRule::Only(filter.clone(), rule.into()),
+                None => rule,
+            });
+        }
         Some(())
     }
 
@@ -226,6 +241,39 @@ impl Reader<'_> {
             }
             _ => {}
         }
+    }
+}
+
+/// Separates the options `-s` and `-t` of headers-more from the other arguments.
+fn split_filter<'a>(arguments: &[&'a str]) -> Option<(Option<Arc<ResponseFilter>>, Vec<&'a str>)> {
+    let mut filter = ResponseFilter::default();
+    let mut fields = Vec::new();
+
+    let mut arguments = arguments.iter().copied();
+    while let Some(argument) = arguments.next() {
+        match argument {
+            "-s" => {
+                for status in arguments.next()?.split_whitespace() {
+                    filter.statuses.push(status.parse().ok()?);
+                }
+            }
+            "-t" => {
+                let media_types = arguments.next()?.split_whitespace();
+                filter.media_types.extend(media_types.map(Box::from));
+            }
+            _ => fields.push(argument),
+        }
+    }
+
+    // The filter is checked for each field, so a new type must not hide the old one from it.
+    if !filter.media_types.is_empty() {
+        fields.sort_by_key(|field| field.to_ascii_lowercase().starts_with("content-type"));
+    }
+
+    match filter.statuses.len() + filter.media_types.len() {
+        0 => Some((None, fields)),
+        1..=MAX_FILTER_VALUES => Some((Some(filter.into()), fields)),
+        _ => None,
     }
 }
 

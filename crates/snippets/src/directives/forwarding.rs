@@ -88,6 +88,9 @@ impl Reader<'_> {
             ("auth_request", ["off"]) => proxy.skips_login = is_location,
             ("internal", []) if is_location => self.snippet.is_internal = true,
             ("satisfy", ["all"]) if is_location => proxy.satisfy = Some(Satisfy::All),
+            ("satisfy", ["all"]) if self.scope.namespace.is_some() => {
+                self.snippet.annotations.push(("satisfy", "all".into()));
+            }
             ("satisfy", ["any"]) if is_location => proxy.satisfy = Some(Satisfy::Any),
             _ => return None,
         }

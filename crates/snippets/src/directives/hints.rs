@@ -6,6 +6,7 @@ pub(super) const SEMICOLON: &str =
 pub(super) const BALANCER: &str =
     "upstream_balancer requires `set $proxy_upstream_name` in the same location";
 pub(super) const LIMIT_EXCEPT: &str = "only `allow` and `deny` are supported in `limit_except`";
+const RESPONSE_OPTIONS: &str = "use no options except `-s` and `-t`, with at most 64 values";
 
 /// By name, or by prefix if the name ends in `*`. The first match is used.
 const INSTEAD: &[(&str, &str)] = &[
@@ -15,6 +16,8 @@ const INSTEAD: &[(&str, &str)] = &[
         "add_header",
         "it takes a name, a value and optionally `always`",
     ),
+    ("more_set_headers", RESPONSE_OPTIONS),
+    ("more_clear_headers", RESPONSE_OPTIONS),
     (
         "more_*",
         "use it without options, and for requests not in an `if` of the server",
@@ -25,16 +28,16 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "if",
-        "use `=`, `!=`, `~` or `~*`, without look-around and references",
+        "use `=`, `!=`, `~` or `~*`, without look-behind and references",
     ),
     ("return", "use a status and a text, or a URL"),
     (
         "rewrite",
-        "use a regular expression without look-around and references",
+        "use a regular expression without look-behind and references",
     ),
     (
         "location",
-        "use a path, or a regular expression without look-around and references",
+        "use a path, or a regular expression without look-behind and references",
     ),
     (
         "proxy_pass",
@@ -83,7 +86,12 @@ const INSTEAD: &[(&str, &str)] = &[
     ("*_by_lua*", "no code is run; use a backend that does it"),
     ("root", "files are served by a backend"),
     ("alias", "files are served by a backend"),
-    ("try_files", "files are served by a backend"),
+    ("mirror*", "use the annotation `mirror-target`"),
+    ("set_real_ip_from", "use the setting `proxy-real-ip-cidr`"),
+    (
+        "real_ip_*",
+        "use the settings `enable-real-ip` and `forwarded-for-header`",
+    ),
     (
         "modsecurity*",
         "run the firewall beside the gateway, see docs/companions.md#a-firewall",
@@ -111,6 +119,22 @@ pub(super) fn for_assignment(variable: &str) -> &'static str {
     }
 }
 
+/// For `try_files`. The controller has no files of the application, so nginx always takes the last
+/// argument, the `fallback`.
+pub(super) fn for_fallback(fallback: &str) -> &'static str {
+    if fallback.starts_with('=') {
+        "ingress-nginx finds no file, so for `=CODE` write `return CODE;`"
+    } else if fallback.starts_with('@') {
+        "ingress-nginx finds no file, so put the directives of the named location in its place"
+    } else if fallback.ends_with(".php$request_uri") {
+        "delete it, together with a `location` for static files around it, as in Nextcloud's \
+         chart: ingress-nginx finds no file there, and the backend serves them itself"
+    } else {
+        "ingress-nginx finds no file, so for the last argument `/PATH` write \
+         `rewrite ^ /PATH? last;`; access rules of its block then no longer apply"
+    }
+}
+
 pub(super) fn instead_of(directive: &str) -> &'static str {
     let matches = |name: &str| match (name.strip_prefix('*'), name.strip_suffix('*')) {
         (Some(part), _) => directive.contains(part.trim_end_matches('*')),
@@ -119,7 +143,7 @@ pub(super) fn instead_of(directive: &str) -> &'static str {
     };
     let found = INSTEAD.iter().find(|(name, _)| matches(name));
     found.map_or(
-        "use an equivalent annotation, see docs/annotations.md",
+        "remove it, or let the backend do it; docs/snippets.md lists the supported directives",
         |(_, instead)| instead,
     )
 }

@@ -15,7 +15,7 @@ use super::row::Access::{Guard, OptionOf};
 use super::row::OnInvalid::Closes;
 use super::row::{Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, Reader, annotations};
 use super::stated::Stated;
-use super::{backend_tls, client_certificates};
+use super::{access, backend_tls, client_certificates};
 use crate::routes::ServiceBackend;
 use crate::routes::effects::PassedService;
 
@@ -133,7 +133,10 @@ fn apply_directives(
     stated: &mut Stated,
 ) {
     for (name, text) in directives {
-        let mut rows = backend_tls::ROWS.iter().chain(client_certificates::ROWS);
+        let mut rows = backend_tls::ROWS
+            .iter()
+            .chain(client_certificates::ROWS)
+            .chain(access::ROWS);
         if let Some(row) = rows.find(|row| row.name == *name) {
             _ = (row.apply)(&mut AnnotationValue::new(text.as_ref(), owner), stated);
         }

@@ -205,6 +205,12 @@ impl ResponseRules {
         let headers = response.headers_mut();
 
         for (rule, value) in &self.rules {
+            if let ResponseRule::Only(filter, _) = rule
+                && !filter.matches(status, headers)
+            {
+                continue;
+            }
+
             let value = match value {
                 Value::Known(value) => value.clone(),
                 Value::Late(text) => {
@@ -215,7 +221,7 @@ impl ResponseRules {
                 }
             };
 
-            match (rule, value) {
+            match (rule.change(), value) {
                 (ResponseRule::Set(name, _), Some(value)) => {
                     self.has_new_location |= name == LOCATION;
                     headers.insert(name, value);
@@ -230,7 +236,10 @@ impl ResponseRules {
                     expiry::apply(*time, headers)
                 }
                 (
-                    ResponseRule::Add { .. } | ResponseRule::Append(..) | ResponseRule::Expires(_),
+                    ResponseRule::Add { .. }
+                    | ResponseRule::Append(..)
+                    | ResponseRule::Expires(_)
+                    | ResponseRule::Only(..),
                     _,
                 ) => {}
                 // Setting a field to an empty value removes it.
@@ -271,7 +280,7 @@ fn fill_rules<'a>(
     // A removal by prefix searches all fields. That is charged now, before the request is sent.
     let searches = rules
         .iter()
-        .filter(|(rule, _)| matches!(rule, ResponseRule::RemovePrefix(_)))
+        .filter(|(rule, _)| matches!(rule.change(), ResponseRule::RemovePrefix(_)))
         .count();
     charge_rules(searches, MAX_BACKEND_FIELDS + rules.len());
 
@@ -296,6 +305,7 @@ fn fill_rule<'a>(
     values: &RequestValues<'a>,
 ) -> Option<(ResponseRule, Value)> {
     let value = match rule {
+        ResponseRule::Only(_, change) => fill_rule(change, of_owner, values)?.1,
         ResponseRule::Set(name, value)
         | ResponseRule::Append(name, value)
         | ResponseRule::Add { name, value, .. } => {
@@ -359,9 +369,9 @@ fn hidden_fields<'a>(layers: impl Iterator<Item = &'a HeaderRules> + Clone) -> V
 fn sets_location(rules: &[(ResponseRule, Value)], replacements: &[Replacement]) -> bool {
     let mut parts = replacements.iter().map(|replacement| replacement.part);
     parts.any(|part| part == ResponsePart::Redirect)
-        || rules
-            .iter()
-            .any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION))
+        || rules.iter().any(
+            |(rule, _)| matches!(rule.change(), ResponseRule::Set(name, _) if name == LOCATION),
+        )
 }
 
 /// `sent` is the head for the client, as far as the rules have changed it.

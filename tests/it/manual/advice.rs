@@ -1,0 +1,71 @@
+//! Messages name only annotations and settings that exist.
+
+use std::fs;
+use std::path::Path;
+
+use portcullis::annotations;
+use portcullis::settings::schema;
+use portcullis::snippets::name_pattern;
+
+/// The text of all Rust files below `folder`, without tests and comments.
+fn code(folder: &Path) -> String {
+    let mut all = String::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.file_stem().is_some_and(|name| name == "tests") {
+            continue;
+        }
+
+        if path.is_dir() {
+            all += &code(&path);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(path).unwrap();
+            let lines = text
+                .split_inclusive('\n')
+                .take_while(|line| !line.starts_with("mod tests {"));
+            all.extend(lines.filter(|line| !line.trim_start().starts_with("//")));
+        }
+    }
+    all
+}
+
+/// The names after `noun` or its plural, as in "the settings `a` and b-c".
+fn names_after<'a>(noun: &str, text: &'a str) -> Vec<&'a str> {
+    let mut names = Vec::new();
+    let mut expects_name = false;
+
+    for word in text
+        .split_whitespace()
+        .filter(|word| !matches!(*word, "\\" | "and" | "or"))
+    {
+        let name = word.trim_matches(|letter| "`\",.:;()".contains(letter));
+        let is_name = (word.starts_with('`') || name.contains('-'))
+            && name.starts_with(char::is_lowercase)
+            && name
+                .chars()
+                .all(|letter| letter.is_alphanumeric() || "-*".contains(letter));
+
+        if expects_name && is_name {
+            names.push(name);
+            expects_name = !word.contains(['"', '.', ':', ';']);
+        } else {
+            expects_name = word.trim_start_matches(['(', '"']).trim_end_matches('s') == noun;
+        }
+    }
+    names
+}
+
+#[test]
+fn messages_name_only_annotations_and_settings_that_exist() {
+    let code = code(Path::new("crates"));
+    let annotations: Vec<_> = annotations::rows().map(|row| row.name).collect();
+    let settings: Vec<_> = schema::FIELDS.iter().map(|field| field.key).collect();
+
+    for (noun, known) in [("annotation", annotations), ("setting", settings)] {
+        let mut names = names_after(noun, &code);
+        assert!(names.len() > 20, "the search finds only {names:?}");
+
+        names.retain(|name| !known.iter().any(|known| name_pattern::matches(name, known)));
+        assert!(names.is_empty(), "no such {noun}: {names:?}");
+    }
+}
