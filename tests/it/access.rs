@@ -278,9 +278,9 @@ fn an_escape_does_not_lead_past_the_rules_of_a_path() {
         .ingress(&admin.annotation("whitelist-source-range", "192.0.2.0/24"))
         .start();
     for (path, status) in [
-        ("/admin%2fusers", 400),
-        ("/%2Fadmin", 400),
-        ("/%40me", 400),
+        ("/admin%2fusers", 403),
+        ("/%2Fadmin", 403),
+        ("/%40me", 403),
         ("/admin/a%2Fb", 403),
         ("/open%2Fa", 200),
         ("/a%2Fadmin", 200),

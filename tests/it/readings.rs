@@ -1,6 +1,8 @@
 //! Paths that a backend can read in several ways. `properties::paths` combines them with the other
 //! features.
 
+mod applied;
+
 use portcullis::testing::backend::{After, Backend};
 
 use crate::gateway::{Gateway, Setup};
@@ -33,7 +35,7 @@ fn assert_statuses(gateway: &Gateway, expected: &[(&str, u16)]) {
 }
 
 #[test]
-fn a_reading_must_not_avoid_a_limit_or_a_response() {
+fn a_reading_may_meet_a_limit_but_no_response() {
     let web = Backend::echo();
     let routes = [
         route("login", "Exact", "/api/login", &[("limit-rpm", "100")]),
@@ -50,8 +52,8 @@ fn a_reading_must_not_avoid_a_limit_or_a_response() {
         &gateway,
         &[
             ("/api/login", 200),
-            ("/api%2Flogin", 400),
-            ("/api/login;x", 400),
+            ("/api%2Flogin", 200),
+            ("/api/login;x", 200),
             ("/api;x/old", 400),
             ("/api/old/a%2Fb", 302),
             ("/api/other;x", 200),
@@ -93,7 +95,7 @@ fn the_same_guard_on_both_routes_is_enough() {
         &gateway,
         &[
             ("/api/slow%2Fa", 200),
-            ("/api/admin%2Fa", 400),
+            ("/api/admin%2Fa", 403),
             ("/api/a/..%3B/b", 400),
         ],
     );
@@ -258,7 +260,7 @@ fn a_redirect_to_the_usual_address_of_a_page_is_no_guard() {
             ("/api/queues/%2F", 200),
             ("/login/;jsessionid=1", 200),
             ("/;jsessionid=1", 200),
-            ("/admin%2F", 400),
+            ("/admin%2F", 403),
         ],
     );
 }

@@ -53,6 +53,10 @@ struct Open(Wire);
 
 impl Open {
     fn new(gateway: &Gateway, credentials: &str, is_websocket: bool) -> Self {
+        Self::at("/", gateway, credentials, is_websocket)
+    }
+
+    fn at(path: &str, gateway: &Gateway, credentials: &str, is_websocket: bool) -> Self {
         let upgrade = if is_websocket {
             "Connection: upgrade\r\nUpgrade: websocket\r\n"
         } else {
@@ -60,7 +64,7 @@ impl Open {
         };
         let mut wire = Wire::plain(TcpStream::connect(gateway.http).unwrap());
         wire.send(format!(
-            "GET / HTTP/1.1\r\nHost: a.example\r\n{credentials}\r\n{upgrade}\r\n"
+            "GET {path} HTTP/1.1\r\nHost: a.example\r\n{credentials}\r\n{upgrade}\r\n"
         ))
         .unwrap();
         let mut head = Vec::new();
@@ -124,6 +128,28 @@ fn a_removed_key_ends_only_its_own_requests() {
 
     gateway.write("a.yaml", &keys("keys-2", &[]));
     wait_for(&gateway, &web, 5, 0);
+}
+
+#[test]
+fn a_removed_key_ends_a_request_that_needed_it_for_another_reading() {
+    let web = endless();
+    let site = Ingress::new("site", "a.example").path("Prefix", "/", "web");
+    let feed = Ingress::new("feed", "a.example").path("Prefix", "/feed", "web");
+    let gateway = Setup::new()
+        .service("web", &[web.address()])
+        .ingress(&site)
+        .ingress(&feed.own_annotation("api-key-secret", "keys"))
+        .named("keys.yaml", &secret("keys", "ann: 0123456789-key-of-ann"))
+        .start();
+    let _ann = Open::at(
+        "/feed;x",
+        &gateway,
+        "X-API-Key: 0123456789-key-of-ann",
+        true,
+    );
+
+    gateway.write("keys.yaml", &secret("keys", "bob: 0123456789-key-of-bob"));
+    wait_for(&gateway, &web, 1, 0);
 }
 
 #[test]

@@ -181,6 +181,7 @@ async fn decide(
         Box::pin(buffering::buffer(
             request,
             &matched.route,
+            matched.max_body(),
             &mut context.record,
         ))
         .await?;

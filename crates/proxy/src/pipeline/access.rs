@@ -228,7 +228,7 @@ fn record_grant(
         .as_mut()
         .and_then(|filtering| filtering.grant.take());
     let scripted = context.scripted.as_deref();
-    if let Some(grant) = grants::new(request, &matched.route, scripted, accepted, gateway_grant) {
+    if let Some(grant) = grants::new(request, matched, scripted, accepted, gateway_grant) {
         context.filtering.get_or_insert_default().grant = Some(grant);
     }
 }
@@ -270,17 +270,24 @@ pub fn check_without_credentials(
     };
     closed::check_route(route)?;
 
+    let certificate = matched.certificate.as_deref();
     if policy.limits.is_some() {
         // The target of an `X-Accel-Redirect` keeps the slot that the same object has granted.
         let accel = context.accel.as_mut();
         let slot = match accel.and_then(|accel| accel.take_admission(&route.owner)) {
             Some(slot) => slot,
-            None => limits::admit(request, matched, context)?,
+            None => limits::admit(request, route, certificate, context)?,
         };
         Slot::add(&mut context.record.slot, slot);
     }
+    if let Some(readings) = &matched.readings {
+        for other in &readings.limited {
+            let slot = limits::admit(request, other, certificate, context)?;
+            Slot::add(&mut context.record.slot, slot);
+        }
+    }
 
-    limits::check_body(request, policy, &mut context.record)?;
+    limits::check_body(request, matched.max_body(), &mut context.record)?;
     Ok(authenticates)
 }
 

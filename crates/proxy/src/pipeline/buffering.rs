@@ -53,6 +53,7 @@ pub fn applies(request: &ClientRequest<'_>, policy: &RoutePolicy) -> bool {
 pub async fn buffer(
     request: &mut ClientRequest<'_>,
     route: &Route,
+    max_body: Option<u64>,
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     Refusal::check_work()?;
@@ -73,7 +74,7 @@ pub async fn buffer(
         Some(length) if length > room.most() as u64 => return Ok(()),
         Some(_) => (request.take_body(), None),
         None => {
-            let (source, counted) = request.take_body().limited(route.policy.max_body);
+            let (source, counted) = request.take_body().limited(max_body);
             record.counted = Some(counted);
             let memory = pipeline.worker.budgets.take_buffer(&route.owner.namespace);
             (source, Some(memory))

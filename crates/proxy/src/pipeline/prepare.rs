@@ -57,6 +57,7 @@ pub fn prepare<'a>(
         route,
         certificate,
         service,
+        readings,
     } = matched;
 
     let scripted = context.scripted.as_deref();
@@ -110,7 +111,10 @@ pub fn prepare<'a>(
         certificate.insert_into(head.headers_mut());
     }
 
-    limit_body(head, policy, record);
+    let max_body = readings.map_or(policy.max_body, |readings| {
+        readings.body_limit(policy.max_body)
+    });
+    limit_body(head, max_body, record);
     head.body_mut().allow_pause(policy.read_timeout, is_grpc);
 
     // Header rules can override those fields, but not the user of a login.
@@ -204,9 +208,9 @@ fn write_user_fields(
 
 /// Reading a body of unknown length fails above the limit.
 #[inline]
-fn limit_body(head: &mut Request<RequestBody>, policy: &RoutePolicy, record: &mut Record) {
+fn limit_body(head: &mut Request<RequestBody>, max_body: Option<u64>, record: &mut Record) {
     if head.body().size_hint().exact().is_none() {
-        let (body, counted) = take(head.body_mut()).limited(policy.max_body);
+        let (body, counted) = take(head.body_mut()).limited(max_body);
         *head.body_mut() = body;
         record.counted = Some(counted);
     }

@@ -141,6 +141,7 @@ fn find(
             route,
             certificate: None,
             service: Some(cluster),
+            readings: None,
         }));
     }
     let (view, route) = matching::find(request, snapshot);
@@ -189,14 +190,17 @@ fn find(
 
     // 7. The route's snippet. It can rewrite the path and select another route, so the other
     // readings of the path are checked after it.
-    let route = snippets::run_for_route(
+    let mut route = snippets::run_for_route(
         view,
         host,
         route,
         &mut context.scripted,
         &mut context.record.route,
     )?;
-    readings::check(view, host, &route, context.scripted.as_deref())?;
+    let readings = readings::check(view, host, &mut route, context.scripted.as_deref())?;
+    if readings.is_some() {
+        context.record.route = Some(route.clone());
+    }
 
     // 8. Plain HTTP. The redirect comes first, so that a host that requires client certificates
     // only refuses the requests that are not sent to HTTPS.
@@ -213,6 +217,7 @@ fn find(
         route,
         certificate,
         service: None,
+        readings,
     }))
 }
 

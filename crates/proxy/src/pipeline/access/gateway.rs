@@ -62,6 +62,7 @@ fn check_guards(
         route: guards.clone(),
         certificate: certificate::check(view)?,
         service: None,
+        readings: None,
     })))
 }
 

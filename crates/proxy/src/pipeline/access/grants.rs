@@ -15,6 +15,7 @@ use super::identities::Accepted;
 use super::password_checks::PasswordCheck;
 use crate::exchange::guards::{Credentials, Grant, OpenGrant};
 use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::route::matched::Matched;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::pipeline::shared::Pipeline;
 
@@ -25,7 +26,9 @@ const BATCH: usize = 128;
 /// result if there is neither.
 pub fn new(
     request: &ClientRequest<'_>,
-    route: &Arc<Route>,
+    Matched {
+        route, readings, ..
+    }: &Matched,
     scripted: Option<&Scripted>,
     Accepted { api_key, user, .. }: Accepted,
     outer: Option<Rc<Grant>>,
@@ -34,7 +37,10 @@ pub fn new(
         return outer;
     }
 
-    let mut path = scripted::selecting_target(scripted, request);
+    let reading = readings
+        .as_ref()
+        .and_then(|readings| readings.selecting_path.clone());
+    let mut path = reading.unwrap_or_else(|| scripted::selecting_target(scripted, request));
     path.truncate(path.find('?').unwrap_or(path.len()));
     let site = request.visitor().connection.site;
     let host = request.host().map(Box::from);

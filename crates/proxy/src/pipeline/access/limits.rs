@@ -13,13 +13,13 @@ use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 
+use super::certificate::CertificateFields;
 use super::identities::Identities;
 use crate::exchange::limiter::{ExceededLimit, LimitedObject, Slot};
 use crate::exchange::record::Record;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::route::Matched;
 use crate::pipeline::{responses, scripted};
 
 /// Whether the route has a rule for `credential`. Otherwise its Gateway has.
@@ -38,9 +38,8 @@ fn verifies(policy: &RoutePolicy, credential: &Credential) -> bool {
 #[inline(never)]
 pub fn admit(
     request: &ClientRequest<'_>,
-    Matched {
-        route, certificate, ..
-    }: &Matched,
+    route: &Route,
+    certificate: Option<&CertificateFields>,
     context: &RequestContext<'_>,
 ) -> Result<Option<Slot>, Box<Refusal>> {
     let Some(limits) = limits_of(request, route) else {
@@ -65,9 +64,7 @@ pub fn admit(
             (!work::is_exhausted()).then(|| text.into())
         }
         LimitKey::Certificate => {
-            let subject = certificate
-                .as_ref()
-                .and_then(|fields| fields.verified_subject());
+            let subject = certificate.and_then(CertificateFields::verified_subject);
             Some(subject.unwrap_or_default().into())
         }
         // `admit_credentials` counts these after authentication.
@@ -154,7 +151,7 @@ fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal
 #[inline]
 pub fn check_body(
     request: &ClientRequest<'_>,
-    policy: &RoutePolicy,
+    max_body: Option<u64>,
     record: &mut Record,
 ) -> Result<(), Box<Refusal>> {
     let stated = request.head().body().size_hint().exact();
@@ -164,7 +161,7 @@ pub fn check_body(
     });
     record.received = stated.unwrap_or_default();
 
-    if policy.max_body.is_some_and(|limit| record.received > limit) {
+    if max_body.is_some_and(|limit| record.received > limit) {
         return Err(Refusal::new(
             Reason::BodyTooLarge,
             "the request body is too large (proxy-body-size)",

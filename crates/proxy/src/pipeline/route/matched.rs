@@ -14,4 +14,42 @@ pub struct Matched {
     pub certificate: Option<Box<CertificateFields>>,
     /// At a waypoint: the Service of the tunnel.
     pub service: Option<Arc<Cluster>>,
+    /// Set if a backend could read the request in several ways, on a host with guards.
+    pub readings: Option<Box<OtherReadings>>,
+}
+
+/// What the other readings of a request add to the access rules of its route.
+#[derive(Default)]
+pub struct OtherReadings {
+    /// The routes whose limits count the request too, one for each object.
+    pub limited: Vec<Arc<Route>>,
+    pub max_body: Option<u64>,
+    /// The reading that has selected the route, if the path itself selects another.
+    pub selecting_path: Option<String>,
+}
+
+impl OtherReadings {
+    pub fn add_limits(&mut self, route: &Arc<Route>) {
+        let is_same_object =
+            |known: &Arc<Route>| known.kind == route.kind && known.owner == route.owner;
+        if !self.limited.iter().any(is_same_object) {
+            self.limited.push(route.clone());
+        }
+    }
+
+    /// The lower one of their limit for the size of the body, and `of_route`.
+    pub fn body_limit(&self, of_route: Option<u64>) -> Option<u64> {
+        self.max_body.into_iter().chain(of_route).min()
+    }
+}
+
+impl Matched {
+    /// The limit for the size of the body, of the route or of another reading.
+    #[inline]
+    pub fn max_body(&self) -> Option<u64> {
+        match &self.readings {
+            Some(readings) => readings.body_limit(self.route.policy.max_body),
+            None => self.route.policy.max_body,
+        }
+    }
 }

@@ -1,8 +1,10 @@
-//! Refuses a request if its backend could take the path for one whose guards the request does not
-//! pass (`docs/adr/0067-guards-and-readings.md`).
+//! Applies the guards of the paths that a backend could take the requested one for, or refuses the
+//! request where that is not possible (`docs/adr/0067-guards-and-readings.md`).
 //!
 //! A *reading* is a path as some backend understands it, such as `/admin` for `/admin;x`. A
 //! *variant* differs in case or in the final slash, and only counts with `guard-path-variants`.
+
+mod combined;
 
 use std::ptr;
 use std::sync::Arc;
@@ -17,6 +19,8 @@ use portcullis_snapshot::routing::paths::canonical_path;
 use portcullis_snapshot::routing::paths::readings::{Step, may_have_readings, readings, variants};
 use portcullis_telemetry::reasons::Reason;
 
+use self::combined::{Conflict, Reading, combine};
+use super::matched::OtherReadings;
 use super::view::RouteView;
 use super::{guests, matching, snippets};
 use crate::pipeline::access::addresses::{self, Requirement};
@@ -24,35 +28,36 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::Scripted;
 
-/// Checks the path of the client, and the rewritten one if that has selected `route`.
+/// Checks the path of the client, and the rewritten one if that has selected `route`. Replaces
+/// `route` if the route of another reading must authenticate the client.
 #[inline]
 pub fn check(
     view: &RouteView<'_>,
     host: &Host,
-    route: &Route,
+    route: &mut Arc<Route>,
     scripted: Option<&Scripted>,
-) -> Result<(), Box<Refusal>> {
+) -> Result<Option<Box<OtherReadings>>, Box<Refusal>> {
     let is_rewritten = scripted.is_some_and(|scripted| scripted.selected_by.is_some());
     if !view.has_variants && !is_rewritten && !may_have_readings(view.request.path()) {
-        return Ok(());
+        return Ok(None);
     }
     check_all(view, host, route, scripted)
 }
 
-/// Refuses the request if a reading or variant of its path has a guard that `route` lacks. If a
-/// snippet has selected the route by a rewrite, that path is checked too.
+/// Combines the guards of the readings with those of `route`. For variants, and for a path that a
+/// snippet has rewritten, guards are only compared.
 #[inline(never)]
 fn check_all(
     view: &RouteView<'_>,
     host: &Host,
-    route: &Route,
+    route: &mut Arc<Route>,
     scripted: Option<&Scripted>,
-) -> Result<(), Box<Refusal>> {
+) -> Result<Option<Box<OtherReadings>>, Box<Refusal>> {
     let RouteView {
         request, snapshot, ..
     } = *view;
     if !route.action.forwards() || !has_guards(request, snapshot) {
-        return Ok(());
+        return Ok(None);
     }
 
     let rule = scripted
@@ -64,12 +69,8 @@ fn check_all(
         host,
         rule,
     };
-    let requirement = addresses::requirement(request, route, scripted);
     let others = readings_of(request.path())?;
-    let mut is_hidden = others
-        .iter()
-        .any(|reading| served.is_stricter(reading, route, requirement))
-        || served.hides_variant(request.path(), &others);
+    let mut is_hidden = served.hides_variant(request.path(), &others);
 
     // The snippet of the host must not run again for a path that it may have written.
     if let Some(target) = scripted.and_then(|scripted| scripted.selected_by.as_deref()) {
@@ -82,11 +83,26 @@ fn check_all(
     }
 
     if is_hidden {
-        Err(ambiguous(
-            "an escape such as %2F, a ';' or the case hides a path with access rules",
-        ))
-    } else {
-        Ok(())
+        return Err(hidden_path());
+    }
+    if others.is_empty() {
+        return Ok(None);
+    }
+
+    let is_rewritten = scripted.is_some_and(|scripted| scripted.path.is_some());
+    let own = Reading {
+        path: request.path(),
+        route: route.clone(),
+        requirement: addresses::requirement(request, route, scripted),
+        is_direct: !is_rewritten && served.selects_directly(request.path(), route),
+    };
+    match combine(&own, &served.route_all(&others)?) {
+        Ok((serving, due)) => {
+            *route = serving;
+            Ok(Some(Box::new(due)))
+        }
+        Err(Conflict::AddressDenied) => Err(Refusal::address_denied()),
+        Err(Conflict::Ambiguous) => Err(hidden_path()),
     }
 }
 
@@ -169,6 +185,10 @@ fn readings_of(path: &str) -> Result<Vec<String>, Box<Refusal>> {
         .map_err(|_| ambiguous("the path has '.' or '..' next to an escaped ';'"))
 }
 
+fn hidden_path() -> Box<Refusal> {
+    ambiguous("an escape such as %2F, a ';' or the case hides a path with access rules")
+}
+
 fn ambiguous(message: impl Into<String>) -> Box<Refusal> {
     Refusal::new(Reason::AmbiguousPath, message.into())
 }
@@ -195,19 +215,34 @@ impl<'a> Served<'a> {
         (view.rules, route)
     }
 
-    /// Whether `reading` meets a guard that the request does not pass on `route`, where the
-    /// client's address results in `requirement`.
-    #[inline]
-    fn is_stricter(&self, reading: &str, route: &Route, requirement: Requirement) -> bool {
-        match self.rehearse(reading) {
-            Rehearsal::Unrouted => false,
-            Rehearsal::Answered(_) => true,
-            Rehearsal::Routed(other_host, other_route, other_requirement) => {
-                other_requirement > requirement
-                    || self.misses_host(other_host)
-                    || other_route.guard_missing_from(route).is_some()
+    /// Finds the routes of `paths`. Fails if a snippet or the guard of another host stops one.
+    fn route_all<'p>(&self, paths: &'p [String]) -> Result<Vec<Reading<'p>>, Box<Refusal>> {
+        let mut readings = Vec::new();
+        for path in paths {
+            match self.rehearse(path) {
+                Rehearsal::Unrouted => {}
+                Rehearsal::Routed(host, route, requirement) if !self.misses_host(host) => {
+                    readings.push(Reading {
+                        path,
+                        is_direct: self.selects_directly(path, &route),
+                        route,
+                        requirement,
+                    });
+                }
+                Rehearsal::Routed(..) | Rehearsal::Answered(_) => return Err(hidden_path()),
             }
         }
+        Ok(readings)
+    }
+
+    /// Whether a client gets to `route` by `path`, on the serving host and without a snippet.
+    fn selects_directly(&self, path: &str, route: &Arc<Route>) -> bool {
+        let (Some(host), Some(matching)) = self.find(path) else {
+            return false;
+        };
+        self.request.sender().has_chosen_url()
+            && ptr::eq(&**host, self.host)
+            && Arc::ptr_eq(matching, route)
     }
 
     /// Routes the request as if the client had sent `path`. Snippets run too, because they can

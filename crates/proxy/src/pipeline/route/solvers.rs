@@ -58,6 +58,7 @@ fn select(
         route: route.clone(),
         certificate: None,
         service: None,
+        readings: None,
     })
 }
 

@@ -1,0 +1,173 @@
+//! Combines the guards of all routes that the readings of a request select. It does not matter
+//! here which part of the request has several readings.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::limits::LimitKey;
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snippets::Snippet;
+
+use crate::pipeline::access::addresses::Requirement;
+use crate::pipeline::route::matched::OtherReadings;
+
+/// The starts of the names of variables that have the same value on every route.
+const CLIENT_VARIABLES: [&str; 5] = [
+    "http_",
+    "cookie_",
+    "remote_addr",
+    "binary_remote_addr",
+    "the_real_ip",
+];
+
+/// One way to understand a request, and the route that it selects.
+pub struct Reading<'a> {
+    pub path: &'a str,
+    pub route: Arc<Route>,
+    /// What the route requires of this client.
+    pub requirement: Requirement,
+    /// The client has chosen the URL, and no rewrite or `location` has led to the route. Otherwise
+    /// the route alone does not show all guards, so they can only be compared.
+    pub is_direct: bool,
+}
+
+/// Why the readings of a request keep it from its backend.
+pub enum Conflict {
+    AddressDenied,
+    /// A guard cannot be applied outside of its own route.
+    Ambiguous,
+}
+
+/// Chooses the route that serves the request, and collects what it must pass besides the guards of
+/// that route. `own` is the reading of the gateway.
+pub fn combine(
+    own: &Reading<'_>,
+    others: &[Reading<'_>],
+) -> Result<(Arc<Route>, OtherReadings), Conflict> {
+    let authenticating = others.iter().find(|other| other.takes_over_from(own));
+    let serving = authenticating.unwrap_or(own);
+    let mut due = OtherReadings {
+        selecting_path: authenticating.map(|reading| reading.path.to_owned()),
+        ..OtherReadings::default()
+    };
+
+    for reading in others.iter().chain([own]) {
+        if reading.requirement > serving.requirement {
+            return Err(match reading.requirement {
+                Requirement::Denied => Conflict::AddressDenied,
+                _ => Conflict::Ambiguous,
+            });
+        }
+        reading.add_missing_guards(&serving.route, &mut due)?;
+    }
+    Ok((serving.route.clone(), due))
+}
+
+impl Reading<'_> {
+    /// Whether its route serves the request in place of that of `own`, to authenticate the client.
+    ///
+    /// Authentication also removes credentials and writes identity fields, so it cannot be added to
+    /// another route. If both send the same target to the same backend, either can serve.
+    fn takes_over_from(&self, own: &Self) -> bool {
+        let route = &self.route;
+        let is_needed = self.requirement == Requirement::Authentication
+            && own.requirement == Requirement::Nothing;
+
+        // An authentication service would judge the URL as it was sent, and a login return to it.
+        let ignores_url = |rule: &AuthRule| match rule {
+            AuthRule::Password(_) | AuthRule::Token(_) | AuthRule::ApiKey(_) => true,
+            AuthRule::Service(_) | AuthRule::Oidc(_) | AuthRule::MeshToken(_) => false,
+        };
+
+        is_needed
+            && route.policy.authentication.rules().iter().all(ignores_url)
+            && route.policy.auth_filters.is_none()
+            && self.has_portable_limits(Credentials::Verified)
+            && self.forwards_as_sent()
+            && own.forwards_as_sent()
+            && route.action == own.route.action
+            && route.owner.namespace == own.route.owner.namespace
+            // These two have already been applied for `own`.
+            && route.policy.snippet == own.route.policy.snippet
+            && route.policy.cors == own.route.policy.cors
+    }
+
+    fn forwards_as_sent(&self) -> bool {
+        self.is_direct
+            && self.route.rewrite.is_none()
+            && matches!(self.route.action, RouteAction::Forward(_))
+    }
+
+    /// Adds the guards of its route that `serving` lacks to `due`.
+    fn add_missing_guards(&self, serving: &Route, due: &mut OtherReadings) -> Result<(), Conflict> {
+        if self.route.guard_missing_from(serving).is_none() {
+            return Ok(());
+        }
+        if !self.is_direct {
+            return Err(Conflict::Ambiguous);
+        }
+
+        for guard in self
+            .route
+            .guards()
+            .filter(|guard| !serving.has_guard(*guard))
+        {
+            match guard {
+                // The requirement has the result of these three.
+                Guard::Addresses(_) => {}
+                Guard::AnyOf(..) if self.requirement == Requirement::Nothing => {}
+                Guard::Script(snippet) if only_checks_addresses(snippet) => {}
+
+                Guard::Rate(_) if self.has_portable_limits(Credentials::Unknown) => {
+                    due.add_limits(&self.route)
+                }
+
+                Guard::AnyOf(..)
+                | Guard::Script(_)
+                | Guard::Rate(_)
+                | Guard::ClientCertificate(_)
+                | Guard::Authentication(_)
+                | Guard::Filter(_)
+                | Guard::Answer(_)
+                | Guard::Closed(_) => return Err(Conflict::Ambiguous),
+            }
+        }
+
+        due.max_body = due.body_limit(self.route.policy.max_body);
+        Ok(())
+    }
+
+    /// Whether its rates count the request as if the client had sent this reading. With a key such
+    /// as `$uri`, each spelling would get an allowance of its own.
+    fn has_portable_limits(&self, credentials: Credentials) -> bool {
+        let policy = &self.route.policy;
+        let keeps_fields = policy
+            .headers
+            .as_ref()
+            .is_none_or(|rules| rules.input.is_empty());
+        let is_of_client =
+            |name: &str| CLIENT_VARIABLES.iter().any(|start| name.starts_with(start));
+
+        let mut rates = policy.limits.iter().flat_map(|limits| limits.rates());
+        rates.all(|rate| match rate.key {
+            LimitKey::Address | LimitKey::Certificate => true,
+            LimitKey::Text(_, source) => {
+                keeps_fields && source.split('$').skip(1).all(is_of_client)
+            }
+            LimitKey::Credential(_) => credentials == Credentials::Verified,
+        })
+    }
+}
+
+/// Whether the authentication of a route runs for the request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Credentials {
+    Verified,
+    Unknown,
+}
+
+/// Statements do not qualify, because they can read `$request_uri`, which no reading changes.
+fn only_checks_addresses(snippet: &Snippet) -> bool {
+    snippet.statements.is_empty() && snippet.locations.is_empty() && snippet.rates.rules.is_empty()
+}
