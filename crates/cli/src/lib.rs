@@ -40,6 +40,7 @@ pub mod policy;
 mod ports;
 pub mod problems;
 pub mod proxy;
+mod quoting;
 mod report;
 pub mod restart;
 pub mod serve;

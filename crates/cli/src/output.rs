@@ -4,7 +4,6 @@
 //! a line. A [`Text`] escapes all that is added to it, so its line breaks and colors are always
 //! those of the program.
 
-use std::ffi::OsStr;
 use std::fmt::{self, Display};
 use std::io::{self, IsTerminal, Write};
 use std::ops::Deref;
@@ -242,17 +241,6 @@ pub fn colors() -> Colors {
         && set("NO_COLOR").is_none()
         && set("TERM").is_some_and(|terminal| terminal != "dumb");
     if has_colors { Colors::On } else { Colors::Off }
-}
-
-/// Quotes a word for a shell if necessary.
-pub fn shell(word: impl AsRef<OsStr>) -> String {
-    let text = printable(word.as_ref().display());
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::files::{BOTH, DemoFiles, FILES, OCSP, ROTATED, WILD};
 use super::gateway::Gateway;
 use super::load::LoadStats;
 use crate::container;
-use crate::output::shell;
+use crate::quoting::shell;
 
 /// The name of the root certificate after the user has copied it out of the container.
 const COPIED_ROOT: &str = "demo-ca.crt";

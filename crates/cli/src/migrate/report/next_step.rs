@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::Reason;
 
 use super::Report;
 use crate::migrate::verdict::Compatibility;
-use crate::output::shell;
+use crate::quoting::shell;
 
 /// How `migrate` was called.
 pub struct Invocation<'a> {
