@@ -400,6 +400,17 @@ fn report_unused(
     guest: &RouteSet,
     used: &HostCertificates,
 ) -> Vec<Diagnostic> {
+    // Teams that share a host often have a certificate each. Serving that of an older Ingress is no
+    // conflict: ingress-nginx does so too, and the guest needs its own when that Ingress is deleted.
+    let mut providers = used
+        .iter()
+        .filter_map(|binding| store.routes_of(binding.ingress.as_ref()?));
+    if providers
+        .any(|set| set.has_host(ingresses.host) && set.owner.age_order() < guest.owner.age_order())
+    {
+        return Vec::new();
+    }
+
     let secrets = guest
         .tls
         .naming(ingresses.host)
