@@ -44,6 +44,7 @@ pub struct Ingress {
     pub namespace: String,
     /// The host is `{host}-{case}.oracle.example`.
     pub host: String,
+    /// Empty for a rule without paths.
     pub path: String,
     pub service: String,
     /// Without their prefix. Those that name a ConfigMap have its content instead, as header lines.

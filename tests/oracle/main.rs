@@ -17,6 +17,7 @@ mod servers;
 mod services;
 mod tolerated;
 mod translate;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::env;
@@ -58,11 +59,14 @@ fn written_cases() {
 #[ignore = "requires nginx: cargo xtask test oracle"]
 fn random_combinations() {
     let nginx = required::tool_folder("nginx");
-    let number = |name, default| env::var(name).map_or(default, |it| it.parse().expect("a number"));
     compare(
         &nginx,
         random::cases(number("ORACLE_SEED", 1), number("ORACLE_COUNT", 100)),
     );
+}
+
+fn number(variable: &str, default: u64) -> u64 {
+    env::var(variable).map_or(default, |value| value.parse().expect("a number"))
 }
 
 /// Fails if a difference is not tolerated. Returns the rows that tolerated one.

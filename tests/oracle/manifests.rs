@@ -101,6 +101,10 @@ fn ingress(case: &Case, index: usize) -> Vec<Value> {
         "pathType": if ingress.path.contains('(') { "ImplementationSpecific" } else { "Prefix" },
         "backend": {"service": {"name": ingress.service, "port": {"number": 80}}},
     });
+    let mut rule = json!({"host": host});
+    if !ingress.path.is_empty() {
+        rule["http"] = json!({"paths": [path]});
+    }
     objects.push(json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
         "metadata": {
@@ -110,7 +114,7 @@ fn ingress(case: &Case, index: usize) -> Vec<Value> {
         "spec": {
             "ingressClassName": "nginx",
             "tls": [{"hosts": [host], "secretName": "site"}],
-            "rules": [{"host": host, "http": {"paths": [path]}}],
+            "rules": [rule],
         },
     }));
     objects

@@ -162,6 +162,13 @@ impl Drop for Server {
 pub struct Report(Value);
 
 impl Report {
+    pub fn verdict(&self, case: &Case, index: usize) -> &str {
+        let name = case.ingress_name(index);
+        let mut ingresses = self.0["ingresses"].as_array().unwrap().iter();
+        let found = ingresses.find(|ingress| ingress["name"] == name).unwrap();
+        found["verdict"].as_str().unwrap()
+    }
+
     /// Returns the reasons that are reported for all Ingresses, or for one of `case`.
     pub fn reasons(&self, case: &Case) -> BTreeSet<&str> {
         let names: Vec<_> = (0..case.ingresses.len())

@@ -8,6 +8,7 @@ mod cors;
 mod limits;
 mod tls;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::case::{Case, Ingress, Map, field};
@@ -133,7 +134,12 @@ fn servers(case: &Case, is_https: bool, ports: Ports, services: &Services) -> St
             .filter_map(|it| it.take("server-snippet"))
             .collect();
         let oldest = snippets.first().map_or("", String::as_str);
+        routes.retain(|route| !route.path.is_empty());
         let patterns = routes.iter().any(Route::has_pattern);
+        if patterns {
+            // The first expression that matches wins, and ingress-nginx writes the longest first.
+            routes.sort_by_key(|route| Reverse((route.path.len(), route.path)));
+        }
         let routes: String = routes
             .into_iter()
             .map(|it| it.translate(patterns))

@@ -15,6 +15,7 @@ mod compare;
 mod compatibility;
 mod controller;
 mod differences;
+mod examples;
 mod gateway_api;
 mod input;
 mod installation;
@@ -50,7 +51,7 @@ use super::output::{Text, colors, exit_code};
 ///
 /// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a
 /// part of the input cannot be read. With --to, exits with 1 if a host is not converted, or if the
-/// conversion causes an error.
+/// conversion causes an error or changes the answer to a request.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateArgs {
@@ -135,7 +136,7 @@ impl MigrateArgs {
             for diagnostic in &unenforced {
                 errln!("warning: {diagnostic}");
             }
-            return self.convert.run(examined, &unread);
+            return self.convert.run(examined, &installation.controller, &unread);
         }
 
         let Installation {
@@ -146,7 +147,8 @@ impl MigrateArgs {
         differences.extend(settings::of_objects(&examined));
         differences.extend(tls::of_groups(&controller));
         let peers = runtime.block_on(self.tls.run(&examined.compiled.snapshot))?;
-        let (ingresses, skipped) = Judge::new(&examined, &controller, &differences).all();
+        let losses = examples::losses::find(&examined, &controller)?;
+        let (ingresses, skipped) = Judge::new(&examined, &controller, &differences).all(losses);
         let causes = causes::count(&ingresses);
         let report = Report {
             relevant: relevant_differences(&examined, &controller, &ingresses),

@@ -1,5 +1,5 @@
 //! Passes a request through the decisions of a worker, up to the choice of the backend, for
-//! `explain`.
+//! `explain` and `migrate`.
 //!
 //! The request gets a pipeline of its own. It opens no connection, uses up no rate limit and
 //! appears in no log, metric or trace.
@@ -18,6 +18,7 @@ use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::routing::hosts::PassedHost;
 use portcullis_snapshot::shared::Shared;
 use portcullis_telemetry::access_log::{AccessLogs, LoggedProtocol};
+use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::{HandshakeError, Hello, HelloAction, TlsPort};
 use portcullis_tls::client::ClientTls;
 
@@ -58,14 +59,75 @@ pub fn run(
     arrival: Arrival<'_>,
     request: Request<()>,
 ) -> io::Result<DryRun> {
-    // Canaries and weighted backends are drawn at random, but the same question should get the same
-    // answer.
-    let seed = fastrand::get_seed();
-    fastrand::seed(0);
-    let result =
-        pipeline(snapshot).and_then(|pipeline| accept(&pipeline, snapshot, arrival, request));
-    fastrand::seed(seed);
-    result
+    Simulator::new(snapshot)?.run(arrival, request)
+}
+
+/// Does the work of [`run`] for many requests, which share a pipeline and TLS connections.
+pub struct Simulator {
+    snapshot: Arc<Snapshot>,
+    pipeline: Rc<Pipeline>,
+    /// The latest one is kept, because a handshake costs more than many requests.
+    connection: Option<TlsConnection>,
+}
+
+struct TlsConnection {
+    /// The fields of its [`Arrival`].
+    key: (SiteKey, String, IpAddr, bool),
+    certificate: Arc<ServedCertificate>,
+    client: ClientConnection,
+}
+
+impl TlsConnection {
+    fn route(&self, request: Request<()>) -> DryRun {
+        let routing = self.client.dry_run(request.into());
+        DryRun::Routed(Some(self.certificate.clone()), routing.into())
+    }
+}
+
+impl Simulator {
+    /// # Errors
+    /// A thread could not be started.
+    pub fn new(snapshot: &Arc<Snapshot>) -> io::Result<Self> {
+        Ok(Self {
+            snapshot: snapshot.clone(),
+            pipeline: pipeline(snapshot)?,
+            connection: None,
+        })
+    }
+
+    /// The result does not depend on earlier requests.
+    ///
+    /// # Errors
+    /// The server name is invalid, or a thread could not be started.
+    pub fn run(&mut self, arrival: Arrival<'_>, request: Request<()>) -> io::Result<DryRun> {
+        let run = self.run_once(arrival, request.clone())?;
+
+        // Earlier requests have used up the limit, and a new pipeline has not counted them.
+        if let DryRun::Routed(_, routing) = &run
+            && let Err(response) = &routing.outcome
+            && response.reason == Reason::RateLimited
+        {
+            *self = Self::new(&self.snapshot)?;
+            return self.run_once(arrival, request);
+        }
+        Ok(run)
+    }
+
+    fn run_once(&mut self, arrival: Arrival<'_>, request: Request<()>) -> io::Result<DryRun> {
+        // Canaries and weighted backends are drawn at random, but the same question should get the
+        // same answer.
+        let seed = fastrand::get_seed();
+        fastrand::seed(0);
+        let result = accept(
+            &self.pipeline,
+            &self.snapshot,
+            &mut self.connection,
+            arrival,
+            request,
+        );
+        fastrand::seed(seed);
+        result
+    }
 }
 
 /// A pipeline that shares nothing with the workers, and whose log is discarded.
@@ -103,6 +165,7 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
 fn accept(
     pipeline: &Rc<Pipeline>,
     snapshot: &Snapshot,
+    latest: &mut Option<TlsConnection>,
     Arrival {
         site,
         server_name,
@@ -112,14 +175,22 @@ fn accept(
     request: Request<()>,
 ) -> io::Result<DryRun> {
     let peer = SocketAddr::new(client, 0);
-    let route = |tls| {
+    let connect = |tls| {
         let mut connection = ClientConnection::new(pipeline.clone(), peer, None, tls).at_site(site);
         connection.only_redirects = only_redirects;
-        connection.dry_run(request.into())
+        connection
     };
     let Some(name) = server_name else {
-        return Ok(DryRun::Routed(None, route(None).into()));
+        let routing = connect(None).dry_run(request.into());
+        return Ok(DryRun::Routed(None, routing.into()));
     };
+
+    let key = (site, name.to_owned(), client, only_redirects);
+    if let Some(connection) = latest
+        && connection.key == key
+    {
+        return Ok(connection.route(request));
+    }
 
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
@@ -147,11 +218,17 @@ fn accept(
         .listener(site, server_name)
         .filter(|listener| listener.mode == ListenerMode::TlsTerminate)
         .and_then(|listener| listener.backend(server_name));
-    let routing = match relayed {
-        Some(passed) => relay(pipeline, &passed, client),
-        None => route(Some(decision.identity)),
-    };
-    Ok(DryRun::Routed(Some(certificate), routing.into()))
+    if let Some(passed) = relayed {
+        let routing = relay(pipeline, &passed, client);
+        return Ok(DryRun::Routed(Some(certificate), routing.into()));
+    }
+
+    let connection = latest.insert(TlsConnection {
+        key,
+        certificate,
+        client: connect(Some(decision.identity)),
+    });
+    Ok(connection.route(request))
 }
 
 /// The result for a connection that is relayed as bytes.

@@ -1,5 +1,7 @@
 //! Problems that ingress-nginx has too, with the same result. The report has no row for them.
 
+use std::collections::HashSet;
+
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_store::objects::Ingress;
 
@@ -93,6 +95,23 @@ pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bo
         }
         reason => REASONS.contains(&reason),
     }
+}
+
+/// The messages to a guest and to the owner about a path that an older Ingress has with the same
+/// spelling. ingress-nginx does not serve that path either.
+pub(super) fn about_repeated_paths(diagnostics: &[Diagnostic]) -> HashSet<&str> {
+    let with_reason = |reason| {
+        diagnostics
+            .iter()
+            .filter(move |found| found.reason == reason)
+    };
+    let repeated: HashSet<_> = with_reason(Reason::PathConflict)
+        .filter_map(|found| Some((&found.object, found.field.strip_suffix(".path")?)))
+        .collect();
+    with_reason(Reason::HostNotOwned)
+        .filter(|found| repeated.contains(&(&found.object, found.field.as_str())))
+        .map(|found| found.message.as_str())
+        .collect()
 }
 
 fn is_size(text: &str) -> bool {

@@ -136,7 +136,17 @@ pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
                 | Reason::SubrequestToOtherNamespace
                 | Reason::SubrequestWithoutRoute
         );
-    diagnostic.reason == Reason::CanaryOfOtherNamespace
+    // The ports of a stream, and an alias such as a regular expression, have no example request.
+    let drops_server = match field {
+        "server-alias" => matches!(
+            diagnostic.reason,
+            Reason::InvalidAnnotation | Reason::UnsupportedAnnotation
+        ),
+        "stream-snippet" => diagnostic.reason == Reason::SnippetRefused,
+        _ => false,
+    };
+    drops_server
+        || diagnostic.reason == Reason::CanaryOfOtherNamespace
         || diagnostic.severity == Severity::Error && (field.starts_with("spec") || is_login)
 }
 

@@ -1,5 +1,5 @@
-//! Judges each Ingress: by what its compiled routes and the settings do, by the diagnostics of the
-//! compiler, and by known differences in behavior.
+//! Judges each Ingress: by the example requests that it loses, by its closed routes, by the
+//! diagnostics of the compiler, and by known differences in behavior.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,20 +10,19 @@ use portcullis_store::objects::{Ingress, IngressPath, IngressRule, Kind, ObjectN
 use portcullis_store::routes::{Class, RouteSet};
 use serde::Serialize;
 
-use super::alike::is_alike;
+use super::alike::{about_repeated_paths, is_alike};
 use super::closures::{Closure, ServedPaths, prevents_requests};
 use super::controller::Controller;
 use super::differences::{Case, OF_INGRESSES};
+use super::examples::losses::Losses;
 use super::served::{Served, short, url};
 use super::verdict::Compatibility::{Differs, Refused, Unchanged};
-use super::verdict::{Cause, IngressReport, ReportedDifference};
+use super::verdict::{Cause, IngressReport, MAX_EXAMPLES, ReportedDifference};
 use super::{causes, settings};
 use crate::examine::Examined;
 
 /// Limit for the requests that the diagnostics of one Ingress list together.
 const MAX_REQUESTS: usize = 10_000;
-/// Limit for the requests of any other difference.
-const MAX_EXAMPLES: usize = 100;
 
 /// An Ingress of another class.
 #[derive(Debug, Serialize)]
@@ -50,12 +49,14 @@ impl<'a> Judge<'a> {
         controller: &'a Controller,
         settings: &'a [Diagnostic],
     ) -> Self {
+        let alike = about_repeated_paths(&examined.diagnostics);
         let mut diagnostics = BTreeMap::<_, Vec<_>>::new();
         for diagnostic in &examined.diagnostics {
             if let Some(ObjectRef {
                 kind: Kind::Ingress,
                 id,
             }) = &diagnostic.object
+                && !alike.contains(diagnostic.message.as_str())
             {
                 diagnostics.entry(id.clone()).or_default().push(diagnostic);
             }
@@ -69,7 +70,7 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns a report for each Ingress of the class, refused ones first, and the other Ingresses.
-    pub fn all(&self) -> (Vec<IngressReport>, Vec<Skipped>) {
+    pub fn all(&self, mut losses: Losses) -> (Vec<IngressReport>, Vec<Skipped>) {
         let store = &self.examined.store;
         let snapshot = &self.examined.compiled.snapshot;
         let served = Served::by_ingress(snapshot);
@@ -101,7 +102,11 @@ impl<'a> Judge<'a> {
                 controller: self.controller,
             };
             let mut found = self.judge_routes(&case, &mut host_errors);
-            // A canary has no routes of its own, and a refusal already explains missing ones.
+            // A refusal already explains lost requests, and names their cause.
+            if found.iter().all(|row| row.verdict != Refused) {
+                found.extend(losses.remove(name).unwrap_or_default());
+            }
+            // Some paths have no example. A canary has no routes of its own.
             if !set.is_canary() && found.iter().all(|row| row.verdict != Refused) {
                 found.extend(without_route(paths.missing(ingress)));
             }

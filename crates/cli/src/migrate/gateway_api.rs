@@ -8,9 +8,11 @@
 mod backend_tls;
 mod documents;
 mod hosts;
+mod requests;
 mod rules;
 mod self_check;
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
@@ -19,7 +21,9 @@ use hosts::Converter;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
+use requests::ServedExamples;
 
+use super::controller::Controller;
 use super::served::sorted_hosts;
 use crate::examine::Examined;
 use crate::output::Text;
@@ -58,7 +62,12 @@ fn object_name(text: &str) -> Result<ObjectName, &'static str> {
 
 impl ConvertArgs {
     /// Prints the objects to standard output and problems to standard error.
-    pub fn run(self, examined: Examined, unread: &[Diagnostic]) -> anyhow::Result<ExitCode> {
+    pub fn run(
+        self,
+        examined: Examined,
+        controller: &Controller,
+        unread: &[Diagnostic],
+    ) -> anyhow::Result<ExitCode> {
         // An unreadable file or Ingress may contain paths of any host.
         if let Some(unread) = unread.iter().find(|error| {
             error
@@ -80,6 +89,7 @@ impl ConvertArgs {
         let converter = Converter::new(&examined);
         let mut documents = Documents::new(self.gateway, &self.gateway_class);
         let mut code = ExitCode::SUCCESS;
+        let mut converted_hosts = HashSet::new();
         for host in hosts {
             match converter.convert(host) {
                 Ok(converted) => {
@@ -87,6 +97,7 @@ impl ConvertArgs {
                         errln!("warning: host {}: {warning}", host.pattern);
                     }
                     documents.add(&host.pattern, converted)?;
+                    converted_hosts.insert(&host.pattern);
                 }
                 Err(reason) => {
                     errln!("error: host {} is not converted: {reason}", host.pattern);
@@ -102,13 +113,19 @@ impl ConvertArgs {
             .diagnostics
             .iter()
             .all(|found| found.severity < Severity::Error);
-        let problems = self_check::problems(examined, &yaml, &self.gateway_class);
+        let examples = ServedExamples::new(&examined, controller, &converted_hosts)?;
+        let (output, problems) = self_check::compile_output(examined, &yaml, &self.gateway_class);
         self_check::print(&problems);
         if was_valid
             && problems
                 .iter()
                 .any(|found| found.severity == Severity::Error)
         {
+            code = ExitCode::FAILURE;
+        }
+
+        for change in examples.changes(&output)? {
+            errln!("error: in the output: {change}: correct its routes, or keep its Ingresses");
             code = ExitCode::FAILURE;
         }
         Ok(code)

@@ -65,10 +65,16 @@ impl Installation {
             .iter()
             .filter(|notice| is_difference(notice, &controller))
             .map(Notice::diagnostic);
-        differences.extend(notices.map(|notice| Diagnostic {
-            severity: notice.severity.max(Severity::Warning),
-            ..notice
-        }));
+        let streams = controller.config.get("stream-snippet");
+        let loses_ports = streams.is_some_and(|text| text.contains("listen"));
+        for mut notice in notices {
+            notice.severity = if loses_ports && notice.field == "stream-snippet" {
+                Severity::Error
+            } else {
+                notice.severity.max(Severity::Warning)
+            };
+            differences.push(notice);
+        }
 
         if !is_known {
             // The flags are unknown, so report as much as possible.

@@ -97,7 +97,10 @@ impl Documents {
         listener: &TlsListener,
         is_shared: bool,
     ) -> Value {
-        let section = host.to_string().replace('*', "wildcard");
+        let section = match host {
+            HostPattern::Any => "any-host".into(),
+            host => host.to_string().replace('*', "wildcard"),
+        };
         let secrets: Vec<_> = listener
             .secrets
             .iter()
@@ -111,7 +114,10 @@ impl Documents {
             ),
             _ => ("HTTPS", json!({ "certificateRefs": secrets })),
         };
-        let mut entry = json!({ "name": section, "hostname": host.to_string(), "port": 443, "protocol": protocol, "tls": tls });
+        let mut entry = json!({ "name": section, "port": 443, "protocol": protocol, "tls": tls });
+        if *host != HostPattern::Any {
+            entry["hostname"] = host.to_string().into();
+        }
         if is_shared {
             entry["allowedRoutes"] = all_namespaces();
         }

@@ -12,6 +12,7 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
+use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::Store;
 use portcullis_store::annotations::{self, OWN_PREFIX};
 use portcullis_store::routes::RouteSet;
@@ -145,6 +146,13 @@ impl<'a> Converter<'a> {
         for (kind, _, route) in host.routes.entries() {
             self.check_route(route)?;
             let rules = rules::convert(self.store, &siblings, kind, route)?;
+            self.add_http_route(&mut converted, host, route, rules);
+        }
+        // The redirect of an Ingress also covers the paths without a rule.
+        if let Some(route) = &host.unmatched
+            && matches!(route.action, RouteAction::Redirect(_))
+        {
+            let rules = rules::convert(self.store, &siblings, PathMatch::Prefix, route)?;
             self.add_http_route(&mut converted, host, route, rules);
         }
         if let Some(passthrough) = &host.passthrough {
@@ -318,18 +326,30 @@ impl<'a> Converter<'a> {
                 ..TlsListener::without_secrets(set)
             }));
         }
-        if !host.has_tls && host.client_auth.is_none() {
-            return Ok(None);
+
+        // A host without `spec.tls` is served over HTTPS too, with the certificate of its wildcard
+        // or the default one.
+        let mut secrets = self.secrets(&host.pattern);
+        if secrets.is_empty()
+            && let Some(wildcard) = host.pattern.wildcard()
+        {
+            secrets = self.secrets(&wildcard);
+        }
+        if host.pattern == HostPattern::Any && host.client_auth.is_none() {
+            if self.snapshot.settings.ssl_reject_handshake {
+                return Ok(None);
+            }
+            secrets.clear();
         }
 
         // The ListenerSet gets the name of the first Secret. Without one it uses the default
         // certificate, in the namespace of the oldest route.
-        let secrets = self.secrets(&host.pattern);
         let Some(&(ingress, set)) = secrets.first() else {
-            if host.pattern == HostPattern::Any {
+            if host.pattern == HostPattern::Any && host.client_auth.is_some() {
                 return Err("rules without a host require client certificates: add a host".into());
             }
-            let owner = host.routes.iter().min_by_key(|route| route.age_order());
+            let routes = host.routes.iter().chain(&host.unmatched);
+            let owner = routes.min_by_key(|route| route.age_order());
             let set = owner
                 .map(|route| ObjectName::new(route.owner.namespace.clone(), "default-certificate"));
             return Ok(set.map(TlsListener::without_secrets));

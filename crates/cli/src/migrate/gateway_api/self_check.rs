@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use portcullis_base::clock;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::compile;
+use portcullis_snapshot::Snapshot;
 use portcullis_store::Event;
 use portcullis_store::objects::Kind;
 use serde_json::json;
@@ -21,8 +22,13 @@ const OF_MISSING_OBJECTS: [Reason; 3] = [
 /// Further problems with one of these reasons are only counted.
 const MAX_REPEATED: usize = 10;
 
-/// Returns the warnings and errors about the objects in `yaml`, whose Gateway has this class.
-pub(super) fn problems(examined: Examined, yaml: &str, class: &str) -> Vec<Diagnostic> {
+/// Returns the snapshot with the objects in `yaml`, whose Gateway has this class, and the warnings
+/// and errors about them.
+pub(super) fn compile_output(
+    examined: Examined,
+    yaml: &str,
+    class: &str,
+) -> (Snapshot, Vec<Diagnostic>) {
     let Examined {
         mut store,
         compiled,
@@ -58,7 +64,7 @@ pub(super) fn problems(examined: Examined, yaml: &str, class: &str) -> Vec<Diagn
     };
     found.extend(after.report.all().filter(is_converted).cloned());
     found.retain(|diagnostic| diagnostic.severity > Severity::Info);
-    found
+    (after.snapshot, found)
 }
 
 /// Prints the problems of the output. Those about objects that are missing from the input can be

@@ -1,0 +1,164 @@
+//! What the gateway does with an example, according to the dry run.
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderValue, Request, StatusCode, Uri};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use portcullis_certs::map::ServedCertificate;
+use portcullis_proxy::dry_run::{Arrival, DryRun, Simulator};
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::Route;
+use portcullis_telemetry::reasons::Reason;
+
+use super::Example;
+use super::visitors::BALANCER;
+
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+
+/// The result of an example.
+pub struct Answer {
+    pub outcome: Outcome,
+    /// Only a client with credentials gets the outcome.
+    pub authenticates: bool,
+    /// For the requests of a canary, it is the main route.
+    pub route: Option<Arc<Route>>,
+    /// Set if the handshake presents a certificate of the input that covers the host.
+    pub certificate: Option<Arc<ServedCertificate>>,
+}
+
+/// Where a request ends.
+#[derive(PartialEq, Eq)]
+pub enum Outcome {
+    /// The target is `None` for TLS passthrough.
+    Forwarded(Arc<ClusterKey>, Option<Uri>),
+    /// A response of the gateway itself, with its Location.
+    Response(StatusCode, Reason, Option<HeaderValue>),
+    HandshakeRejected,
+}
+
+impl Answer {
+    pub fn is_denied(&self) -> bool {
+        matches!(self.outcome, Outcome::Response(StatusCode::FORBIDDEN, ..))
+    }
+
+    /// Whether it leads to a Service, a redirect or a successful response.
+    pub fn is_served(&self) -> bool {
+        match self.outcome {
+            Outcome::Forwarded(..) => true,
+            Outcome::Response(status, ..) => status < StatusCode::BAD_REQUEST,
+            Outcome::HandshakeRejected => false,
+        }
+    }
+
+    /// The reason of the response, if the gateway sends it itself.
+    pub fn reason(&self) -> Option<Reason> {
+        match self.outcome {
+            Outcome::Response(_, reason, _) => Some(reason),
+            _ => None,
+        }
+    }
+}
+
+/// Continues "The request". It has no Location or target, which may contain secrets.
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Forwarded(key, _) => write!(f, "reaches Service {key}"),
+            Self::Response(status, reason, _) => {
+                write!(f, "gets {} ({})", status.as_str(), reason.name())
+            }
+            Self::HandshakeRejected => f.write_str("fails in the TLS handshake"),
+        }
+    }
+}
+
+/// Sends examples through the dry run of one snapshot.
+pub struct Gateway {
+    snapshot: Arc<Snapshot>,
+    simulator: Simulator,
+}
+
+impl Gateway {
+    pub fn new(snapshot: &Snapshot) -> io::Result<Self> {
+        let snapshot = Arc::new(snapshot.clone());
+        Ok(Self {
+            simulator: Simulator::new(&snapshot)?,
+            snapshot,
+        })
+    }
+
+    /// `None` if no client could send the example, for instance because TLS forbids its name.
+    pub fn answer(&mut self, example: &Example) -> Option<Answer> {
+        self.send(example, request(example)?)
+    }
+
+    /// The answer if a load balancer forwards the example, and names the visitor in a header.
+    pub fn answer_behind_balancer(&mut self, example: &Example) -> Option<Answer> {
+        let field: http::HeaderName = self.snapshot.settings.forwarded_for_header.parse().ok()?;
+        let mut request = request(example)?;
+        request
+            .headers_mut()
+            .insert(field, example.visitor.to_string().parse().ok()?);
+        self.send(
+            &Example {
+                visitor: BALANCER,
+                ..example.clone()
+            },
+            request,
+        )
+    }
+
+    fn send(&mut self, example: &Example, request: Request<()>) -> Option<Answer> {
+        let name = example.server_name();
+        let arrival = Arrival {
+            site: if example.is_https {
+                SiteKey::Https
+            } else {
+                SiteKey::Http
+            },
+            server_name: example.is_https.then_some(&name),
+            client: example.visitor,
+            only_redirects: false,
+        };
+        let DryRun::Routed(certificate, routing) = self.simulator.run(arrival, request).ok()?
+        else {
+            return Some(Answer {
+                outcome: Outcome::HandshakeRejected,
+                authenticates: false,
+                route: None,
+                certificate: None,
+            });
+        };
+
+        // The dry run has no client certificate, so it can end before it has a route.
+        let host = self.snapshot.hosts.find(&name);
+        let route = match host.and_then(|host| host.routes.find(&example.path)) {
+            Some(route) if route.canary.is_some() || routing.route.is_none() => Some(route.clone()),
+            _ => routing.route,
+        };
+        Some(Answer {
+            outcome: match routing.outcome {
+                Ok(to) => Outcome::Forwarded(to.cluster.key.clone(), to.target),
+                Err(own) => Outcome::Response(own.status, own.reason, own.location),
+            },
+            authenticates: routing
+                .admission
+                .is_some_and(|admission| admission.authenticates),
+            route,
+            certificate: certificate
+                .filter(|served| served.secret.is_some() && served.pair.covers(&example.host)),
+        })
+    }
+}
+
+fn request(example: &Example) -> Option<Request<()>> {
+    Request::get(utf8_percent_encode(&example.path, ESCAPED).to_string())
+        .header(HOST, example.server_name())
+        .header(USER_AGENT, "Mozilla/5.0")
+        .body(())
+        .ok()
+}

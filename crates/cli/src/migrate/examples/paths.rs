@@ -1,0 +1,112 @@
+//! Paths that a rule, a regular expression or a snippet is written for.
+
+use portcullis_snippets::Snippet;
+use portcullis_snippets::locations::LocationPath;
+use regex_syntax::ParserBuilder;
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+/// Examples for one expression. Each takes the next of its alternatives.
+const VARIANTS: usize = 8;
+/// Limit for the work on one example, because nested repetitions multiply.
+const MAX_STEPS: usize = 1024;
+
+/// A path below `prefix` that no rule is likely to name.
+pub(super) fn below(prefix: &str) -> String {
+    format!("{}/any-page", prefix.trim_end_matches('/'))
+}
+
+/// Whether nginx would match `path` as it is, without decoding or normalizing it first.
+pub(super) fn is_normal(path: &str) -> bool {
+    path.starts_with('/')
+        && !path.contains(['%', '?', '#', '\\'])
+        && !path.contains(char::is_control)
+        && !path.contains("//")
+        && !path.split('/').any(|segment| matches!(segment, "." | ".."))
+}
+
+/// Paths for the locations, rewrites and conditions of a snippet.
+pub(super) fn of_snippet(snippet: &Snippet) -> Vec<String> {
+    let mut paths = Vec::new();
+    for location in &snippet.locations {
+        if let LocationPath::Exact(path) | LocationPath::Prefix { path, .. } = &location.path {
+            paths.push(path.to_string());
+        }
+    }
+    snippet.visit_patterns(&mut |pattern| paths.extend(matching(pattern.as_str())));
+    paths
+}
+
+/// Texts in the form of `pattern`. Anchors are not considered, so some may not match it.
+pub(super) fn matching(pattern: &str) -> Vec<String> {
+    let mut parser = ParserBuilder::new().unicode(false).utf8(false).build();
+    let Ok(expression) = parser.parse(pattern) else {
+        return Vec::new();
+    };
+
+    let mut texts = Vec::new();
+    for variant in 0..VARIANTS {
+        let mut writer = Writer {
+            variant,
+            steps: 0,
+            text: Vec::new(),
+        };
+        writer.write(&expression);
+        texts.extend(String::from_utf8(writer.text).ok());
+    }
+    texts.sort();
+    texts.dedup();
+    texts
+}
+
+struct Writer {
+    variant: usize,
+    steps: usize,
+    text: Vec<u8>,
+}
+
+impl Writer {
+    fn write(&mut self, expression: &Hir) {
+        self.steps += 1;
+        if self.steps > MAX_STEPS || self.text.len() > MAX_STEPS {
+            return;
+        }
+
+        match expression.kind() {
+            HirKind::Empty | HirKind::Look(_) => {}
+            HirKind::Literal(literal) => self.text.extend_from_slice(&literal.0),
+            HirKind::Class(class) => self.text.extend(member(class)),
+            HirKind::Capture(group) => self.write(&group.sub),
+            HirKind::Concat(parts) => {
+                for part in parts {
+                    self.write(part);
+                }
+            }
+            HirKind::Alternation(alternatives) => {
+                if let Some(chosen) = alternatives.iter().cycle().nth(self.variant) {
+                    self.write(chosen);
+                }
+            }
+            HirKind::Repetition(repetition) => {
+                // Every other variant has the optional parts.
+                let optional = u32::from(self.variant.is_multiple_of(2));
+                for _ in (0..repetition.min.max(optional)).take(MAX_STEPS) {
+                    self.write(&repetition.sub);
+                }
+            }
+        }
+    }
+}
+
+/// A character of `class`, preferably one without a meaning in URLs.
+fn member(class: &Class) -> Option<u8> {
+    let class = match class {
+        Class::Bytes(class) => class.clone(),
+        Class::Unicode(class) => class.to_byte_class()?,
+    };
+    let mut preferred = (b'a'..=b'z').rev().chain(b'0'..=b'9').chain(b'!'..=b'~');
+    preferred.find(|byte| {
+        class
+            .iter()
+            .any(|range| (range.start()..=range.end()).contains(byte))
+    })
+}

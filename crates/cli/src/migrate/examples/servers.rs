@@ -1,0 +1,347 @@
+//! The servers and locations that ingress-nginx makes of the input, and examples for them.
+//!
+//! It knows no owners of hosts: the oldest Ingress wins each conflict, whatever its namespace.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::HostPattern;
+use portcullis_base::work;
+use portcullis_compile::is_served;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_store::routes::effects::PathSyntax;
+use portcullis_store::routes::{PathType, Role, RouteSet, Rule};
+
+use super::answers::{Answer, Gateway};
+use super::visitors::{STRANGER, Visitors};
+use super::{ANY_LABEL, Example, paths};
+use crate::examine::Examined;
+use crate::migrate::controller::Controller;
+
+/// An alias has the routes of its host, so a few of its paths are enough.
+const PATHS_PER_ALIAS: usize = 8;
+/// A snippet applies to each host of its Ingress, which multiplies its paths.
+const PATHS_PER_SNIPPET: usize = 64;
+
+/// All servers of the input.
+pub struct Servers<'a> {
+    pub all: Vec<Server<'a>>,
+    visitors: Visitors<'a>,
+}
+
+/// The rules of all Ingresses for one host.
+pub struct Server<'a> {
+    pub host: &'a HostPattern,
+    /// The oldest first.
+    pub sets: Vec<&'a RouteSet>,
+    /// The oldest Ingress with a `server-snippet`. Those of others have no effect.
+    pub with_snippet: Option<&'a RouteSet>,
+    /// All paths are regular expressions.
+    pub has_patterns: bool,
+    names: Vec<(HostPattern, Name<'a>)>,
+    /// By the text that their paths start with, in lower case for regular expressions.
+    locations: HashMap<String, Vec<(Selector, Location<'a>)>>,
+    /// For paths without a rule.
+    root: Location<'a>,
+    paths: BTreeSet<String>,
+}
+
+/// Why a name leads to a server.
+#[derive(Clone, Copy)]
+pub enum Name<'a> {
+    Host,
+    /// `server-alias` of this Ingress.
+    Alias(&'a RouteSet),
+    /// `from-to-www-redirect` of this Ingress.
+    Redirected(&'a RouteSet),
+}
+
+/// The Ingress whose annotations apply to a request, and its rule if there is one.
+#[derive(Clone, Copy)]
+pub struct Location<'a> {
+    pub set: &'a RouteSet,
+    pub rule: Option<&'a Rule>,
+}
+
+enum Selector {
+    Exact,
+    /// The path of a `Prefix` rule itself, which yields to an `Exact` rule.
+    Bare,
+    Prefix,
+    Pattern(Arc<PathPattern>),
+}
+
+/// An example, with its place in ingress-nginx and the answer of the gateway.
+pub struct Visit<'a> {
+    pub example: Example,
+    pub name: Name<'a>,
+    pub location: Location<'a>,
+    pub answer: Answer,
+}
+
+impl<'a> Servers<'a> {
+    pub(in crate::migrate) fn new(examined: &'a Examined, controller: &Controller) -> Self {
+        let sets = served_sets(examined);
+        let mut by_host = BTreeMap::<_, Vec<_>>::new();
+        for &set in &sets {
+            for rules in &set.hosts {
+                by_host.entry(&rules.host).or_default().push(set);
+            }
+            if set.hosts.is_empty() && set.default.is_some() {
+                by_host.entry(&HostPattern::Any).or_default().push(set);
+            }
+        }
+
+        let mut servers: BTreeMap<_, _> = by_host
+            .into_iter()
+            .filter_map(|(host, sets)| Some((host, Server::new(host, sets)?)))
+            .collect();
+        add_names(&mut servers, &sets);
+        Self {
+            all: servers.into_values().collect(),
+            visitors: Visitors::new(examined, controller),
+        }
+    }
+
+    /// Sends the examples of `server`, with both schemes. Those for its own host come first.
+    pub fn visit(&self, server: &Server<'a>, gateway: &mut Gateway) -> Vec<Visit<'a>> {
+        let paths: Vec<_> = server
+            .paths
+            .iter()
+            .map(|path| (path, server.locate(path)))
+            .collect();
+
+        let mut visits = Vec::new();
+        for (host, name) in &server.names {
+            let count = match name {
+                Name::Host => paths.len(),
+                Name::Alias(_) | Name::Redirected(_) => PATHS_PER_ALIAS,
+            };
+            for &(path, location) in paths.iter().take(count) {
+                for is_https in [true, false] {
+                    let mut example = Example {
+                        host: host.clone(),
+                        path: path.clone(),
+                        is_https,
+                        visitor: STRANGER,
+                    };
+                    if let Some(answer) =
+                        self.send_as_allowed(&mut example, server, location, gateway)
+                    {
+                        visits.push(Visit {
+                            example,
+                            name: *name,
+                            location,
+                            answer,
+                        });
+                    }
+                }
+            }
+        }
+        visits
+    }
+
+    /// Gives `example` the first visitor that is not denied, and returns the answer.
+    fn send_as_allowed(
+        &self,
+        example: &mut Example,
+        server: &Server<'_>,
+        location: Location<'_>,
+        gateway: &mut Gateway,
+    ) -> Option<Answer> {
+        for visitor in self.visitors.allowed(location.set, server.with_snippet) {
+            example.visitor = visitor;
+            let answer = gateway.answer(example)?;
+            if !answer.is_denied() {
+                return Some(answer);
+            }
+        }
+        example.visitor = STRANGER;
+        gateway.answer(example)
+    }
+}
+
+/// The Ingresses that define servers, the oldest first.
+fn served_sets(examined: &Examined) -> Vec<&RouteSet> {
+    let store = &examined.store;
+    let forbidden: HashSet<_> = examined
+        .diagnostics
+        .iter()
+        .filter(|diagnostic| diagnostic.reason == Reason::ForbiddenByOperator)
+        .filter_map(|diagnostic| diagnostic.object.as_ref())
+        .collect();
+
+    let mut sets: Vec<_> = store
+        .routes()
+        .filter(|set| is_served(store, &examined.compiled.snapshot.settings, set))
+        .filter(|set| set.role == Role::Main && !forbidden.contains(&set.object()))
+        .map(Arc::as_ref)
+        .collect();
+    sets.sort_by_key(|set| set.owner.age_order());
+    sets
+}
+
+/// Adds the aliases and redirected names that are not the host of a rule.
+fn add_names<'a>(servers: &mut BTreeMap<&'a HostPattern, Server<'a>>, sets: &[&'a RouteSet]) {
+    let mut taken: HashSet<_> = servers.keys().copied().collect();
+    for &set in sets {
+        let Some(server) = set
+            .named_hosts()
+            .next()
+            .and_then(|host| servers.get_mut(host))
+        else {
+            continue;
+        };
+        for alias in &set.host_effects.aliases {
+            if !taken.insert(alias) {
+                continue;
+            }
+            server.names.push((alias.clone(), Name::Alias(set)));
+
+            // Unlike that of a rule, the wildcard of an alias stands for several labels.
+            if let HostPattern::Wildcard(parent) = alias
+                && let Ok(deeper) =
+                    HostPattern::parse(&format!("*.{ANY_LABEL}.{}", parent.as_str()))
+            {
+                server.names.push((deeper, Name::Alias(set)));
+            }
+        }
+        for name in &set.host_effects.redirected {
+            if taken.insert(name) {
+                server.names.push((name.clone(), Name::Redirected(set)));
+            }
+        }
+    }
+}
+
+impl<'a> Server<'a> {
+    fn new(host: &'a HostPattern, sets: Vec<&'a RouteSet>) -> Option<Self> {
+        // Only the server for unknown hosts has Ingresses without rules, which provide its root.
+        let first = *sets
+            .iter()
+            .find(|set| set.hosts.is_empty())
+            .or(sets.first())?;
+        let mut server = Self {
+            host,
+            sets: Vec::new(),
+            with_snippet: sets
+                .iter()
+                .copied()
+                .find(|set| set.host_effects.snippet.is_some()),
+            has_patterns: sets.iter().any(|set| makes_patterns(set, host)),
+            names: vec![(host.clone(), Name::Host)],
+            locations: HashMap::new(),
+            root: Location {
+                set: first,
+                rule: first.default.as_deref(),
+            },
+            paths: ["/".into(), paths::below("/")].into(),
+        };
+
+        for &set in &sets {
+            for rule in set.rules_of(host) {
+                server.add(set, rule);
+            }
+            for snippet in set.host_effects.snippet.iter().chain(&set.effects.snippet) {
+                server.paths.extend(
+                    paths::of_snippet(snippet)
+                        .into_iter()
+                        .take(PATHS_PER_SNIPPET),
+                );
+            }
+        }
+        server.paths.retain(|path| paths::is_normal(path));
+        server.sets = sets;
+        Some(server)
+    }
+
+    /// Adds the locations of a rule, and paths that lead to them.
+    fn add(&mut self, set: &'a RouteSet, rule: &'a Rule) {
+        let path = &*rule.path;
+        let mut add_location = |start: String, selector| {
+            let location = Location {
+                set,
+                rule: Some(rule),
+            };
+            self.locations
+                .entry(start)
+                .or_default()
+                .push((selector, location));
+        };
+
+        match rule.path_type {
+            _ if self.has_patterns => {
+                let pattern = match set.patterns.get(path) {
+                    Some(parsed) => parsed.as_ref().ok().cloned(),
+                    None => PathPattern::new(path).ok().map(Arc::new),
+                };
+                // An expression that cannot be parsed has a diagnostic, which refuses it.
+                let Some(pattern) = pattern else { return };
+                add_location(
+                    pattern.prefix().to_ascii_lowercase(),
+                    Selector::Pattern(pattern),
+                );
+            }
+            PathType::Exact => add_location(path.into(), Selector::Exact),
+            PathType::Prefix if !path.ends_with('/') => {
+                add_location(path.into(), Selector::Bare);
+                add_location(format!("{path}/"), Selector::Prefix);
+            }
+            _ => add_location(path.into(), Selector::Prefix),
+        }
+
+        if self.has_patterns && PathPattern::needs_automaton(path) {
+            self.paths.extend(paths::matching(path));
+            return;
+        }
+        self.paths.insert(path.into());
+        if rule.path_type != PathType::Exact {
+            self.paths.insert(paths::below(path));
+        }
+    }
+
+    /// An exact location wins, then the longest prefix or the longest expression, then the oldest.
+    fn locate(&self, path: &str) -> Location<'a> {
+        let text = if self.has_patterns {
+            path.to_ascii_lowercase()
+        } else {
+            path.into()
+        };
+
+        let mut best = None;
+        let mut found = self.root;
+        work::bounded(|| {
+            for start in (0..=text.len()).filter_map(|end| text.get(..end)) {
+                for (selector, location) in self.locations.get(start).into_iter().flatten() {
+                    let written = location.rule.map_or("", |rule| &rule.path);
+                    let rank = match selector {
+                        Selector::Exact if start == text => (2, 0, ""),
+                        Selector::Bare if start == text => (1, 0, ""),
+                        Selector::Prefix => (0, start.len(), ""),
+                        Selector::Pattern(pattern) if pattern.matches(path) => {
+                            (0, written.len(), written)
+                        }
+                        _ => continue,
+                    };
+                    if Some(rank) > best {
+                        best = Some(rank);
+                        found = *location;
+                    }
+                }
+            }
+        });
+        found
+    }
+}
+
+/// Whether `use-regex` or `rewrite-target` turns all paths of `host` into regular expressions.
+fn makes_patterns(set: &RouteSet, host: &HostPattern) -> bool {
+    let mut rules = set.rules_of(host).iter().chain(set.default.as_deref());
+    set.host_effects.paths == PathSyntax::Patterns
+        || set.effects.rewriting.redirect.is_some()
+        || rules.any(|rule| {
+            let target = rule.effects.rewriting.target.as_ref();
+            target.is_some_and(|target| target.as_str() != &*rule.path)
+        })
+}

@@ -1,0 +1,139 @@
+//! The effect of `server-snippet` on a shared host.
+//!
+//! ingress-nginx runs the oldest one on all paths. The gateway runs all of them, but that of a guest
+//! only on its own paths. Two reduced copies of the input show which responses that changes.
+
+use std::collections::HashSet;
+
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_snippets::locations::{self, CompetingRoute};
+use portcullis_sources::Batch;
+use portcullis_store::Event;
+use portcullis_store::objects::Object;
+use portcullis_store::routes::RouteSet;
+use portcullis_telemetry::reasons::Reason;
+
+use super::answers::{Answer, Gateway};
+use super::servers::{Server, Servers, Visit};
+use crate::examine::{Examined, examine_batch};
+
+/// What the snippets of a host do to an example.
+pub(super) enum SnippetEffect {
+    /// In ingress-nginx, the oldest one sends this response.
+    Responded(Answer),
+    /// In the gateway, one that ingress-nginx ignores responds.
+    Intercepts,
+}
+
+/// The hosts on which the two gateways run different snippets.
+pub(super) struct SharedSnippets<'a> {
+    hosts: HashSet<&'a HostPattern>,
+    /// Only the oldest snippet. Its Ingress has no neighbors, so it covers all paths.
+    oldest_alone: Gateway,
+    /// All Ingresses of the hosts, without `server-snippet`.
+    without: Gateway,
+}
+
+impl<'a> SharedSnippets<'a> {
+    pub fn new(examined: &Examined, servers: &Servers<'a>) -> anyhow::Result<Self> {
+        let shared: Vec<_> = servers
+            .all
+            .iter()
+            .filter(|server| snippets_differ(server))
+            .collect();
+        let oldest = shared.iter().filter_map(|server| server.with_snippet);
+        let all = shared.iter().flat_map(|server| server.sets.iter().copied());
+
+        // The copies have no Secrets, so authentication would close their routes.
+        let is_snippet = |key: &str| key.ends_with("/server-snippet");
+        Ok(Self {
+            hosts: shared.iter().map(|server| server.host).collect(),
+            oldest_alone: compile(examined, oldest, is_snippet)?,
+            without: compile(examined, all, |key| {
+                !is_snippet(key) && !key.contains("/auth-")
+            })?,
+        })
+    }
+
+    pub fn effect(&mut self, server: &Server<'_>, visit: &Visit<'_>) -> Option<SnippetEffect> {
+        if !self.hosts.contains(&visit.example.host) {
+            return None;
+        }
+
+        if !is_location_outranked(server, visit) {
+            let alone = self.oldest_alone.answer(&visit.example)?;
+            if responds(&alone) {
+                return Some(SnippetEffect::Responded(alone));
+            }
+        }
+
+        let without = self.without.answer(&visit.example)?;
+        let intercepts = responds(&visit.answer)
+            && without.is_served()
+            && without.outcome != visit.answer.outcome
+            && without.reason() != Some(Reason::HttpsRedirect);
+        intercepts.then_some(SnippetEffect::Intercepts)
+    }
+}
+
+/// Whether the answer is of a kind that snippets send.
+fn responds(answer: &Answer) -> bool {
+    matches!(
+        answer.reason(),
+        Some(Reason::Snippet | Reason::Redirect | Reason::SourceDenied)
+    )
+}
+
+fn snippets_differ(server: &Server<'_>) -> bool {
+    let Some(oldest) = server.with_snippet else {
+        return false;
+    };
+    server
+        .sets
+        .iter()
+        .any(|set| match &set.host_effects.snippet {
+            None => !set.owner.shares_namespace_with(&oldest.owner),
+            own => *own != oldest.host_effects.snippet,
+        })
+}
+
+/// Whether a location of the oldest snippet matches, but the rule of some Ingress wins over it.
+fn is_location_outranked(server: &Server<'_>, visit: &Visit<'_>) -> bool {
+    let Some(snippet) = server
+        .with_snippet
+        .and_then(|set| set.host_effects.snippet.as_ref())
+    else {
+        return false;
+    };
+    let rival = visit.location.rule.map(|rule| CompetingRoute {
+        path: &rule.path,
+        is_pattern: server.has_patterns,
+        ..CompetingRoute::default()
+    });
+    let matches = |rival| locations::find(&snippet.locations, &visit.example.path, rival).is_some();
+    matches(None) && !matches(rival)
+}
+
+/// Compiles only the Ingresses of `sets`, with the annotations that `keeps` accepts.
+fn compile<'a>(
+    examined: &Examined,
+    sets: impl Iterator<Item = &'a RouteSet>,
+    keeps: impl Fn(&str) -> bool,
+) -> anyhow::Result<Gateway> {
+    let names: HashSet<_> = sets.map(RouteSet::name).collect();
+    let mut batch = Batch::default();
+    for ingress in &examined.ingresses {
+        if names.contains(&ingress.metadata.name) {
+            let mut ingress = ingress.clone();
+            ingress.class = None;
+            ingress.metadata.annotations.retain(|key, _| keeps(key));
+            batch.events.push(Event::Apply(Object::Ingress(ingress)));
+        }
+    }
+
+    let mut settings = Settings::clone(&examined.compiled.snapshot.settings);
+    settings.watch_ingress_without_class = true;
+    let reduced = examine_batch(batch, settings)?;
+    Ok(Gateway::new(&reduced.compiled.snapshot)?)
+}

@@ -1,0 +1,114 @@
+//! Compares what the Ingresses and the converted objects do with the example requests.
+
+use std::collections::HashSet;
+use std::io;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_telemetry::reasons::Reason;
+
+use crate::examine::Examined;
+use crate::migrate::controller::Controller;
+use crate::migrate::examples::Example;
+use crate::migrate::examples::answers::{Answer, Gateway, Outcome};
+use crate::migrate::examples::servers::{Servers, Visit};
+
+/// The examples that the Ingresses serve, with their answers.
+pub(super) struct ServedExamples(Vec<(Example, Answer)>);
+
+impl ServedExamples {
+    pub fn new(
+        examined: &Examined,
+        controller: &Controller,
+        converted: &HashSet<&HostPattern>,
+    ) -> io::Result<Self> {
+        let store = &examined.store;
+        let servers = Servers::new(examined, controller);
+        let mut gateway = Gateway::new(&examined.compiled.snapshot)?;
+
+        let mut served = Vec::new();
+        for server in &servers.all {
+            let entries = server.sets.iter().flat_map(|set| set.tls.iter());
+            let lacks_secret = entries
+                .filter_map(|entry| entry.secret.name())
+                .any(|name| store.secret(name).is_none());
+
+            for Visit {
+                example, answer, ..
+            } in servers.visit(server, &mut gateway)
+            {
+                // The Gateway API rejects references to objects that the input lacks, which the
+                // check of the output reports.
+                let is_incomplete = example.is_https
+                    && lacks_secret
+                    && answer.certificate.is_none()
+                    || matches!(&answer.outcome, Outcome::Forwarded(key, _) if store.service(&key.service).is_none());
+                // The same path over HTTPS may not be served, and is an example of its own.
+                let leads_nowhere = answer.reason() == Some(Reason::HttpsRedirect)
+                    && !served.last().is_some_and(|(last, _): &(Example, _)| {
+                        last.host == example.host && last.path == example.path
+                    });
+                if answer.is_served()
+                    && !is_incomplete
+                    && !leads_nowhere
+                    && converted.contains(&example.host)
+                {
+                    served.push((example, answer));
+                }
+            }
+        }
+        Ok(Self(served))
+    }
+
+    /// Describes the first example of each host that `converted` answers differently.
+    pub fn changes(&self, converted: &Snapshot) -> io::Result<Vec<String>> {
+        let mut gateway = Gateway::new(converted)?;
+        let mut reported = HashSet::new();
+        let mut changes = Vec::new();
+        for (example, before) in &self.0 {
+            if let Some(after) = gateway.answer(example)
+                && let Some(change) = change(before, &after)
+                && reported.insert(&example.host)
+            {
+                changes.push(format!("{} {change}", example.url()));
+            }
+        }
+        Ok(changes)
+    }
+}
+
+fn change(before: &Answer, after: &Answer) -> Option<String> {
+    // Weights are drawn in another way, and a default backend only stands in for a while.
+    let has_other_backends = before
+        .route
+        .as_ref()
+        .is_some_and(|route| route.canary.is_some() || route.fallback.is_some());
+    let is_same = match (&before.outcome, &after.outcome) {
+        (Outcome::Forwarded(old, old_target), Outcome::Forwarded(new, new_target)) => {
+            if old_target != new_target {
+                return Some("reaches its backend with another path".into());
+            }
+            old.service == new.service || has_other_backends
+        }
+        (Outcome::Response(old, _, old_location), Outcome::Response(new, _, new_location)) => {
+            if old == new && old_location != new_location {
+                return Some("is redirected to another URL".into());
+            }
+            old == new
+        }
+        _ => false,
+    };
+
+    if !is_same {
+        Some(format!(
+            "{}, but with the Ingresses it {}",
+            after.outcome, before.outcome
+        ))
+    } else if before.authenticates != after.authenticates {
+        Some("has other authentication".into())
+    } else if before.certificate.is_some() && after.certificate.is_none() {
+        Some("loses its certificate".into())
+    } else {
+        None
+    }
+}

@@ -1,0 +1,214 @@
+//! Verdicts and conversions that example requests decide.
+
+use std::fs;
+use std::process::Output;
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
+use serde_json::{Value, json};
+
+use crate::gateway::Setup;
+use crate::launcher::portcullis;
+use crate::properties::objects::{Namespace, Route, gateway_class, ingress_backend, yaml};
+
+const HOST: &str = "app.shop.example";
+
+fn team(name: &str, year: u16) -> Namespace {
+    Namespace {
+        name: name.into(),
+        year,
+    }
+}
+
+fn ingress(team: &Namespace, path: &'static str) -> Route {
+    let mut route = team.route(&team.name, None, Some(HOST));
+    route.path("Prefix", path, "web");
+    route
+}
+
+fn certificate(team: &Namespace, host: &str) -> Value {
+    let pair = Authority::new("test").leaf(&[host]).issue();
+    team.secret(
+        "tls",
+        json!({"tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem}),
+    )
+}
+
+fn migrate(objects: &[Value], config: &Value, flag: &str) -> Output {
+    let folder = tempfile::tempdir().unwrap();
+    let values = json!({"controller": {"config": config}});
+    fs::write(folder.path().join("objects.yaml"), yaml(objects)).unwrap();
+    fs::write(folder.path().join("values.yaml"), values.to_string()).unwrap();
+    let arguments = ["migrate", "objects.yaml", "--values=values.yaml", flag];
+    portcullis()
+        .args(arguments)
+        .current_dir(&folder)
+        .output()
+        .unwrap()
+}
+
+/// Each refused Ingress, with the reason and the field of its first row.
+fn refusals(objects: &[Value], config: &Value) -> String {
+    let output = migrate(objects, config, "--output=json");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut words = Vec::new();
+    for ingress in report["ingresses"].as_array().unwrap() {
+        if ingress["verdict"] == "refused" {
+            let row = &ingress["differences"][0];
+            words.extend(
+                [&ingress["name"], &row["reason"], &row["field"]]
+                    .map(|word| word.as_str().unwrap()),
+            );
+        }
+    }
+    assert_eq!(output.status.success(), words.is_empty(), "{report}");
+    words.join(" ")
+}
+
+#[test]
+fn a_lost_name_or_redirect_is_refused() {
+    for (name, value) in [
+        ("server-alias", "blog.example"),
+        ("server-snippet", "return 301 https://blog.example/;"),
+        ("app-root", "/blog"),
+    ] {
+        let owner = ingress(&team("shop", 2020), "/").object();
+        let guest = ingress(&team("blog", 2021), "/blog")
+            .annotate(name, value)
+            .object();
+        let objects = [owner, guest];
+        assert_eq!(
+            refusals(&objects, &json!({})),
+            format!("blog RequestLost {name}")
+        );
+        assert_eq!(refusals(&objects[1..], &json!({})), "", "{name}");
+    }
+}
+
+#[test]
+fn a_server_without_an_example_is_refused() {
+    for (name, value) in [
+        ("server-alias", "~^w[0-9]+.example$"),
+        ("stream-snippet", "server { listen 53; }"),
+    ] {
+        let mut route = ingress(&team("shop", 2020), "/");
+        let objects = [route.annotate(name, value).object()];
+        assert!(refusals(&objects, &json!({})).ends_with(name), "{name}");
+    }
+
+    let objects = [ingress(&team("shop", 2020), "/").object()];
+    let config = json!({"stream-snippet": "server { listen 53; }"});
+    let output = migrate(&objects, &config, "--output=json");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn a_path_is_lost_only_if_ingress_nginx_serves_it() {
+    let guest = ingress(&team("blog", 2021), "/").object();
+    let owner = ingress(&team("shop", 2020), "/").object();
+    assert_eq!(refusals(&[owner, guest.clone()], &json!({})), "");
+
+    let mut owner = ingress(&team("shop", 2020), "/cart").object();
+    owner["spec"]["defaultBackend"] = ingress_backend("web");
+    assert!(refusals(&[owner, guest], &json!({})).starts_with("blog "));
+}
+
+#[test]
+fn an_allowed_visitor_must_get_past_the_load_balancer() {
+    let denied = "shop VisitorDenied proxy-real-ip-cidr";
+    for (name, value, expected) in [
+        ("whitelist-source-range", "192.0.2.0/24", denied),
+        (
+            "configuration-snippet",
+            "allow 2001:db8::/32; deny all;",
+            denied,
+        ),
+        ("whitelist-source-range", "0.0.0.0/0", ""),
+        ("denylist-source-range", "192.0.2.0/24", ""),
+    ] {
+        let objects = [ingress(&team("shop", 2020), "/")
+            .annotate(name, value)
+            .object()];
+        let mut config = json!({"use-forwarded-headers": "true"});
+        assert_eq!(refusals(&objects, &config), expected, "{value}");
+        config["proxy-real-ip-cidr"] = "10.0.0.0/8".into();
+        assert_eq!(refusals(&objects, &config), "", "{value}");
+    }
+}
+
+#[test]
+fn teams_with_a_certificate_each_are_unchanged() {
+    let mut objects = Vec::new();
+    for (team, path) in [(team("shop", 2020), "/"), (team("blog", 2021), "/blog")] {
+        let mut route = ingress(&team, path);
+        route.tls = true;
+        objects.extend([route.object(), certificate(&team, HOST)]);
+    }
+    let output = migrate(&objects, &json!({}), "--output=json");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    for index in 0..2 {
+        assert_eq!(
+            report["ingresses"][index]["verdict"], "unchanged",
+            "{report}"
+        );
+    }
+}
+
+#[test]
+fn the_conversion_keeps_https_and_redirects_without_paths() {
+    let shop = team("shop", 2020);
+    let backend = Backend::echo();
+    let mut common = shop.service("web", &[backend.address()]);
+    common.extend([gateway_class(), certificate(&shop, "*.shop.example")]);
+    let mut moved = shop
+        .route("moved", None, Some("old.example"))
+        .annotate("permanent-redirect", "https://new.example/")
+        .object();
+    moved["spec"]["rules"] = json!([{"host": "old.example"}]);
+    let mut wildcard = shop.route("wildcard", None, Some("*.shop.example"));
+    wildcard.tls = true;
+
+    let mut objects = common.clone();
+    objects.extend([moved, wildcard.path("Prefix", "/", "web").object()]);
+    for (name, host) in [
+        ("app", Some(HOST)),
+        ("wiki", Some("wiki.example")),
+        ("rest", None),
+    ] {
+        // The examples must not use up a limit.
+        let mut route = shop.route(name, None, host);
+        route
+            .annotate("limit-rpm", "1")
+            .annotate("limit-burst-multiplier", "1");
+        objects.push(route.path("Prefix", "/", "web").object());
+    }
+    let output = migrate(&objects, &json!({}), "--to=gateway-api");
+    assert!(output.status.success(), "{output:?}");
+
+    let converted = String::from_utf8(output.stdout).unwrap();
+    let gateway = Setup::new()
+        .manifest(yaml(&common))
+        .manifest(converted)
+        .start();
+    let statuses = [HOST, "wiki.example", "other.example", "old.example"]
+        .map(|host| gateway.tls_client(host).get(host, "/").status);
+    assert_eq!(statuses, [200, 200, 200, 301]);
+}
+
+#[test]
+fn the_conversion_fails_if_a_request_is_lost() {
+    let shop = team("shop", 2020);
+    let mut objects = shop.service("web", &[]);
+    objects.push(
+        ingress(&shop, "/cart")
+            .directive("return 301 https://new.example/;")
+            .object(),
+    );
+    let output = migrate(&objects, &json!({}), "--to=gateway-api");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        errors.contains("https://app.shop.example/ gets 404"),
+        "{errors}"
+    );
+    assert_eq!(output.status.code(), Some(1));
+}
