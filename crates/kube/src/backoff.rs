@@ -18,6 +18,8 @@ const FORBIDDEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MISCONFI
 /// permission.
 const LASTING_DENIALS: u32 = 16;
 const LASTING_DENIAL_DELAY: Duration = Duration::from_secs(60);
+/// After a 429 that has outlasted the repetitions of the request itself.
+const OVERLOAD_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(40));
 /// Upper limit for `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
@@ -27,6 +29,8 @@ pub struct Retries {
     failures: u32,
     /// How many of the last failures were 403 responses.
     denials: u32,
+    /// How many of them were 429 responses.
+    rejections: u32,
 }
 
 impl Retries {
@@ -43,6 +47,7 @@ impl Retries {
             ApiError::Refused { code: 403, .. } => self.denials.saturating_add(1),
             _ => 0,
         };
+        let earlier_rejections = std::mem::take(&mut self.rejections);
 
         let pause = match error {
             // The next step is a new list, which can follow immediately. Only a server that repeats
@@ -55,6 +60,15 @@ impl Retries {
                 code: 400 | 401 | 404,
                 ..
             } => MISCONFIGURED_DELAY,
+            ApiError::Refused {
+                code: 429,
+                retry_after,
+                ..
+            } => {
+                self.rejections = earlier_rejections.saturating_add(1);
+                let own = OVERLOAD_BACKOFF.delay(earlier_rejections);
+                return at_least(own.max(retry_after.unwrap_or_default()));
+            }
             ApiError::Refused {
                 retry_after: Some(wait),
                 ..

@@ -183,10 +183,21 @@ async fn an_outage_is_followed_by_a_list_but_an_overload_is_not() {
 
         server.state().fails_every = None;
         server.take_requests();
-        pass(10).await;
+        pass(60).await;
         assert_eq!(seen.take().last().unwrap(), last_event);
-        assert!(server.take_requests().last().unwrap().contains("watch=1"));
+        assert!(server.take_watches() > 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_overload_gets_fewer_requests() {
+    let (server, api) = Server::start(State {
+        fails_every: Some((1, 429)),
+        ..State::default()
+    });
+    follow_services(&api, WatchGroup::Urgent);
+    pass(1000).await;
+    assert!((50..170).contains(&server.take_requests().len()));
 }
 
 #[tokio::test(start_paused = true)]
