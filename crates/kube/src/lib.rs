@@ -351,9 +351,18 @@ impl From<kube::Error> for ApiError {
                 retry_after: None,
             },
             kube::Error::Auth(error) => Self::Credentials(with_causes(&error)),
-            error => Self::Unreachable(with_causes(&error)),
+            error => Self::Unreachable(connection_fault(&error)),
         }
     }
+}
+
+/// rustls describes a cut connection with a link to its manual, which does not help an operator.
+fn connection_fault(error: &dyn std::error::Error) -> String {
+    let text = with_causes(error);
+    if text.contains("without sending TLS close_notify") {
+        return "the connection was closed".into();
+    }
+    text
 }
 
 /// The error and its causes, each once.
