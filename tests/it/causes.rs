@@ -58,6 +58,19 @@ async fn clients_that_give_up_count_over_all_protocols_unless_they_expect_to_wai
         .lines()
         .find(|line| line.starts_with("portcullis_requests_abandoned_total"));
     assert!(line.unwrap().ends_with(" 5"), "{line:?}");
+    for (status, expected) in [("504", 5), ("499", 2)] {
+        let label = format!("status=\"{status}\"");
+        eventually(&label, || {
+            let metrics = gateway.admin("/metrics");
+            let counts = metrics
+                .lines()
+                .filter(|line| line.starts_with("nginx_ingress_controller_requests{"))
+                .filter(|line| line.contains(&label))
+                .map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap());
+            counts.sum::<u32>() == expected
+        });
+    }
+
     let (code, problems, _) = run_against(&gateway, &["problems"]);
     assert!(code == 1 && problems.contains("give up"), "{problems}");
 }

@@ -114,6 +114,8 @@ pub struct SelectedBackend<'a> {
     pub preference: Option<&'a dyn Preference>,
     /// `None` for requests of the gateway itself.
     pub stats: Option<&'a RouteStats>,
+    /// Set if the request is dropped while its response is overdue.
+    pub is_abandoned: Option<&'a Cell<bool>>,
 }
 
 /// One attempt to send a request.
@@ -247,6 +249,7 @@ impl Upstream {
             policy,
             preference,
             stats,
+            is_abandoned,
         } = backend;
 
         // The endpoints of a backend that is a name are the addresses that it has now.
@@ -304,13 +307,15 @@ impl Upstream {
 
             // The block keeps the outcome out of the future during the delay.
             let (delay, newer) = {
-                let waiting = AbandonmentGuard::start(&choice, &self.deadlines, || {
-                    // The route's timeout drops the attempt too, but counts as a 504.
-                    let timeout = retries.rule.and_then(|rule| rule.request_timeout);
-                    timeout.is_some_and(|timeout| self.deadlines.now().since(started) >= timeout)
-                        || !body.has_arrived()
-                        || is_subscription(&parts.headers)
-                });
+                let waiting =
+                    AbandonmentGuard::start(&choice, &self.deadlines, is_abandoned, || {
+                        // The route's timeout drops the attempt too, but counts as a 504.
+                        let timeout = retries.rule.and_then(|rule| rule.request_timeout);
+                        timeout
+                            .is_some_and(|timeout| self.deadlines.now().since(started) >= timeout)
+                            || !body.has_arrived()
+                            || is_subscription(&parts.headers)
+                    });
                 let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => {
                         self.send_http1(&attempt, head, body.start()).await

@@ -2,15 +2,17 @@
 //! and the request path needs no lookup.
 
 pub mod nginx;
+mod stall;
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
 
 use self::nginx::{Buckets, Measured, Series};
+use self::stall::Stall;
 use super::histogram::{DURATION_BOUNDS, Histogram, SIZE_BOUNDS};
 
 /// Combinations of method and status with a counter of their own. Further ones are counted by
@@ -50,6 +52,8 @@ pub struct RouteStats(OnceLock<Box<Shards>>);
 struct Shards {
     first: Counters,
     others: OnceLock<Box<[OnceLock<Box<Counters>>]>>,
+    /// Only cancelled requests take this lock.
+    stall: Mutex<Option<Stall>>,
 }
 
 impl Shards {
@@ -152,6 +156,22 @@ impl RouteStats {
         counters.abandoned.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Notes that a client left without a response. Returns for how long many clients have done so
+    /// while the backend answered almost nothing, or zero.
+    pub fn observe_departure(&self, now: Instant) -> Duration {
+        let responses = self
+            .counters()
+            .filter_map(|counters| counters.response_duration.cumulative().last())
+            .map(|(_, count)| count)
+            .sum();
+
+        let shards = self.0.get_or_init(Box::default);
+        let mut stall = shards.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        stall
+            .get_or_insert(Stall::new(now))
+            .add_departure(responses, now)
+    }
+
     /// Whether one in 20 good responses has taken about as long as `wait`, as with long polls.
     pub fn is_usual_wait(&self, wait: Duration) -> bool {
         // Faster responses are not held on purpose.
@@ -171,7 +191,7 @@ impl RouteStats {
                 }
             }
             faster += within_wait;
-            failed += counters.by_class()[4];
+            failed += counters.server_errors();
         }
 
         // The timeouts of a hung backend are in the histogram too, and must not excuse it.
@@ -262,9 +282,14 @@ impl Counters {
         self.reused.fetch_max(reused, Ordering::Relaxed).max(reused)
     }
 
-    /// Requests whose client gave up on an overdue response. They also count with status 499.
+    /// Requests whose client gave up on an overdue response. They also count with status 504.
     pub fn abandoned(&self) -> u64 {
         self.abandoned.load(Ordering::Relaxed)
+    }
+
+    /// Requests with a 5xx status, except the abandoned ones.
+    pub fn server_errors(&self) -> u64 {
+        self.by_class()[4].saturating_sub(self.abandoned())
     }
 
     /// Count by status class, from 1xx to 5xx.

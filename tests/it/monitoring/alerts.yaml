@@ -285,24 +285,34 @@ tests:
   interval: 1m
   input_series:
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="hung"}', values: 0+60x60 }
-  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="hung",status="499"}', values: 0+60x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="hung",status="504"}', values: 0+60x60 }
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="impatient"}', values: 0+19x60 }
-  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="impatient",status="499"}', values: 0+100x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="impatient",status="499"}', values: 0+81x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="impatient",status="504"}', values: 0+19x60 }
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="quiet"}', values: 0+1x60 }
-  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="quiet",status="499"}', values: 0+1x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="quiet",status="504"}', values: 0+1x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="slowed",le="0.1"}', values: 0+60x40 2400x19 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="slowed",le="5"}', values: 0+60x40 2400x19 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="slowed",le="10"}', values: 0+60x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="slowed",le="+Inf"}', values: 0+60x60 }
-  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="0.1"}', values: 0+60x40 2400x19 }
-  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="5"}', values: 0+60x40 2400x19 }
-  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="10"}', values: 0+60x40 2400x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="crawls",le="0.1"}', values: 0+60x40 2400x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="crawls",le="5"}', values: 0+60x40 2400x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="crawls",le="10"}', values: 0+60x40 2400x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="crawls",le="+Inf"}', values: 0+60x60 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="0.1"}', values: 0+50x40 2000x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="5"}', values: 0+50x40 2000x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="10"}', values: 0+50x40 2000x19 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="polls",le="+Inf"}', values: 0+60x60 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="new-polls",le="0.1"}', values: 0+60x40 2415+15x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="new-polls",le="5"}', values: 0+60x40 2415+15x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="new-polls",le="10"}', values: 0+60x40 2415+15x19 }
+  - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="new-polls",le="+Inf"}', values: 0+60x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="reports",le="0.1"}', values: 0x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="reports",le="5"}', values: 0x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="reports",le="10"}', values: 0+60x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="reports",le="+Inf"}', values: 0+60x60 }
   alert_rule_test:
+  - { alertname: PortcullisServerErrors, eval_time: 1h, exp_alerts: [] }
   - alertname: PortcullisRequestsAbandoned
     eval_time: 1h
     exp_alerts:
@@ -313,3 +323,5 @@ tests:
     exp_alerts:
     - exp_labels: { severity: warning, namespace: shop, ingress: slowed }
       exp_annotations: { summary: "Responses of Ingress shop/slowed take 7.5s, over five times as long as before" }
+    - exp_labels: { severity: warning, namespace: shop, ingress: crawls }
+      exp_annotations: { summary: "Responses of Ingress shop/crawls take 10s, over five times as long as before" }

@@ -178,6 +178,7 @@ fn documented_query(variable: &str) -> String {
         .replace("{{args.canary}}", "default-api-canary-80")
         .replace("{{args.service}}", "api-canary")
         .replace("{{ namespace }}", "default")
+        .replace("{{ ingress }}", "shop")
         .replace("{{ target }}", "api")
         .replace("{{ interval }}", "1m")
 }

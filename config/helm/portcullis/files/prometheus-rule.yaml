@@ -154,9 +154,12 @@ spec:
       labels: { severity: critical }
       annotations:
         summary: "Certificates that require OCSP stapling are served without a staple"
+    # Abandoned requests count as 504, but have their own alert.
     - alert: PortcullisServerErrors
       expr: |
-        sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m]))
+        (sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m]))
+          - sum by (namespace, exported_namespace, ingress) (rate(portcullis_requests_abandoned_total[5m]))
+          or sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m])))
           / sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests[5m])) > 0.05
       for: 10m
       labels: { severity: warning }
@@ -170,11 +173,14 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "Clients give up on {{ $value | humanizePercentage }} of the requests to Ingress {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.ingress }}"
-    # A median near 10 s, the last bucket, is taken for long polls.
+    # A median near 10 s, the last bucket, is taken for long polls if fast responses continue, or such waits are not new.
     - alert: PortcullisResponsesSlow
       expr: |
-        histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[5m]))) > 1 < 9.5
+        histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[5m]))) > 1
           > 5 * histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[1h] offset 30m)))
+        unless (histogram_quantile(0.5, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[5m]))) >= 9.5
+          and (histogram_quantile(0.1, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[5m]))) < 1
+            or histogram_quantile(0.99, sum by (namespace, exported_namespace, ingress, le) (rate(nginx_ingress_controller_header_duration_seconds_bucket[1h] offset 30m))) >= 9.5))
       for: 10m
       labels: { severity: warning }
       annotations:

@@ -4,7 +4,9 @@
 mod crash;
 mod exceeded;
 mod overload;
+mod watches;
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
@@ -87,7 +89,7 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     #[derive(Serialize)]
     struct Answer<'a> {
         problems: Vec<ProblemJson<'a>>,
-        diagnostics: Vec<&'a Diagnostic>,
+        diagnostics: Vec<Cow<'a, Diagnostic>>,
         /// Left out of both lists because of the limit.
         more: usize,
         not_ready_because: Option<String>,
@@ -111,6 +113,7 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     let search = query.search();
     causes.retain(|(problem, reach)| matches(problem, reach, &search));
     diagnostics.retain(|diagnostic| search.finds(diagnostic));
+    let mut diagnostics = watches::merge(diagnostics);
     let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
     diagnostics.truncate(limit);
 

@@ -128,7 +128,7 @@ families! {
     CLUSTERS: Gauge "portcullis_clusters" []
         "Backends of all routes.";
     ABANDONED: Counter "portcullis_requests_abandoned_total" ROUTE
-        "Requests whose client gave up after 2 s or more without a response head, except long polls, subscriptions and unfinished uploads.";
+        "Requests whose client gave up on an overdue response head. The other request metrics count them with status 504.";
     ENDPOINTS: Gauge "portcullis_endpoints" []
         "Endpoints of all backends.";
     ENDPOINT_UNHEALTHY: Gauge "portcullis_endpoint_unhealthy" ["namespace", "service", "endpoint", "reason"]

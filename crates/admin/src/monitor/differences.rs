@@ -224,12 +224,7 @@ impl<'a> Differences<'a> {
                         &format!(", was {}", destination(old)),
                     );
                 }
-                Some(old) if old.weight != route.weight => {
-                    let share = |served: &ServedRoute| {
-                        served
-                            .weight
-                            .map_or("100%".into(), |weight| weight.to_string())
-                    };
+                Some(old) if old.weight != route.weight && share(old) != share(route) => {
                     add(
                         "Route changed",
                         route,
@@ -310,6 +305,12 @@ impl<'a> Differences<'a> {
     }
 }
 
+fn share(route: &ServedRoute) -> String {
+    route
+        .weight
+        .map_or("100%".into(), |weight| weight.to_string())
+}
+
 fn destination(route: &ServedRoute) -> String {
     match &route.route.action {
         RouteAction::Forward(key) => key.to_string(),
@@ -333,9 +334,11 @@ fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolic
     let has_same_policy = *equal
         .entry(addresses)
         .or_insert_with(|| a.policy == b.policy);
-    has_same_policy
-        && (&a.action, &a.rewrite) == (&b.action, &b.rewrite)
-        && canary(old) == canary(new)
+    // A canary that is added or removed is listed as a route of its own.
+    let has_same_canary = canary(old)
+        .zip(canary(new))
+        .is_none_or(|(old, new)| old == new);
+    has_same_policy && (&a.action, &a.rewrite) == (&b.action, &b.rewrite) && has_same_canary
 }
 
 /// The text and detail of a change, or `None` if the endpoints are the same.

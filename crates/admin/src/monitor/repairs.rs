@@ -83,8 +83,10 @@ impl<'a> Repairs<'a> {
             (Endpoint::Address(address), ..) if self.is_cluster() => {
                 let namespace = quote(&service.namespace);
                 let ip = address.ip();
+                // A field selector only knows the first address of a dual-stack pod.
+                let columns = "NAME:.metadata.name,NODE:.spec.nodeName,IPS:.status.podIPs[*].ip";
                 format!(
-                    "kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}"
+                    "kubectl -n {namespace} get pods -o 'custom-columns={columns}' | grep -wF {ip}"
                 )
             }
             (_, Some(transport), Some((host, port))) => {

@@ -1,7 +1,5 @@
 //! Traffic of the last 15 minutes in 1,080 bytes.
 
-use std::ops::Range;
-
 use portcullis_telemetry::histogram::DURATION_BOUNDS;
 use portcullis_telemetry::host_events::HandshakeCounts;
 use portcullis_telemetry::route_stats::Counters;
@@ -10,6 +8,9 @@ use portcullis_telemetry::route_stats::Counters;
 pub const STEP: u32 = 15;
 pub const SAMPLES: usize = 60;
 pub const PER_MINUTE: usize = 60 / STEP as usize;
+/// A latency from here on stands for any longer one, because the last bucket ends at 10 s.
+pub const LONGEST_MILLISECONDS: f64 = 9500.0;
+const SLOW_MILLISECONDS: f64 = 1000.0;
 
 /// Sum of the counters of some routes. It wraps around, because only differences are used.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -149,6 +150,9 @@ pub struct Sample {
     pub p99: Latency,
     /// The median time until the response head, which streams and downloads do not raise.
     pub wait: Latency,
+    /// Very long waits occurred beside fast responses.
+    has_long_polls: bool,
+    /// They are also among the 5xx.
     pub abandoned: Count,
 }
 
@@ -162,7 +166,17 @@ impl Sample {
             p99: quantile(requests.durations, 0.99),
             wait: quantile(requests.waits, 0.5),
             abandoned: Count::new(requests.abandoned),
+            has_long_polls: quantile(requests.waits, 0.1).milliseconds() < SLOW_MILLISECONDS
+                && quantile(requests.waits, 0.99).milliseconds() >= LONGEST_MILLISECONDS,
         }
+    }
+
+    fn requests(&self) -> u32 {
+        self.classes.map(Count::get).iter().sum()
+    }
+
+    fn server_errors(&self) -> u32 {
+        self.classes[3].get().saturating_sub(self.abandoned.get())
     }
 }
 
@@ -214,8 +228,8 @@ impl Series {
         self.0.chunks(PER_MINUTE).map(|samples| {
             let sum = |pick: fn(&Sample) -> u32| samples.iter().map(pick).map(u64::from).sum();
             Minute {
-                requests: sum(|sample| sample.classes.map(Count::get).iter().sum()),
-                server_errors: sum(|sample| sample.classes[3].get()),
+                requests: sum(Sample::requests),
+                server_errors: sum(Sample::server_errors),
                 abandoned: sum(|sample| sample.abandoned.get()),
                 handshakes: sum(|sample| sample.handshakes.get()),
                 handshakes_failed: sum(|sample| sample.handshakes_failed.get()),
@@ -227,6 +241,24 @@ impl Series {
         self.minutes().next_back().unwrap_or_default()
     }
 
+    /// Whether the last sample has requests, of which none failed.
+    pub fn has_recovered(&self) -> bool {
+        let [.., last] = &self.0;
+        last.requests() > 0 && last.classes[3].get() == 0
+    }
+
+    /// Seconds from the first sample of the last minute in which `percent` of the requests failed
+    /// to the last sample.
+    pub fn age_of_failures(&self, percent: u64) -> i64 {
+        let fails = |sample: &Sample| {
+            let failed = u64::from(sample.classes[3].get());
+            failed > 0 && failed * 100 >= percent * u64::from(sample.requests())
+        };
+        let newest_first = (0..).zip(self.0.iter().rev().take(PER_MINUTE));
+        let oldest = newest_first.filter(|(_, sample)| fails(sample)).last();
+        oldest.map_or(0, |(steps, _)| steps * i64::from(STEP))
+    }
+
     /// The typical milliseconds until a response head in the last minute. `None` without one.
     pub fn latency(&self) -> Option<f64> {
         median_wait(&self.0[SAMPLES - PER_MINUTE..], 1)
@@ -234,18 +266,22 @@ impl Series {
 
     /// The earlier and the present latency, if the whole last minute was much slower than before.
     pub fn slowdown(&self) -> Option<(f64, f64)> {
-        // A longer wait is taken for a long poll, which can follow any fast traffic.
-        const SLOW_MILLISECONDS: Range<f64> = 1000.0..9500.0;
         const FACTOR: f64 = 5.0;
 
         let (earlier, last_minute) = self.0.split_at(SAMPLES - PER_MINUTE);
-        let is_slow = |sample: &Sample| SLOW_MILLISECONDS.contains(&sample.wait.milliseconds());
+        let is_slow = |sample: &Sample| sample.wait.milliseconds() >= SLOW_MILLISECONDS;
         if !last_minute.iter().all(is_slow) {
             return None;
         }
 
         let before = median_wait(earlier, 2 * PER_MINUTE)?;
         let now = self.latency()?;
+
+        // Long polls become the median whenever the other traffic ebbs.
+        let with_polls = self.0.iter().filter(|sample| sample.has_long_polls);
+        if now >= LONGEST_MILLISECONDS && with_polls.count() >= PER_MINUTE {
+            return None;
+        }
         (now >= FACTOR * before).then_some((before, now))
     }
 }

@@ -23,7 +23,7 @@ use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
 use super::problem::{Problem, State};
 use super::relays::{Relay, relays};
 use super::rotations::{Rotations, id};
-use super::series::STEP;
+use super::series::{STEP, Series};
 
 /// When each current cause was first seen with its current effect.
 pub type Onsets = BTreeMap<String, Timestamp>;
@@ -325,9 +325,8 @@ fn judge_host(
     if problems.iter().any(|problem| problem.state == State::Fails) {
         explained_until = now + SETTLING;
     } else if now >= explained_until {
-        problems.extend(traffic_problem(
-            checks, &host, &problems, history, rotations, now,
-        ));
+        let found = traffic_problem(checks, &host, &problems, history, rotations, now);
+        problems.extend(found.filter(|problem| !ended_unreported(problem, previous, history)));
     }
     checks.add_causes(Some(&host), &mut problems, |problem| pool.onset(problem));
 
@@ -350,6 +349,24 @@ fn judge_host(
         explained_until,
         steady_until,
     }
+}
+
+/// Whether the failures behind `problem` ended before they were reported. A host must not turn
+/// degraded after its repair.
+fn ended_unreported(problem: &Problem, previous: Option<&HostVerdict>, history: &History) -> bool {
+    let Some(previous) = previous else {
+        return false;
+    };
+    matches!(
+        problem.reason,
+        Reason::ServerErrors | Reason::RequestsAbandoned
+    ) && previous
+        .problems
+        .iter()
+        .all(|known| known.reason != problem.reason)
+        && history
+            .of(&previous.host.pattern)
+            .is_some_and(Series::has_recovered)
 }
 
 /// Reports the first of: server errors, abandoned requests, a slowdown, and failed handshakes that

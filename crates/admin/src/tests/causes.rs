@@ -115,7 +115,7 @@ fn abandoned_requests_are_errors_for_a_minute() {
         respond(&stats, good, StatusCode::OK, 20);
         for _ in 0..abandoned {
             stats.observe_abandoned();
-            observe(&stats, &Method::GET, 499);
+            observe(&stats, &Method::GET, 504);
         }
         state.monitor.sample(start);
         let host = get(&state, "host", start + 1);
@@ -131,25 +131,28 @@ fn abandoned_requests_are_errors_for_a_minute() {
 #[test]
 fn a_slowdown_is_a_problem_but_streams_and_long_polls_are_none() {
     for (before, after, is_slow) in [
-        (20, 3000, true),
-        (20, 20, false),
-        (20, 25_000, false),
-        (3000, 3000, false),
+        ([20, 20], [3000, 3000], true),
+        ([30, 30], [12_000, 12_000], true),
+        ([20, 20], [20, 20], false),
+        ([20, 20], [25_000, 20], false),
+        ([20, 25_000], [25_000, 25_000], false),
+        ([3000, 3000], [3000, 3000], false),
     ] {
         let (gateway, stats) = gateway();
         let (state, _view) = gateway.state();
         let start = now();
         for step in 0..12 {
-            respond(
-                &stats,
-                5,
-                StatusCode::OK,
-                if step < 8 { before } else { after },
-            );
+            let [most, some] = if step < 8 { before } else { after };
+            respond(&stats, 4, StatusCode::OK, most);
+            respond(&stats, 1, StatusCode::OK, some);
             state.monitor.sample(start + step * 15);
         }
         let expected = Vec::from_iter(is_slow.then_some("ResponsesSlow"));
-        assert_eq!(reasons(&state, start + 170), expected, "{before} {after}");
+        assert_eq!(
+            reasons(&state, start + 170),
+            expected,
+            "{before:?} {after:?}"
+        );
     }
 }
 
@@ -165,4 +168,70 @@ fn long_polls_make_a_long_wait_usual_but_timeouts_and_outliers_do_not() {
         respond(&stats, slow, status, 25_000);
         assert_eq!(stats.is_usual_wait(Duration::from_secs(15)), is_usual);
     }
+}
+
+#[test]
+fn watches_with_the_same_error_are_listed_once() {
+    let (mut gateway, _) = gateway();
+    let watches = [
+        "pods: timed out",
+        "secrets: forbidden",
+        "services: timed out",
+    ];
+    let warnings = watches.map(|watch| {
+        let message = format!("Cannot watch {watch}.");
+        Diagnostic::general(Severity::Warning, "", Reason::NotWatched, message)
+    });
+    gateway.view.diagnostics = warnings.into_iter().collect();
+    let (state, _view) = gateway.state();
+
+    let listed = &get(&state, "problems", now())["diagnostics"];
+    assert_eq!(listed.as_array().unwrap().len(), 2);
+    assert!(
+        listed
+            .to_string()
+            .contains("timed out. The same applies to 1 more resource.")
+    );
+}
+
+#[test]
+fn errors_that_are_noticed_late_are_dated_back_unless_they_have_ended() {
+    for has_ended in [false, true] {
+        // For 90 s, the errors are attributed to the missing endpoints.
+        let (mut broken, _) = gateway();
+        broken.orphan("a.example", "/api", "shop/gone");
+        let (state, _view) = broken.state();
+        let start = now();
+        assert_eq!(reasons(&state, start), ["NoEndpoints"]);
+
+        let (repaired, stats) = gateway();
+        let configuration = Configuration::at_startup(repaired.snapshot.into());
+        state.monitor.configure(configuration, Affected::All);
+        for step in 1..=5 {
+            respond(&stats, 50, StatusCode::OK, 20);
+            if step == 4 || step == 5 && !has_ended {
+                respond(&stats, 50, StatusCode::BAD_GATEWAY, 20);
+            }
+            state.monitor.sample(start + 10 + step * 15);
+        }
+
+        let since = &get(&state, "problems", start + 95)["problems"][0]["since"];
+        let expected = (!has_ended).then_some(Time(start + 70));
+        assert_eq!(*since, serde_json::json!(expected));
+    }
+}
+
+#[test]
+fn the_errors_of_a_removed_backend_are_not_blamed_on_the_remaining_one() {
+    let (release, stats) = gateway();
+    let (state, _view) = release.state();
+    let start = now();
+    respond(&stats, 50, StatusCode::BAD_GATEWAY, 20);
+    state.monitor.sample(start);
+    assert_eq!(reasons(&state, start + 1), ["ServerErrors"]);
+
+    let (rolled_back, _) = gateway();
+    let configuration = Configuration::at_startup(rolled_back.snapshot.into());
+    state.monitor.configure(configuration, Affected::All);
+    assert_eq!(reasons(&state, start + 2), [""; 0]);
 }

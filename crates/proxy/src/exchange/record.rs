@@ -25,6 +25,9 @@ use super::log_fields::{LogFields, LoggedUpstreams};
 use super::nginx_record::NginxRecord;
 use super::trace::Trace;
 
+/// The status, like in nginx, if the client cancels the request before the response starts.
+const CLIENT_LEFT: u16 = 499;
+
 /// Whether the connection of a request is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientTransport {
@@ -39,6 +42,8 @@ pub struct Record {
     /// Set once the request is counted.
     duration: Option<Duration>,
     is_broken: bool,
+    /// The attempt was dropped while its response was overdue.
+    is_abandoned: Cell<bool>,
     method: Method,
     pub status: StatusCode,
     /// The 5xx status of a failed backend, if the client gets a page with a lower one. Metrics
@@ -82,9 +87,9 @@ impl Record {
             started: Instant::now(),
             duration: None,
             is_broken: false,
+            is_abandoned: Cell::new(false),
             method: request.method().clone(),
-            // 499, like in nginx, if the client cancels the request before the response starts.
-            status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
+            status: StatusCode::from_u16(CLIENT_LEFT).unwrap_or(StatusCode::BAD_REQUEST),
             hidden_failure: None,
             route: None,
             upstream: None,
@@ -361,6 +366,13 @@ impl Record {
             .route
             .as_ref()
             .map_or(&self.journal.stats.unrouted, |route| route.request_stats());
+        // Delivery controllers take 499 for a success. A policy change also drops an attempt, but
+        // its client gets a response.
+        if self.is_abandoned.get() && self.status == CLIENT_LEFT {
+            stats.observe_abandoned();
+            self.hidden_failure = Some(StatusCode::GATEWAY_TIMEOUT);
+        }
+
         let status = self.hidden_failure.unwrap_or(self.status);
         let observation = Observation {
             method: &self.method,
@@ -405,6 +417,12 @@ impl Record {
 pub struct Attempts<'a> {
     record: &'a mut Record,
     guard: &'a ExchangeGuard,
+}
+
+impl Attempts<'_> {
+    pub fn abandonment_flag(&self) -> &Cell<bool> {
+        &self.record.is_abandoned
+    }
 }
 
 impl Drop for Attempts<'_> {

@@ -13,6 +13,7 @@ use super::prepare::BackendRequest;
 use super::{accel, buffering, respond, scripted};
 use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
+use crate::upstream::SelectedBackend;
 use crate::upstream::body::ResponseBody;
 
 /// Returns the response of the backend, or the gateway's error response if there is none.
@@ -43,12 +44,15 @@ pub async fn forward(
     }
 
     let forwarded = {
-        let _attempts = context.record.attempts(&guard);
+        let attempts = context.record.attempts(&guard);
         // Without `pin!`, the large future is built on the stack and copied.
         pin!(send::send(
             connection,
             &guard,
-            backend,
+            SelectedBackend {
+                is_abandoned: Some(attempts.abandonment_flag()),
+                ..backend
+            },
             about_client,
             head,
             &retries,

@@ -279,6 +279,7 @@ pub async fn send_to(
         policy,
         preference: None,
         stats: None,
+        is_abandoned: None,
     };
 
     let about_client = outgoing.fields.about_client.clone();

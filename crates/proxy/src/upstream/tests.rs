@@ -169,6 +169,7 @@ impl Upstream {
             policy,
             preference: None,
             stats: None,
+            is_abandoned: None,
         };
         self.forward(
             backend,

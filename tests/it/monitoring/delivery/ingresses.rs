@@ -39,7 +39,7 @@ fn flagger(weight: u32, selectors: &[(&str, &str)]) -> String {
     ingress("shop", "api").yaml() + &copy.yaml()
 }
 
-/// A term of Flagger's built-in queries, which select all canaries of the main Ingress.
+/// A term of the built-in queries of Flagger 1.38, which select all canaries of the main Ingress.
 fn flagger_rate(metric: &str, filter: &str) -> String {
     let labels = r#"namespace="default",ingress="shop",canary!="""#;
     format!("sum(rate(nginx_ingress_controller_{metric}{{{labels},{filter}}}[1m]))")
@@ -90,6 +90,7 @@ fn flagger_promotes_and_rolls_back_behind_an_error_page() {
     shop.apply(&flagger(50, &[]), "old", "new");
     assert_eq!(analysis.percent(&success, ""), "100%");
     assert!(analysis.measure(&duration, "") > 0.0);
+    assert!(analysis.measure(&documented_query("{{ ingress }}"), "") > 0.0);
     shop.apply(&flagger(0, &[]), "new", "none");
     shop.assert_rests_at("new");
 
@@ -129,4 +130,17 @@ fn a_service_without_pods_is_a_problem_if_it_should_get_requests() {
                 .contains("scaled to zero")
         );
     }
+}
+
+#[test]
+fn a_resting_canary_does_not_change_its_main_route() {
+    let shop = Shop::start(Setup::new());
+    let main = paths("shop", "web", "api").yaml();
+    let copy = canary(paths("shop-canary", "web", "api-canary"), 0).yaml();
+    shop.apply(&main, "old", "none");
+    shop.apply(&(main + &copy), "old", "none");
+
+    let changes = shop.gateway.admin("/api/v1/changes");
+    assert!(changes.contains("to default/api-canary"), "{changes}");
+    assert!(!changes.contains("Route changed"), "{changes}");
 }

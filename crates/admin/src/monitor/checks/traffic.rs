@@ -6,6 +6,7 @@ use crate::monitor::history::History;
 use crate::monitor::hosts::{ServedHost, ServedRoute};
 use crate::monitor::problem::{Problem, State};
 use crate::monitor::reasons::describe;
+use crate::monitor::series::LONGEST_MILLISECONDS;
 use portcullis_base::diagnostics::Reason;
 use portcullis_telemetry::reasons::{Cause, Reason as Refusal};
 use portcullis_telemetry::route_stats::Counters;
@@ -34,17 +35,26 @@ fn route_with_most(host: &ServedHost, count: fn(&Counters) -> u64) -> Option<&Se
         .max_by_key(|route| route.counters().map(count).sum::<u64>())
 }
 
+/// Whether most of the `recent` failures are of a backend that the host no longer has, as after a
+/// rollback. The counters of a backend are removed with it.
+fn is_of_removed_backend(host: &ServedHost, count: fn(&Counters) -> u64, recent: u64) -> bool {
+    host.counters().into_iter().map(count).sum::<u64>() < recent / 2
+}
+
 impl Checks<'_> {
     /// Reports a host if too many of its requests in the last minute got a 5xx response.
     pub fn check_server_errors(&self, host: &ServedHost, history: &History) -> Option<Problem> {
-        let minute = history.of(&host.pattern)?.last_minute();
+        let series = history.of(&host.pattern)?;
+        let minute = series.last_minute();
         let errors = percent(minute.server_errors, minute.requests);
-        if errors < DEGRADED {
+        if errors < DEGRADED
+            || is_of_removed_backend(host, Counters::server_errors, minute.server_errors)
+        {
             return None;
         }
 
         // The problem names the route with the most 5xx responses, and the latest cause of one.
-        let route = route_with_most(host, |counters| counters.by_class()[4])?;
+        let route = route_with_most(host, Counters::server_errors)?;
         let known = history.errors.of(&host.pattern).iter();
         let known = known.filter(|entry| {
             entry
@@ -72,7 +82,7 @@ impl Checks<'_> {
             repair: self
                 .repairs
                 .responses(&host.pattern, route.backend().map(|key| &key.service)),
-            since: self.now,
+            since: history.end.min(self.now) - series.age_of_failures(DEGRADED),
         };
         if cause.map(Cause::name) == Some(Refusal::MemoryLimit.name()) {
             // The backend has not seen these requests.
@@ -90,10 +100,11 @@ impl Checks<'_> {
 
     /// Reports a host if too many of its clients in the last minute gave up on the backend.
     pub fn check_abandoned(&self, host: &ServedHost, history: &History) -> Option<Problem> {
-        let minute = history.of(&host.pattern)?.last_minute();
+        let series = history.of(&host.pattern)?;
+        let minute = series.last_minute();
         // A sample can fall between the two counts of a request.
         let share = percent(minute.abandoned, minute.requests.max(minute.abandoned));
-        if share < ABANDONED {
+        if share < ABANDONED || is_of_removed_backend(host, Counters::abandoned, minute.abandoned) {
             return None;
         }
 
@@ -113,7 +124,7 @@ impl Checks<'_> {
                  Service {service} responded."
             ),
             repair: self.repairs.responses(&host.pattern, Some(service)),
-            since: self.now,
+            since: history.end.min(self.now) - series.age_of_failures(ABANDONED),
         })
     }
 
@@ -127,13 +138,17 @@ impl Checks<'_> {
 
         let route = route_with_most(host, |counters| counters.response_duration.sum())?;
         let service = route.backend().map(|key| &key.service);
-        let seconds = now / 1000.0;
+        let seconds = if now >= LONGEST_MILLISECONDS {
+            "10 s or more".to_owned()
+        } else {
+            format!("about {:.0} s", now / 1000.0)
+        };
         Some(Problem {
             state: State::Degraded,
             reason: Reason::ResponsesSlow,
             symptom: "Slow responses",
             object: Some(route.owner()),
-            message: format!("Responses take about {seconds:.0} s instead of {before:.0} ms."),
+            message: format!("Responses take {seconds} instead of {before:.0} ms."),
             repair: self.repairs.responses(&host.pattern, service),
             since: self.now,
         })

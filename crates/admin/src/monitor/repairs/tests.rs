@@ -91,7 +91,7 @@ fn no_repair_names_a_step_of_another_mode() {
                 "portcullis proxy",
                 "--local-ca",
                 "EDITOR",
-                "grep",
+                "grep -R",
             ],
         ),
     ] {
@@ -161,4 +161,13 @@ fn a_name_is_one_word_for_the_shell() {
     assert_eq!(quote("shop-tls"), "shop-tls");
     assert_eq!(quote("a b; $(c)\n'd"), r"'a b; $(c)?'\''d'");
     assert_eq!(quote(""), "''");
+}
+
+#[test]
+fn a_pod_is_searched_by_all_of_its_addresses() {
+    let text = texts(cluster(), "a.example", all);
+    assert!(
+        text.contains(".status.podIPs[*].ip' | grep -wF 192.0.2.1"),
+        "{text}"
+    );
 }

@@ -77,6 +77,7 @@ impl Destination {
             policy: &self.route.policy,
             preference: self.preference(),
             stats: Some(self.route.request_stats()),
+            is_abandoned: None,
         }
     }
 

@@ -149,6 +149,7 @@ impl ErrorPage {
             policy: &policy,
             preference: None,
             stats: None,
+            is_abandoned: None,
         };
         let guard = connection.register_exchange();
         let page = send(

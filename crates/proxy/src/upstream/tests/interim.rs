@@ -259,6 +259,7 @@ async fn forwards_interim_responses() {
             policy: &policy,
             preference: None,
             stats: None,
+            is_abandoned: None,
         };
         let retries = Retries {
             tries: 1,

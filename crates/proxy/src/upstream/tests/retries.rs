@@ -87,6 +87,7 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
             policy: &policy,
             preference: Some(&session),
             stats: None,
+            is_abandoned: None,
         };
         let (admit, client_fields) = (
             |_: &Endpoint| Ok(Transport::default()),

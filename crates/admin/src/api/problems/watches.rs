@@ -1,0 +1,46 @@
+//! One fault of the API server fails all watches, but is one problem.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+
+use crate::monitor::problem::plural;
+
+/// Of the watches that fail with the same error, keeps the first, which counts the others.
+pub fn merge(diagnostics: Vec<&Diagnostic>) -> Vec<Cow<'_, Diagnostic>> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for fault in diagnostics.iter().copied().filter_map(fault_of_watch) {
+        *counts.entry(fault).or_default() += 1;
+    }
+
+    let mut merged = Vec::new();
+    for diagnostic in diagnostics {
+        match fault_of_watch(diagnostic).map_or(Some(1), |fault| counts.remove(&fault)) {
+            None => {}
+            Some(1) => merged.push(Cow::Borrowed(diagnostic)),
+            Some(count) => {
+                let others = plural(count - 1, "more resource");
+                let message = format!("{} The same applies to {others}.", diagnostic.message);
+                merged.push(Cow::Owned(Diagnostic::general(
+                    diagnostic.severity,
+                    "",
+                    diagnostic.reason,
+                    message,
+                )));
+            }
+        }
+    }
+    merged
+}
+
+/// The diagnostic without the name of its watch. `None` if it is about something else.
+fn fault_of_watch(diagnostic: &Diagnostic) -> Option<(Severity, Reason, &str)> {
+    let is_of_watch = matches!(diagnostic.reason, Reason::NotWatched | Reason::StaleObjects);
+    if !is_of_watch || diagnostic.file.is_some() {
+        return None;
+    }
+
+    let (_, error) = diagnostic.message.split_once(": ")?;
+    Some((diagnostic.severity, diagnostic.reason, error))
+}
