@@ -33,6 +33,7 @@ mod cross_namespace;
 mod demo;
 mod diff;
 mod directory;
+mod dns_answers;
 mod draining;
 mod dual_stack;
 mod endpoints;

@@ -3,34 +3,46 @@
 //!
 //! The files of the system are read for each lookup, as the C library does.
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+mod families;
+
+use std::cell::Cell;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use std::{fs, io};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
+use hickory_resolver::config::{NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::op::Query;
-use hickory_resolver::proto::rr::{Name, Record, RecordType};
+use hickory_resolver::proto::rr::{Name, RecordType};
 use hickory_resolver::{Hosts, Resolver, TokioResolver, system_conf};
 use portcullis_base::names::domains::is_within;
 use portcullis_base::outgoing::lookup;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use self::families::{Family, Reply};
+
 /// The TTL of addresses from the C library, which returns none.
 const SYSTEM_TTL: Duration = Duration::from_secs(5);
 /// After this time without an answer, the next server is asked too.
 const NEXT_SERVER: Duration = Duration::from_secs(1);
-/// The wait for the other family, because some servers drop queries for IPv6 addresses.
-const OTHER_FAMILY: Duration = Duration::from_millis(500);
+
+/// What earlier lookups of a name have found.
+pub struct Known {
+    pub addresses: Vec<SocketAddr>,
+    /// None of them accepts connections.
+    pub are_unreachable: bool,
+}
 
 /// The result of a successful lookup.
 pub struct Found {
     /// At least one. The first is in the preferred family.
     pub addresses: Vec<SocketAddr>,
     pub ttl: Duration,
+    /// Why the preferred family has only its last addresses.
+    pub outage: Option<LookupError>,
 }
 
 /// Why a lookup returned no address.
@@ -50,12 +62,12 @@ impl LookupError {
 }
 
 /// The contents of `resolv.conf`.
-pub struct Servers(pub ResolverConfig, pub ResolverOpts);
+struct Servers(ResolverConfig, ResolverOpts);
 
-pub async fn look_up(host: &str, port: u16) -> Result<Found, LookupError> {
+pub async fn look_up(host: &str, port: u16, known: &Known) -> Result<Found, LookupError> {
     let text = host.to_owned();
     if let Ok(Some((name, servers))) = spawn_blocking(move || servers_for(&text)).await
-        && let Some(found) = servers.search(&name, port).await?
+        && let Some(found) = servers.search(&name, port, known).await?
     {
         return Ok(found);
     }
@@ -70,6 +82,7 @@ pub async fn look_up(host: &str, port: u16) -> Result<Found, LookupError> {
     Ok(Found {
         addresses,
         ttl: SYSTEM_TTL,
+        outage: None,
     })
 }
 
@@ -90,51 +103,57 @@ fn servers_for(host: &str) -> Option<(Name, Servers)> {
         return None;
     }
 
-    let (config, options) = system_conf::read_system_conf().ok()?;
-    Some((name, Servers(config, options)))
-}
-
-impl Found {
-    /// `None` if the records have no address.
-    fn in_records(records: &[Record], port: u16) -> Option<Self> {
-        let mut addresses: Vec<_> = records
-            .iter()
-            .filter_map(|record| record.data.ip_addr())
-            .map(|address| SocketAddr::new(address, port))
-            .collect();
-        if addresses.is_empty() {
-            return None;
-        }
-        addresses.sort_by_cached_key(|address| (!has_route(*address), address.is_ipv6()));
-
-        // A CNAME can expire before the addresses.
-        let ttl = records.iter().map(|record| record.ttl).min()?;
-        Some(Self {
-            addresses,
-            ttl: Duration::from_secs(ttl.into()),
-        })
-    }
+    let text = fs::read("/etc/resolv.conf").ok()?;
+    Some((name, Servers::parse(&String::from_utf8_lossy(&text))?))
 }
 
 impl Servers {
+    fn parse(text: &str) -> Option<Self> {
+        let (mut config, options) = system_conf::parse_resolv_conf(text).ok()?;
+
+        // hickory ignores this option, which networks need that lose or filter UDP.
+        let mut option_lines = text.lines().filter_map(|line| line.strip_prefix("options"));
+        if option_lines.any(|line| line.split_whitespace().any(|option| option == "use-vc")) {
+            let servers = config
+                .name_servers()
+                .iter()
+                .map(|server| NameServerConfig::tcp(server.ip));
+            config = ResolverConfig::from_parts(
+                config.domain().cloned(),
+                config.search().to_vec(),
+                servers.collect(),
+            );
+        }
+        Some(Self(config, options))
+    }
+
     /// Tries the search list. `None` if no candidate exists. The search of hickory would take a
     /// failure for absence, and never leave a server that is down.
-    pub async fn search(self, name: &Name, port: u16) -> Result<Option<Found>, LookupError> {
+    async fn search(
+        self,
+        name: &Name,
+        port: u16,
+        known: &Known,
+    ) -> Result<Option<Found>, LookupError> {
         let candidates = self.candidates(name);
         let mut servers = self.into_resolvers()?;
 
         let mut failure = None;
         for name in candidates {
-            match ask_in_turn(&servers, &name).await {
-                Ok((at, records)) => {
-                    // The server that has answered is asked first for the next candidate.
-                    servers.rotate_left(at);
-                    if let Some(found) = Found::in_records(&records, port) {
-                        return Ok(Some(found));
-                    }
-                }
+            let answered = Cell::new(0);
+            let ask = async |family: Family| {
+                let (position, reply) = ask_in_turn(&servers, &name, family, port).await?;
+                answered.set(position);
+                Ok(reply)
+            };
+            match families::ask_both(ask, known).await {
+                Ok(Some(found)) => return Ok(Some(found)),
+                Ok(None) => {}
                 Err(error) => failure = Some(error),
             }
+
+            // The server that has answered is asked first for the next candidate.
+            servers.rotate_left(answered.get());
         }
 
         match failure {
@@ -186,11 +205,13 @@ impl Servers {
 async fn ask_in_turn(
     servers: &[TokioResolver],
     name: &Name,
-) -> Result<(usize, Vec<Record>), LookupError> {
+    family: Family,
+    port: u16,
+) -> Result<(usize, Reply), LookupError> {
     let mut attempts = servers
         .iter()
         .enumerate()
-        .map(async |(at, server)| Ok((at, ask(server, name).await?)));
+        .map(async |(at, server)| Ok((at, ask(server, name, family, port).await?)));
     let mut pending = FuturesUnordered::new();
     let mut failure = LookupError::Failed("there is none".into());
     loop {
@@ -205,42 +226,40 @@ async fn ask_in_turn(
     }
 }
 
-/// Queries both address families. The result is empty if the name has no address.
-async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupError> {
-    let queries = [RecordType::A, RecordType::AAAA].map(|kind| server.lookup(name.clone(), kind));
-    let mut queries = FuturesUnordered::from_iter(queries);
-
-    let mut records = Vec::new();
-    let mut failure = None;
-    let mut time_limit = Duration::MAX;
-    while let Ok(Some(outcome)) = timeout(time_limit, queries.next()).await {
-        match outcome {
-            Ok(lookup) => {
-                records.extend_from_slice(lookup.answers());
-                time_limit = OTHER_FAMILY;
-            }
-            Err(error) if error.is_nx_domain() => time_limit = OTHER_FAMILY,
-            Err(error) if error.is_no_records_found() => {}
-            Err(error) => failure = Some(LookupError::Failed(error.to_string())),
-        }
-    }
-
-    match failure {
-        Some(error) if records.is_empty() => Err(error),
-        _ => Ok(records),
-    }
-}
-
-/// Connecting a UDP socket sends nothing.
-fn has_route(address: SocketAddr) -> bool {
-    let any: IpAddr = if address.is_ipv4() {
-        Ipv4Addr::UNSPECIFIED.into()
-    } else {
-        Ipv6Addr::UNSPECIFIED.into()
+async fn ask(
+    server: &TokioResolver,
+    name: &Name,
+    family: Family,
+    port: u16,
+) -> Result<Reply, LookupError> {
+    let kind = match family {
+        Family::Ipv4 => RecordType::A,
+        Family::Ipv6 => RecordType::AAAA,
     };
-    UdpSocket::bind((any, 0))
-        .and_then(|socket| socket.connect(address))
-        .is_ok()
+    let lookup = match server.lookup(name.clone(), kind).await {
+        Ok(lookup) => lookup,
+        Err(error) if error.is_nx_domain() => return Ok(Reply::NoSuchName),
+        Err(error) if error.is_no_records_found() => return Ok(Reply::Empty),
+        Err(error) => return Err(LookupError::Failed(error.to_string())),
+    };
+
+    let records = lookup.answers();
+    let addresses: Vec<_> = records
+        .iter()
+        .filter_map(|record| record.data.ip_addr())
+        .map(|address| SocketAddr::new(address, port))
+        .collect();
+    if addresses.is_empty() {
+        return Ok(Reply::Empty);
+    }
+
+    // A CNAME can expire before the addresses.
+    let ttl = records
+        .iter()
+        .map(|record| record.ttl)
+        .min()
+        .unwrap_or_default();
+    Ok(Reply::Addresses(addresses, Duration::from_secs(ttl.into())))
 }
 
 #[cfg(test)]

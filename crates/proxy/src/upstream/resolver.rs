@@ -34,7 +34,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::timeout;
 
-use super::dns::{self, Found, LookupError};
+use super::dns::{self, Found, Known, LookupError};
 use super::error::{FailureReason, UpstreamError};
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::budgets::shares::Shares;
@@ -70,7 +70,8 @@ pub struct ApiServerAddresses {
 /// Whether policies can apply to an address. Names must not lead to such addresses, because the
 /// request was authorized for the name only.
 pub type IsProtected = dyn Fn(IpAddr) -> bool;
-type Source = dyn Fn(EndpointHost, u16) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
+type Source =
+    dyn Fn(EndpointHost, u16, Known) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
 
 /// What happens to the addresses of a backend that keep failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +95,9 @@ pub struct NameResolver {
 impl Default for NameResolver {
     fn default() -> Self {
         Self {
-            source: Rc::new(|host, port| Box::pin(async move { dns::look_up(&host, port).await })),
+            source: Rc::new(|host, port, known| {
+                Box::pin(async move { dns::look_up(&host, port, &known).await })
+            }),
             named: RefCell::default(),
             shares: Shares::default(),
             last: Arc::default(),
@@ -200,13 +203,17 @@ impl NameResolver {
         } else {
             None
         };
-        let found = (self.source)(host.clone(), port);
+        let found = (self.source)(host.clone(), port, self.known(cluster, host, port));
         let is_protected = self.is_protected.clone();
 
         let lookup = async move {
             let _share = share;
             let found = timeout(LOOKUP_TIMEOUT, found).await;
-            let Found { addresses, ttl } = found.unwrap_or_else(|_| Err(LookupError::silent()))?;
+            let Found {
+                addresses,
+                ttl,
+                outage,
+            } = found.unwrap_or_else(|_| Err(LookupError::silent()))?;
             let mut addresses = match api_server {
                 None => Ok(addresses),
                 Some(api_server) => {
@@ -223,33 +230,61 @@ impl NameResolver {
             {
                 addresses.retain(|address| !is_protected(address.ip()));
             }
-            Ok((addresses, ttl))
+            Ok(Renewed {
+                addresses,
+                ttl,
+                outage,
+            })
         };
         spawn_local(publish(cluster.detached(), lookup, self.last.clone(), lock));
+    }
+
+    fn known(&self, cluster: &Cluster, host: &EndpointHost, port: u16) -> Known {
+        match cluster.live() {
+            LiveCluster::Newer(live) => Known {
+                addresses: live
+                    .endpoints
+                    .iter()
+                    .flat_map(|endpoint| endpoint.addresses())
+                    .collect(),
+                are_unreachable: is_unreachable(&live),
+            },
+            LiveCluster::Configured(_) => Known {
+                addresses: self.last.get(host, port).unwrap_or_default(),
+                are_unreachable: false,
+            },
+        }
     }
 }
 
 /// If no address accepts connections, the name has probably moved before the end of its TTL.
 fn is_due(answer: &Answer, now: Moment) -> bool {
-    let is_unreachable = |cluster: &Arc<Cluster>| {
-        cluster
-            .failing()
-            .filter(|(_, failure)| failure.kind != FailureKind::Ejected)
-            .count()
-            == cluster.endpoints.len()
-    };
     now >= answer.expires
         || now >= answer.received.after(MIN_TTL)
-            && answer.addresses.as_ref().is_ok_and(is_unreachable)
+            && answer.addresses.as_deref().is_ok_and(is_unreachable)
+}
+
+fn is_unreachable(cluster: &Cluster) -> bool {
+    let unreachable = cluster
+        .failing()
+        .filter(|(_, failure)| failure.kind != FailureKind::Ejected);
+    unreachable.count() == cluster.endpoints.len()
 }
 
 /// The permitted addresses of a name, or why the address rule has left none.
 type Judged = Result<Vec<SocketAddr>, Reserved>;
 
+/// A [`Found`] after the address rule.
+struct Renewed {
+    addresses: Judged,
+    ttl: Duration,
+    outage: Option<LookupError>,
+}
+
 /// Stores the result of `lookup` as the answer for `cluster`. Known addresses outlive a failure.
 async fn publish(
     cluster: Cluster,
-    lookup: impl Future<Output = Result<(Judged, Duration), LookupError>>,
+    lookup: impl Future<Output = Result<Renewed, LookupError>>,
     last: Arc<LastAddresses>,
     lock: OwnedMutexGuard<()>,
 ) {
@@ -331,15 +366,20 @@ impl NameRecord<'_> {
         true
     }
 
-    fn store_outcome(&self, outcome: Result<(Judged, Duration), LookupError>) {
+    fn store_outcome(&self, outcome: Result<Renewed, LookupError>) {
         match (outcome, self.known()) {
-            (Ok((judged, ttl)), _) => {
+            (Ok(renewed), _) => {
+                let judged = renewed.addresses;
                 self.last
                     .set(self.host, self.port, judged.as_deref().unwrap_or_default());
+                if let Some(error) = &renewed.outage {
+                    self.report_outage(error);
+                }
+
                 let addresses = judged
                     .map(|addresses| self.cluster_with(&addresses))
                     .map_err(Unresolved::Refused);
-                self.store(addresses, ttl.clamp(MIN_TTL, MAX_TTL));
+                self.store(addresses, renewed.ttl.clamp(MIN_TTL, MAX_TTL));
             }
             // A failure of the server says nothing about the name.
             (Err(error @ LookupError::Failed(_)), Some(known)) => {

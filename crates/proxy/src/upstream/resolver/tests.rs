@@ -34,6 +34,7 @@ impl Server {
             Some(addresses) => Ok(Found {
                 addresses,
                 ttl: 10 * SECOND,
+                outage: None,
             }),
         }
     }
@@ -47,7 +48,7 @@ fn setup(addresses: &str) -> (Rc<Server>, NameResolver, Cluster) {
     server.set(addresses);
     let source = server.clone();
     let resolver = NameResolver {
-        source: Rc::new(move |_, _| Box::pin(source.clone().answer())),
+        source: Rc::new(move |_, _, _| Box::pin(source.clone().answer())),
         ..NameResolver::default()
     };
     let cluster = named(&resolver, "shop", "db.example");
