@@ -1,6 +1,8 @@
 //! HTTP/2 backends that respond early, stop reading or read slowly. One request must not affect
 //! others.
 
+mod tolerance;
+
 use std::future::poll_fn;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicUsize, Ordering};

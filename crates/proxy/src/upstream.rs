@@ -531,7 +531,7 @@ impl Upstream {
             None => UploadSize::Unknown,
         };
 
-        let size = http2::HeadSize::of(head.parts);
+        let size = http2::HeadSize::of(head);
         let position = max_earlier_streams(too_late);
         let may_use = |open: &SharedConnection| {
             size.is_safe(open.max_header_list()) && open.streams() <= position

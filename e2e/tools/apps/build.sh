@@ -24,7 +24,8 @@ from_debian() {
   apt=(apt-get -qq -o "Dir::State=$state" -o "Dir::State::status=$state/status" -o "Dir::Cache=$state"
     -o "APT::Sandbox::User=$(id -un)")
   "${apt[@]}" update --error-on=any
-  "${apt[@]}" install --download-only --no-install-recommends docker-registry litmus mosquitto{,-clients} skopeo
+  "${apt[@]}" install --download-only --no-install-recommends docker-registry litmus mosquitto{,-clients} skopeo \
+    libtomcat10{,-embed}-java
   root=$1/debian
   for package in "$state"/archives/*.deb; do dpkg-deb --extract "$package" "$root"; done
 

@@ -5,7 +5,7 @@ use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
     APPS, BUSYBOX, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DEBIAN, DNSMASQ, DOCKER_COMPOSE, DPKG,
-    GIT, GO, HELM, IP, IPTABLES, JQ, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL, PODMAN, PYTHON,
+    GIT, GO, HELM, IP, IPTABLES, JAVA, JQ, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL, PODMAN, PYTHON,
     QEMU_ARM64, READELF, ROOT, RUNC, SETCAP,
 };
 
@@ -63,7 +63,7 @@ pub fn debug_build() -> Plan {
 }
 
 pub fn apps() -> Plan {
-    Plan::requiring(&[ROOT, IP, OPENSSL])
+    Plan::requiring(&[ROOT, IP, OPENSSL, JAVA])
         .tools(&[APPS, NGINX])
         .line("e2e/apps/run.sh")
 }

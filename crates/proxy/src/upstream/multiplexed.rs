@@ -9,6 +9,7 @@ mod driver;
 pub mod error;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+mod joiner;
 pub mod lease;
 mod receive;
 pub mod response;
@@ -16,6 +17,7 @@ mod state;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod tolerance;
 pub mod windows;
 
 use std::cell::{Cell, RefCell};
@@ -35,6 +37,9 @@ use self::lease::Lease;
 use self::windows::UploadSize;
 use super::error::{UpstreamError, connect_timeout};
 
+/// Connections to one destination that stay open although they only carry abandoned streams.
+const MAX_ABANDONED_CONNECTIONS: usize = 16;
+
 /// The connections of a worker, by destination `K`.
 pub struct MultiplexedPool<K> {
     hosts: RefCell<AHashMap<K, Rc<Host>>>,
@@ -50,6 +55,21 @@ struct Host {
     dialing: tokio::sync::Mutex<()>,
     /// Number of connections so far.
     established: Cell<u64>,
+}
+
+impl Host {
+    /// Abandoned streams keep their slots, so without this limit a client that abandons requests
+    /// quickly would cause ever more connections.
+    fn close_excess_abandoned(&self) {
+        let mut abandoned = 0;
+        self.connections.borrow_mut().retain(|connection| {
+            if !connection.is_abandoned() {
+                return true;
+            }
+            abandoned += 1;
+            abandoned < MAX_ABANDONED_CONNECTIONS
+        });
+    }
 }
 
 impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
@@ -100,6 +120,7 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
             if let Some(lease) = find() {
                 return Ok(lease);
             }
+            host.close_excess_abandoned();
             let connection = connect().await?;
             if may_use(&connection) {
                 host.connections.borrow_mut().push(connection.clone());

@@ -84,12 +84,17 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
                         break;
                     }
                 }
-                Some(Err(frame)) => {
+                Some(Err(frame))
+                    if frame
+                        .trailers_ref()
+                        .is_some_and(|fields| !fields.is_empty()) =>
+                {
                     self.response
                         .send_trailers(&frame.into_trailers().unwrap_or_default())?;
                     break;
                 }
-                None => {
+                // Empty trailers are omitted, because aioquic closes its connection for them.
+                Some(Err(_)) | None => {
                     poll_fn(|cx| self.poll_send(cx, StreamEnd::Last)).await?;
                     break;
                 }

@@ -1,43 +1,72 @@
 //! Finds the requests for which a backend may close its connection, instead of rejecting only the
 //! stream.
 
-use portcullis_base::message::RequestParts;
+use http::HeaderMap;
 
-/// Servers have limits for a single value that they do not announce.
-const LONG_VALUE: usize = 16 << 10;
+use crate::upstream::head::OutgoingHead;
+
+/// Servers have limits for a single name or value that they do not announce.
+const LONG_FIELD: usize = 16 << 10;
+/// Assumed for a server that announces no limit at all. nginx is one, and these are its defaults.
+const UNANNOUNCED: HeadSize = HeadSize {
+    total: 32 << 10,
+    longest_field: 8 << 10,
+};
 /// RFC 9113, section 6.5.2.
 const FIELD_OVERHEAD: usize = 32;
-/// Estimate for the pseudo-header fields and those about the client.
+/// Estimate for the pseudo-header fields, and the overhead of those about the client.
 const ADDED_FIELDS: usize = 1024;
 
-/// The size of a request head before compression, in bytes.
+/// The size of a request head or of trailers before compression, in bytes.
 #[derive(Clone, Copy)]
 pub struct HeadSize {
     total: usize,
-    longest_value: usize,
+    longest_field: usize,
 }
 
 impl HeadSize {
-    pub fn of(request: &RequestParts) -> Self {
+    pub fn of(head: OutgoingHead<'_>) -> Self {
+        let request = head.parts;
         let target = request
             .uri
             .path_and_query()
             .map_or(0, |target| target.as_str().len());
+        let line = request.method.as_str().len() + target;
+        // Behind a trusted proxy, the client decides how long X-Forwarded-For is.
+        let about_client = head.client_fields.lines().len();
+
         let start = Self {
-            total: ADDED_FIELDS + target,
-            longest_value: target,
+            total: ADDED_FIELDS + line + about_client,
+            longest_field: line.max(about_client),
         };
-        request
-            .headers
-            .iter()
-            .fold(start, |size, (name, value)| Self {
-                total: size.total + name.as_str().len() + value.len() + FIELD_OVERHEAD,
-                longest_value: size.longest_value.max(value.len()),
-            })
+        request.headers.iter().fold(start, |size, (name, value)| {
+            size.with_field(name.as_str().len(), value.len())
+        })
     }
 
-    /// Whether the request can share a connection whose peer has this limit for all fields.
-    pub fn is_safe(self, limit: usize) -> bool {
-        self.total <= limit && self.longest_value <= LONG_VALUE
+    pub fn of_trailers(trailers: &HeaderMap) -> Self {
+        let start = Self {
+            total: 0,
+            longest_field: 0,
+        };
+        trailers.iter().fold(start, |size, (name, value)| {
+            size.with_field(name.as_str().len(), value.len())
+        })
+    }
+
+    fn with_field(self, name: usize, value: usize) -> Self {
+        Self {
+            total: self.total + name + value + FIELD_OVERHEAD,
+            longest_field: self.longest_field.max(name).max(value),
+        }
+    }
+
+    /// Whether the request can share a connection whose peer announces this limit for all fields.
+    pub fn is_safe(self, announced: Option<usize>) -> bool {
+        let limit = announced.map_or(UNANNOUNCED, |total| Self {
+            total,
+            longest_field: LONG_FIELD,
+        });
+        self.total <= limit.total && self.longest_field <= limit.longest_field
     }
 }

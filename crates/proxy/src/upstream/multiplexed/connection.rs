@@ -83,8 +83,8 @@ impl SharedConnection {
     }
 
     /// SETTINGS_MAX_HEADER_LIST_SIZE of the peer.
-    pub fn max_header_list(&self) -> usize {
-        self.state().windows.max_header_list as usize
+    pub fn max_header_list(&self) -> Option<usize> {
+        self.state().windows.max_header_list
     }
 
     /// Whether new data could have to wait for that of open streams, or for a busy peer.
@@ -96,7 +96,13 @@ impl SharedConnection {
 
     /// Whether the connection accepts requests.
     pub fn is_open(&self) -> bool {
-        self.state().refusal.is_none()
+        let state = self.state();
+        state.refusal.is_none() && !state.tolerance.is_spent()
+    }
+
+    /// Whether it has streams, and no request waits for any of them.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.activity.open.get() == 0 && self.state().abandoned_streams() > 0
     }
 
     /// Whether a stream is available, would not have to wait, and the backend responds.
@@ -104,8 +110,8 @@ impl SharedConnection {
         if self.unresponsive.get() == Some(self.activity.last_received.get()) {
             return false;
         }
-        let allowed = self.state().max_streams;
-        self.activity.open.get() < allowed.min(MAX_STREAMS) && !self.is_congested(upload)
+        let allowed = self.state().slots(MAX_STREAMS);
+        self.activity.open.get() < allowed && !self.is_congested(upload)
     }
 
     /// Returns how long the connection was idle, or `None` if it has open streams.

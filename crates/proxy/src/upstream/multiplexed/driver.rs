@@ -12,17 +12,23 @@ use std::time::Duration;
 use bytes::BytesMut;
 use portcullis_http::http2::frame;
 use portcullis_http::http2::frame::ErrorCode;
+use portcullis_net::deadlines::Deadline;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::activity::{Activity, PingTimer};
 use super::error::Http2Error;
 use super::receive::Receiver;
+use super::state::ClientState;
 use crate::upstream::spare;
 
 /// Bytes that are read before the streams run.
 const READ: usize = 64 << 10;
 /// The time limit for writing the last frames of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a new connection waits for the PING that identifies its server.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often abandoned streams are checked.
+const ABANDONED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Owns the socket of a connection, and moves frames between it and the shared state.
 pub struct Driver<S> {
@@ -33,6 +39,8 @@ pub struct Driver<S> {
     input: BytesMut,
     /// `stream` may buffer data that was not sent yet.
     is_unflushed: bool,
+    /// Wakes the task while there are abandoned streams.
+    abandoned_timer: Option<Deadline>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
@@ -45,14 +53,39 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             receiver,
             input: BytesMut::new(),
             is_unflushed: false,
+            abandoned_timer: None,
         };
-        poll_fn(|cx| match driver.poll(cx) {
+        driver.run_until(|state| state.max_streams > 0).await?;
+        if driver.activity.state.borrow().tolerance.is_undecided() {
+            driver.identify_server().await?;
+        }
+        Ok(driver)
+    }
+
+    /// Sends a PING. Tomcat sends its own before the reply, and other servers only reply.
+    async fn identify_server(&mut self) -> Result<(), Http2Error> {
+        let activity = self.activity.clone();
+        activity
+            .state
+            .borrow_mut()
+            .output
+            .frame(frame::PING, 0, 0, &[0; 8]);
+        let identified = self.run_until(|state| !state.tolerance.is_undecided());
+        // A server that does not reply can still serve requests.
+        activity
+            .deadlines
+            .timeout(IDENTIFY_TIMEOUT, identified)
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    async fn run_until(&mut self, is_done: fn(&ClientState) -> bool) -> Result<(), Http2Error> {
+        poll_fn(|cx| match self.poll(cx) {
             Poll::Ready(error) => Poll::Ready(Err(error)),
-            Poll::Pending if driver.activity.state.borrow().max_streams > 0 => Poll::Ready(Ok(())),
+            Poll::Pending if is_done(&self.activity.state.borrow()) => Poll::Ready(Ok(())),
             Poll::Pending => Poll::Pending,
         })
-        .await?;
-        Ok(driver)
+        .await
     }
 
     /// Serves the connection until it ends, then fails its streams and closes it.
@@ -100,6 +133,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         if let Poll::Ready(error) = self.poll_receive(cx) {
             return Poll::Ready(error);
         }
+        self.remove_abandoned(cx);
 
         let before = self.activity.state.borrow().output.len();
         let flushed = self.poll_flush(cx);
@@ -116,7 +150,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             Poll::Pending => {}
         }
 
-        if state.streams.is_empty() {
+        // Closing the connection also cancels its abandoned streams.
+        if state.is_unused() {
             if state.is_released || state.refusal.is_some() {
                 return Poll::Ready(Http2Error::Closed);
             }
@@ -125,6 +160,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         state.next_round();
         state.task = Some(cx.waker().clone());
         Poll::Pending
+    }
+
+    fn remove_abandoned(&mut self, cx: &mut Context<'_>) {
+        let state = &mut *self.activity.state.borrow_mut();
+        if state.abandoned_streams() == 0 {
+            self.abandoned_timer = None;
+            return;
+        }
+
+        let deadlines = &self.activity.deadlines;
+        state.remove_abandoned(deadlines.now());
+        let timer = self
+            .abandoned_timer
+            .insert(deadlines.deadline(ABANDONED_INTERVAL));
+        // The new timer cannot have passed. Polling it registers the task.
+        _ = timer.poll_passed(cx);
     }
 
     /// Reads and processes frames, about [`READ`] bytes in one turn. An idle connection gives its
@@ -163,8 +214,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let output = &mut self.activity.state.borrow_mut().output;
+        let ClientState { output, joiner, .. } = &mut *self.activity.state.borrow_mut();
         if !output.is_empty() {
+            joiner.seal();
             self.is_unflushed = true;
             ready!(output.poll_write(cx, &mut self.stream))?;
         }

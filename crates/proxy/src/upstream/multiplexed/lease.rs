@@ -24,7 +24,7 @@ const UNOPENED: usize = usize::MAX;
 
 /// A slot on a shared connection, and the stream that is opened in it.
 ///
-/// Dropping it resets the stream (CANCEL), unless both sides have ended it.
+/// Dropping it resets the stream (CANCEL) within a few seconds, unless both sides end it.
 pub struct Lease {
     pub connection: Rc<SharedConnection>,
     size: UploadSize,
@@ -186,7 +186,8 @@ impl Awaited for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.cancel_upload();
-        self.state().remove(self.key);
+        self.state()
+            .abandon(self.key, self.connection.deadlines().now());
         self.connection.leave();
     }
 }

@@ -106,10 +106,14 @@ impl Receiver {
                 Err(Violation::protocol("invalid PING"))
             }
             frame::PING if head.has(frame::ACK) => {
+                state.tolerance.record_ping(payload);
                 self.has_pong = true;
                 Ok(())
             }
-            frame::PING => self.acknowledge(frame::PING, payload, state),
+            frame::PING => {
+                state.tolerance.record_ping(payload);
+                self.acknowledge(frame::PING, payload, state)
+            }
             frame::GOAWAY => go_away(head, payload, state),
             frame::WINDOW_UPDATE => window_update(head, payload, state),
             frame::PUSH_PROMISE => Err(Violation::protocol(
@@ -134,17 +138,26 @@ impl Receiver {
         };
 
         // Streams are unlimited unless the peer states a limit (RFC 9113, section 6.5.2).
-        if !std::mem::replace(&mut self.has_settings, true) {
+        let is_first = !std::mem::replace(&mut self.has_settings, true);
+        if is_first {
             state.max_streams = usize::MAX;
         }
+        let mut identifiers = Vec::new();
         for entry in entries {
-            match entry? {
+            let (identifier, value) = entry?;
+            identifiers.push(identifier);
+            match (identifier, value) {
                 (settings::HEADER_TABLE_SIZE, size) => state.encoder.set_limit(size),
                 (settings::MAX_CONCURRENT_STREAMS, streams) => state.max_streams = streams as usize,
                 (settings::INITIAL_WINDOW_SIZE, size) => state.windows.set_initial(size),
-                (settings::MAX_HEADER_LIST_SIZE, size) => state.windows.max_header_list = size,
+                (settings::MAX_HEADER_LIST_SIZE, size) => {
+                    state.windows.max_header_list = Some(size as usize)
+                }
                 _ => {}
             }
+        }
+        if is_first {
+            state.tolerance.record_settings(&identifiers);
         }
 
         // A new initial window also changes those of open streams (RFC 9113, section 6.9.2).
@@ -273,6 +286,7 @@ fn reset_stream(
 ) -> Result<(), Violation> {
     check_known(head, state)?;
     let code = frame::number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
+    state.tolerance.record_reset(ErrorCode(code));
     if let Some((_, stream)) = state.find(head.stream) {
         stream.fail(&Http2Error::Reset(ErrorCode(code)));
     }

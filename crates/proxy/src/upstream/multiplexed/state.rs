@@ -1,7 +1,9 @@
 //! State that a connection shares with its streams, which write their frames directly into its
 //! output.
 
+use std::mem::take;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
@@ -15,23 +17,31 @@ use portcullis_net::windows::RoundTrip;
 use slab::Slab;
 
 use super::error::Http2Error;
+use super::joiner::DataJoiner;
 use super::stream::Stream;
+use super::tolerance::Tolerance;
 use super::windows::SendWindows;
 
 /// Streams cannot send DATA while the output holds this many bytes.
 const FULL: usize = 64 << 10;
 const MAX_STREAM_ID: u32 = u32::MAX >> 1;
+/// How long END_STREAM can follow a response that the client already has completely.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The streams, windows and pending output of a connection on which the gateway is the client.
 pub struct ClientState {
     pub output: Output,
+    pub joiner: DataJoiner,
     pub encoder: Encoder,
     pub windows: SendWindows,
     /// Measured by the acknowledgement of SETTINGS.
     pub round_trip: RoundTrip,
     /// The limit of the peer. 0 until its SETTINGS have arrived.
     pub max_streams: usize,
+    pub tolerance: Tolerance,
     pub streams: Slab<Stream>,
+    /// Keys of the open streams that no request waits for, and since when. The oldest is first.
+    abandoned: Vec<(usize, Tick)>,
     /// Stream IDs with their keys in `streams`, in ascending order.
     order: Vec<(u32, usize)>,
     pub next_id: u32,
@@ -53,11 +63,14 @@ impl ClientState {
     pub fn new(window: u32) -> Self {
         Self {
             output: Output::default(),
+            joiner: DataJoiner::default(),
             encoder: Encoder::default(),
             windows: SendWindows::default(),
             round_trip: RoundTrip::start_measuring(),
             max_streams: 0,
+            tolerance: Tolerance::default(),
             streams: Slab::new(),
+            abandoned: Vec::new(),
             order: Vec::new(),
             next_id: 1,
             window,
@@ -115,6 +128,57 @@ impl ClientState {
         stream.error.is_none().then_some((key, stream))
     }
 
+    /// How many requests can use the connection at once. The peer still counts abandoned streams.
+    pub fn slots(&self, own_limit: usize) -> usize {
+        let limit = self
+            .max_streams
+            .min(own_limit)
+            .min(self.tolerance.max_streams());
+        limit.saturating_sub(self.abandoned.len())
+    }
+
+    pub fn abandoned_streams(&self) -> usize {
+        self.abandoned.len()
+    }
+
+    /// Whether no request waits for any stream.
+    pub fn is_unused(&self) -> bool {
+        self.streams.len() == self.abandoned.len()
+    }
+
+    /// Removes a stream whose request is over, or leaves that to [`Self::remove_abandoned`].
+    pub fn abandon(&mut self, key: usize, now: Tick) {
+        let Some(stream) = self.streams.get_mut(key) else {
+            return;
+        };
+        if stream.is_closed() {
+            return self.remove(key);
+        }
+
+        stream.reader = None;
+        stream.writer = None;
+        drop(take(&mut stream.data));
+        self.abandoned.push((key, now));
+        self.remove_abandoned(now);
+        self.wake();
+    }
+
+    /// Removes the abandoned streams that have ended, and resets as many others as the peer
+    /// tolerates.
+    pub fn remove_abandoned(&mut self, now: Tick) {
+        for (key, since) in take(&mut self.abandoned) {
+            let Some(stream) = self.streams.get(key) else {
+                continue;
+            };
+            let may_end = stream.lacks_only_end() && now.since(since) < END_TIMEOUT;
+            if stream.is_closed() || (!may_end && self.tolerance.admit_cancellation(now)) {
+                self.remove(key);
+            } else {
+                self.abandoned.push((key, since));
+            }
+        }
+    }
+
     /// Resets the stream if it is open.
     pub fn remove(&mut self, key: usize) {
         let Some(stream) = self.streams.try_remove(key) else {
@@ -125,7 +189,7 @@ impl ClientState {
         }
         self.order.retain(|(_, other)| *other != key);
         self.waiting.retain(|other| *other != key);
-        if self.streams.is_empty() && self.refusal.is_some() {
+        if self.refusal.is_some() && self.is_unused() {
             self.wake();
         }
     }
@@ -139,6 +203,7 @@ impl ClientState {
     }
 
     fn write_reset(&mut self, id: u32, code: ErrorCode) {
+        self.tolerance.record_reset(code);
         self.output
             .frame(frame::RST_STREAM, 0, id, &code.0.to_be_bytes());
         self.wake();
@@ -231,8 +296,12 @@ impl ClientState {
         }
 
         self.windows.sent(id, data.len(), now);
-        self.output
-            .data(if end.is_last() { frame::END_STREAM } else { 0 }, id, data);
+        if end.is_last() {
+            self.output.data(frame::END_STREAM, id, data);
+        } else {
+            self.tolerance.record_data(data.len());
+            self.joiner.write(id, data, &mut self.output);
+        }
         self.wake();
         Ok(())
     }

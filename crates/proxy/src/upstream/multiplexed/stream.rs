@@ -87,6 +87,12 @@ impl Stream {
         self.phase == Phase::Ended
     }
 
+    /// Whether the request and the content of the response are complete, but END_STREAM has not
+    /// arrived.
+    pub fn lacks_only_end(&self) -> bool {
+        self.is_sent && self.phase == Phase::Body(Some(0))
+    }
+
     pub fn is_closed(&self) -> bool {
         self.error.is_some() || self.is_sent && self.is_received()
     }

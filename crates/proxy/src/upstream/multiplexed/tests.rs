@@ -35,7 +35,12 @@ impl Peers {
         deadlines: &Deadlines,
     ) -> Result<Rc<SharedConnection>, UpstreamError> {
         let (own, mut peer) = tokio::io::duplex(4096);
-        let settings = frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, streams, 0, 4, 1, 0, 0, 0]);
+        let limits = [
+            [0, 3, 0, 0, 0, streams],
+            [0, 4, 1, 0, 0, 0],
+            [0, 6, 0, 1, 0, 0],
+        ];
+        let settings = frame(SETTINGS, 0, 0, limits.as_flattened());
         peer.write_all(&[settings, frame(WINDOW_UPDATE, 0, 0, &[64, 0, 0, 0])].concat())
             .await
             .unwrap();

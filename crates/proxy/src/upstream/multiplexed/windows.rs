@@ -28,7 +28,7 @@ pub struct SendWindows {
     /// Window of a new stream.
     initial: i64,
     /// Limit for the fields of a request (RFC 9113, section 6.5.2).
-    pub max_header_list: u32,
+    pub max_header_list: Option<usize>,
     /// The open uploads, by stream ID.
     uploads: AHashMap<u32, Upload>,
     /// When DATA of any stream was last sent.
@@ -82,7 +82,7 @@ impl Default for SendWindows {
             connection: DEFAULT_WINDOW,
             largest: DEFAULT_WINDOW,
             initial: DEFAULT_WINDOW,
-            max_header_list: u32::MAX,
+            max_header_list: None,
             uploads: AHashMap::new(),
             last_sent: Tick::default(),
             is_released: false,

@@ -1,0 +1,52 @@
+//! Joins small DATA frames that would leave in the same write.
+//!
+//! A client can cut a body into single bytes, and servers close a connection with many such frames.
+
+use bytes::Bytes;
+use portcullis_http::http2::frame::{DATA, FrameHeader, HEADER_LENGTH};
+use portcullis_http::http2::output::Output;
+
+/// The longest payload that is joined, in bytes.
+const MAX_JOINED: usize = 4096;
+
+/// Writes the DATA frames that do not end their stream.
+#[derive(Default)]
+pub struct DataJoiner {
+    /// The header of the latest small frame, and its position in the text of the output.
+    last: Option<(FrameHeader, usize)>,
+}
+
+impl DataJoiner {
+    pub fn write(&mut self, stream: u32, data: Bytes, output: &mut Output) {
+        if data.len() > MAX_JOINED {
+            return output.data(0, stream, data);
+        }
+
+        let text = output.text();
+        if let Some((head, start)) = &mut self.last
+            && head.stream == stream
+            && head.length + data.len() <= MAX_JOINED
+            // No other frame follows it.
+            && *start + HEADER_LENGTH + head.length == text.len()
+            && let Some(place) = text.get_mut(*start..*start + HEADER_LENGTH)
+        {
+            head.length += data.len();
+            place.copy_from_slice(&head.to_bytes());
+        } else {
+            let head = FrameHeader {
+                length: data.len(),
+                kind: DATA,
+                flags: 0,
+                stream,
+            };
+            self.last = Some((head, text.len()));
+            text.extend_from_slice(&head.to_bytes());
+        }
+        text.extend_from_slice(&data);
+    }
+
+    /// Must be called before the output is written, because a frame that has left cannot grow.
+    pub fn seal(&mut self) {
+        self.last = None;
+    }
+}

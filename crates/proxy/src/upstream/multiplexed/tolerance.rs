@@ -1,0 +1,120 @@
+//! Keeps a connection below the limits at which servers take it for an attack.
+//!
+//! A server sees one client, and closes the connection with all of its streams. ADR 92 lists the
+//! limits.
+
+use std::time::Duration;
+
+use portcullis_http::http2::frame::ErrorCode;
+use portcullis_http::http2::settings;
+use portcullis_net::deadlines::Tick;
+
+/// The resets in the life of a connection, even if all of its open streams are cancelled.
+const MAX_RESETS: usize = 120;
+/// With this many resets, a connection has too few streams left to be useful.
+const RETIRING_RESETS: usize = 100;
+/// Cancellations in each [`BURST_INTERVAL`].
+const BURST: usize = 16;
+const BURST_INTERVAL: Duration = Duration::from_millis(400);
+
+/// Tomcat numbers its PINGs, and sends the first one directly after the preface.
+const TOMCAT_PING: [u8; 8] = 1u64.to_be_bytes();
+/// Shorter DATA frames can raise Tomcat's overhead count, unless they end their stream.
+const SMALL_DATA: usize = 64;
+
+/// What the first frames of a connection say about the server.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Server {
+    #[default]
+    Other,
+    /// It has the SETTINGS of Tomcat. Its first PING frame decides.
+    Undecided,
+    /// One request can make it close the connection, so requests take turns.
+    Tomcat,
+}
+
+/// How many more streams and resets the peer of a connection tolerates.
+#[derive(Default)]
+pub struct Tolerance {
+    server: Server,
+    /// In both directions, because servers also count those that they have to send.
+    resets: usize,
+    burst_start: Tick,
+    /// Cancellations since `burst_start`.
+    burst: usize,
+    is_spent: bool,
+}
+
+impl Tolerance {
+    /// Takes the identifiers in the first SETTINGS of the peer.
+    pub fn record_settings(&mut self, identifiers: &[u16]) {
+        if let [settings::MAX_CONCURRENT_STREAMS]
+        | [
+            settings::MAX_CONCURRENT_STREAMS,
+            settings::INITIAL_WINDOW_SIZE,
+        ]
+        | [
+            settings::INITIAL_WINDOW_SIZE,
+            settings::MAX_CONCURRENT_STREAMS,
+        ] = identifiers
+        {
+            self.server = Server::Undecided;
+        }
+    }
+
+    /// Takes a PING of the peer, or its reply to one.
+    pub fn record_ping(&mut self, payload: &[u8]) {
+        if self.is_undecided() {
+            self.server = if payload == TOMCAT_PING {
+                Server::Tomcat
+            } else {
+                Server::Other
+            };
+        }
+    }
+
+    /// Whether it is still unknown if requests can share the connection.
+    pub fn is_undecided(&self) -> bool {
+        self.server == Server::Undecided
+    }
+
+    /// Takes a reset that was sent or received.
+    pub fn record_reset(&mut self, code: ErrorCode) {
+        // NO_ERROR only stops the upload after an early response (RFC 9113, section 8.1).
+        if code != ErrorCode::NO_ERROR {
+            self.resets = self.resets.saturating_add(1);
+        }
+        self.is_spent |= self.server == Server::Tomcat || self.resets >= RETIRING_RESETS;
+    }
+
+    /// Takes the length of a DATA frame that was sent, and did not end its stream.
+    pub fn record_data(&mut self, length: usize) {
+        self.is_spent |= self.server == Server::Tomcat && length < SMALL_DATA;
+    }
+
+    /// Counts a cancellation if one can be sent now, and returns whether that is so.
+    pub fn admit_cancellation(&mut self, now: Tick) -> bool {
+        if now.since(self.burst_start) >= BURST_INTERVAL {
+            self.burst_start = now;
+            self.burst = 0;
+        }
+        if self.burst == BURST {
+            return false;
+        }
+        self.burst += 1;
+        true
+    }
+
+    /// How many streams can be open at once.
+    pub fn max_streams(&self) -> usize {
+        match self.server {
+            Server::Tomcat => 1,
+            Server::Other | Server::Undecided => MAX_RESETS.saturating_sub(self.resets),
+        }
+    }
+
+    /// Whether the connection must get no further streams.
+    pub fn is_spent(&self) -> bool {
+        self.is_spent
+    }
+}
