@@ -106,6 +106,16 @@ fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
             found,
         );
 
+        if let Some(given) = port.element().get_str("appProtocol")
+            && let Some(meant) = meant_app_protocol(given)
+        {
+            let message = format!(
+                "the appProtocol {} is unknown and has no effect: did you mean {meant}?",
+                quoted(given)
+            );
+            found.warning(&port.member("appProtocol"), Reason::InvalidValue, message);
+        }
+
         // An SCTP port is not served either, but is valid in Kubernetes and so no mistake.
         if let Some(protocol) = port.element().get_str("protocol")
             && !["TCP", "UDP", "SCTP"].contains(&protocol)
@@ -116,6 +126,36 @@ fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
             );
             found.warning(&port.member("protocol"), Reason::InvalidValue, message);
         }
+    }
+}
+
+/// The `appProtocol` that `given` probably misspells. Any other name is valid in Kubernetes, and
+/// may be meant for another program.
+fn meant_app_protocol(given: &str) -> Option<&'static str> {
+    const H2C: &str = "kubernetes.io/h2c";
+    const KNOWN: [&str; 7] = [
+        "grpc",
+        "http",
+        "http2",
+        "https",
+        H2C,
+        "kubernetes.io/ws",
+        "kubernetes.io/wss",
+    ];
+    /// Real protocols that resemble a known one.
+    const OTHERS: [&str; 6] = ["grpcs", "http1", "http3", "rpc", "srpc", "trpc"];
+
+    let name = given.to_ascii_lowercase();
+    match name.as_str() {
+        _ if given == H2C => None,
+        // Unlike the other names, this one only counts in lower case.
+        H2C | "h2c" | "k8s.io/h2c" | "kubernetes.io/http2" | "kubernetes.io/grpc" => Some(H2C),
+        "kubernetes.io/http" => Some("http"),
+        "kubernetes.io/https" => Some("https"),
+        name if KNOWN.contains(&name) || OTHERS.contains(&name) => None,
+        // `htts` is as close to `http`, but a backend that needs TLS fails with that.
+        name if name.ends_with('s') && nearest(name, ["https"]).is_some() => Some("https"),
+        name => nearest(name, KNOWN),
     }
 }
 
