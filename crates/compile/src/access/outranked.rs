@@ -6,6 +6,7 @@
 
 mod detours;
 mod examples;
+mod fall_through;
 pub(crate) mod guarded;
 mod winner;
 
@@ -43,8 +44,8 @@ const COMPARISON_COST: usize = 2000;
 /// On a Gateway's own address, only lower ports count as another way to the same site.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-/// The hosts with guards whose requests go to another listener, where routes for wider hosts can
-/// serve them.
+/// The hosts whose requests routes for wider hosts can serve: hosts with guards whose requests go
+/// to another listener, and hosts of listeners that lack a route for some paths.
 #[derive(Clone, Default)]
 pub(crate) struct DisplacedHosts(OrdSet<HostPattern>);
 
@@ -96,7 +97,8 @@ fn check_pattern(
 ) -> Outcome {
     let of_ingresses = guarded_by_ingresses(snapshot, gateways, pattern);
     let of_gateways = gateways.guarded(pattern);
-    if of_ingresses.is_none() && of_gateways.is_empty() {
+    let sites = gateways.attached_sites(pattern);
+    if of_ingresses.is_none() && of_gateways.is_empty() && sites.is_empty() {
         return Outcome::default();
     }
 
@@ -119,6 +121,9 @@ fn check_pattern(
         }
         for guarded in of_gateways {
             check.check_other_ports(guarded);
+        }
+        for site in &sites {
+            check.check_fall_through(*site);
         }
     });
 

@@ -1,16 +1,17 @@
 //! The guards of routes that a listener does not serve, for the check of outranked guards.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::{Conditional, Host, Passthrough, Route};
 use portcullis_store::routes::gateway::GatewayRoute;
 
 use super::HostBuilder;
 use crate::access::outranked::guarded::{GuardedHost, SAME_RULES, has_guards, warning};
-use crate::routing::gateways::GatewayState;
 use crate::routing::gateways::rules::{Candidate, RuleTarget};
+use crate::routing::gateways::{GatewayState, state};
 
 /// Limit for the hidden matches that are checked for one host on one listener.
 const MAX_HIDDEN: usize = 100;
@@ -104,6 +105,18 @@ impl HostBuilder<'_, '_> {
 impl GatewayState {
     pub(crate) fn guarded(&self, host: &HostPattern) -> &[GuardedHost] {
         self.hosts.get(host).map_or(&[], |host| &host.guarded)
+    }
+
+    /// The ports of the listeners that routes for `host` are attached to.
+    pub(crate) fn attached_sites(&self, host: &HostPattern) -> BTreeSet<SiteKey> {
+        let Some(host) = self.hosts.get(host) else {
+            return BTreeSet::new();
+        };
+        host.attachments
+            .chunk_by(|a, b| a.listener == b.listener)
+            .filter_map(|attached| state::find(&self.parents, &attached.first()?.listener))
+            .flat_map(|(_, listener)| listener.sites.iter().copied())
+            .collect()
     }
 
     /// The index of the rule that `route` was compiled from.

@@ -1,0 +1,170 @@
+//! Conflicts between the hostnames that serve one name on a listener.
+//!
+//! A request that no route of the most specific hostname matches falls through to wider ones. Each
+//! hostname has its own host-wide options, but all share one TLS handshake.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::work;
+use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_store::routes::gateway::GatewayRoute;
+use portcullis_tls::accept::TlsPort;
+
+use super::examples::{self, Example};
+use super::winner::{Via, Winner};
+use super::{Check, matches, object};
+
+impl Check<'_> {
+    pub(super) fn check_fall_through(&mut self, site: SiteKey) {
+        let snapshot = self.snapshot;
+        let name = Some(self.name);
+        let Some(listener) = snapshot.listener(site, name) else {
+            return;
+        };
+        let serving: Vec<_> = listener.serving(name).collect();
+        let is_own = |host: &Host| host.pattern == *self.pattern;
+        if !serving
+            .first()
+            .is_some_and(|host| is_own(host) && leaves_requests(host))
+        {
+            return;
+        }
+
+        let mut found = Vec::new();
+        for (index, host) in serving.iter().enumerate() {
+            found.extend(self.handshake_conflict(listener, host));
+            if !is_own(host) {
+                continue;
+            }
+            for wider in &serving[index + 1..] {
+                for guard in host.guards() {
+                    found.extend(self.uncovered_path(site, host, guard, wider));
+                }
+            }
+        }
+        self.found.extend(found);
+
+        // A wider route that is added or changed later can cause a conflict too.
+        self.is_displaced = true;
+    }
+
+    /// The warning if `host` gets requests whose handshake lacks its TLS options.
+    fn handshake_conflict(&self, listener: &Listener, host: &Arc<Host>) -> Option<Diagnostic> {
+        // The policy of a listener replaces those of all its hosts.
+        if !host.has_tls || listener.tls.is_some() {
+            return None;
+        }
+
+        let name = Some(self.name);
+        let deciding = listener.for_handshake(name)?;
+        let used = self.snapshot.tls_policy(TlsPort::Https, Some(deciding))?;
+        let needed = self.snapshot.tls_policy(TlsPort::Https, Some(host))?;
+        let ciphers = deciding.tls.as_ref().unwrap_or(&self.snapshot.tls);
+
+        let (reason, annotation, consequence) = if !used.admits(needed) {
+            let consequence = match (used.authorities(), needed.authorities()) {
+                (Some(_), Some(_)) => "is asked for a certificate of another CA",
+                _ => "gets 421",
+            };
+            (Reason::ClientAuthConflict, "auth-tls-secret", consequence)
+        } else if host
+            .tls
+            .as_ref()
+            .is_some_and(|own| !own.is_equivalent(ciphers))
+        {
+            (
+                Reason::UnsupportedAnnotation,
+                "ssl-ciphers",
+                "gets other cipher suites",
+            )
+        } else {
+            return None;
+        };
+
+        let route = examples_of(host).find_map(|example| {
+            let found = listener.find(name, &example.path, &example.request)?;
+            if Arc::ptr_eq(found.host, host) {
+                found.route
+            } else {
+                None
+            }
+        })?;
+        let (_, other) = matches(deciding).next()?;
+        let message = format!(
+            "A client of {} {consequence}: the TLS handshake for that name has the options of {}. \
+             Give both routes the same {annotation}, or hostnames that do not overlap.",
+            self.requests(route),
+            object(other)
+        );
+        Some(warning(object(route), reason, message))
+    }
+
+    /// The warning if `wider` forwards requests for the name without a host-wide guard of `host`.
+    fn uncovered_path(
+        &self,
+        site: SiteKey,
+        host: &Host,
+        guard: Guard<'_>,
+        wider: &Host,
+    ) -> Option<Diagnostic> {
+        if wider.guards().any(|other| other == guard) {
+            return None;
+        }
+
+        // A guard without an author is from the settings or the listener, which cover all hosts.
+        let is_author = |route: &Route| {
+            let source = self
+                .store
+                .gateways()
+                .route(&(route.kind, route.owner.clone()));
+            source.is_some_and(|source| states(source, guard))
+        };
+        let (_, author) = matches(host).find(|(_, route)| is_author(route))?;
+
+        let winner = examples_of(wider)
+            .filter_map(|example| Winner::of(self.snapshot, site, self.name, &example))
+            .find(|winner| match winner.via {
+                Via::Route(other) | Via::Location(other, _) => std::ptr::eq(other, wider),
+                Via::Passthrough => false,
+            })?;
+        let message = format!(
+            "The {} for host {} does not cover {}, which has a wider hostname and also serves \
+             this one. Give that the same access rules, or add a rule for the prefix / here.",
+            guard.name(),
+            self.pattern,
+            self.rule(winner.route)
+        );
+        Some(warning(object(author), Reason::GuardOutranked, message))
+    }
+}
+
+/// Whether requests can fall through. Even a GRPCRoute for all paths leaves some to HTTPRoutes.
+fn leaves_requests(host: &Host) -> bool {
+    let ownership = host.ownership.as_ref();
+    !ownership.is_some_and(|ownership| ownership.has_all_paths)
+        || matches(host).any(|(_, route)| route.kind == Kind::GrpcRoute)
+}
+
+/// Whether the annotations of `route` ask for this kind of host-wide guard.
+fn states(route: &GatewayRoute, guard: Guard<'_>) -> bool {
+    if matches!(guard, Guard::ClientCertificate(_)) {
+        return route.requires_client_certificates();
+    }
+    let annotated = route.annotated.as_ref();
+    let snippet = annotated.and_then(|set| set.host_effects.snippet.as_ref());
+    snippet.is_some_and(|snippet| !snippet.is_passive())
+}
+
+fn examples_of(host: &Host) -> impl Iterator<Item = Example> {
+    matches(host)
+        .take_while(|_| !work::is_exhausted())
+        .flat_map(move |(kind, route)| examples::of_route(host, kind, route))
+}
+
+fn warning(route: ObjectRef, reason: Reason, message: String) -> Diagnostic {
+    Diagnostic::new(Severity::Warning, route, "spec.hostnames", reason, message)
+}
