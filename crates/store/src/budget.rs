@@ -97,7 +97,7 @@ impl Store {
     pub(crate) fn put_closed(&mut self, object: Object) {
         let version = match object {
             Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
-            Object::GatewayRoute(new) => Version::Route(new.route.into()),
+            Object::GatewayRoute(new) => Version::Route(self.translate_route(*new).into()),
             Object::Gateway(_) | Object::ListenerSet(_) => {
                 self.close_parent(object);
                 return;
@@ -121,8 +121,8 @@ impl Store {
             let _mark = mark(key.0, &key.1, Blame::Full);
 
             // The stand-in supersedes any version that still waits for variables or for room.
+            self.shared_variables.forget(&key);
             if key.0 == Kind::Ingress {
-                self.shared_variables.forget(&key.1);
                 self.solver_services.forget(&key.1);
             }
             self.ledger.take_waiting(&key);
@@ -372,9 +372,7 @@ impl Store {
         let key = version.key();
         match version {
             Version::Ingress(set) => self.set_routes(&key.1, Some(set)),
-            Version::Route(route) => self
-                .gateways
-                .set_route(&key, Some(route), &mut self.changes),
+            Version::Route(route) => self.set_gateway_route(&key, Some(route)),
         }
     }
 

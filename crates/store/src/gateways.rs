@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ahash::HashMap;
 pub use dependencies::named_objects;
 use dependencies::{
-    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside,
-    references_of,
+    Dependent, clusters_of, clusters_of_annotations, clusters_of_gateway, clusters_of_listeners,
+    grants_beside, references_of,
 };
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -23,6 +23,7 @@ use super::objects::{
     ReferenceGrant,
 };
 use super::table::{IndexUpdate, Table};
+use crate::routes::RouteSet;
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 
@@ -46,6 +47,8 @@ pub struct GatewayObjects {
     dependents: Index<(ObjectKey, Kind)>,
     /// Backends of routes and listeners, with the number of objects.
     clusters: BTreeMap<ClusterKey, usize>,
+    /// Routes by a backend that their annotations name, and by kind.
+    annotating: Index<(ClusterKey, Kind)>,
     /// Number of routes and Gateways with a login by OpenID Connect.
     pub(super) logins: usize,
     listening: HashMap<GatewayPort, Result<(), Arc<str>>>,
@@ -83,7 +86,7 @@ impl GatewayObjects {
             Kind::Gateway => self.set_gateway(&key, None, changes),
             Kind::ListenerSet => self.set_listener_set(&key, None, changes),
             Kind::BackendTlsPolicy => self.set_tls_policy(&key, None, changes),
-            _ => self.set_route(&key, None, changes),
+            _ => {}
         }
     }
 
@@ -134,6 +137,9 @@ impl GatewayObjects {
             self.index(key, &*route, update);
             self.count_login(route.effects(), update);
             self.count_clusters(clusters_of(&route), update, changes);
+            for cluster in BTreeSet::from_iter(clusters_of_annotations(route.effects())) {
+                self.annotating.apply((cluster, key.0), &key.1, update);
+            }
             changes.gateway_objects.insert(key.clone());
         }
     }
@@ -384,6 +390,18 @@ impl GatewayObjects {
 
     pub fn clusters(&self) -> impl Iterator<Item = &ClusterKey> {
         self.clusters.keys()
+    }
+
+    /// The annotations of the HTTPRoutes and GRPCRoutes that name `cluster` in one of them.
+    pub fn annotations_naming(&self, cluster: &ClusterKey) -> Vec<&Arc<RouteSet>> {
+        let mut sets = Vec::new();
+        for kind in [Kind::HttpRoute, Kind::GrpcRoute] {
+            for name in self.annotating.get(&(cluster.clone(), kind)) {
+                let route = self.route(&(kind, name.clone()));
+                sets.extend(route.and_then(|route| route.annotated.as_ref()));
+            }
+        }
+        sets
     }
 
     pub fn uses(&self, cluster: &ClusterKey) -> bool {

@@ -1,10 +1,12 @@
-//! Variables that an Ingress reads and that another snippet assigns: one of the settings, or the
-//! `server-snippet` of an Ingress with the same namespace and class on one of its hosts. No
-//! namespace reads those of another, which could otherwise choose its backend or the URL of its
-//! authentication.
+//! Variables that an Ingress or a route reads and that another snippet assigns: one of the
+//! settings, or the `server-snippet` of a peer on one of its hosts. Peers have the same namespace,
+//! and the same class or a common parent. No namespace reads the variables of another, which could
+//! otherwise choose its backend or the URL of its authentication.
 //!
-//! The translation of such an Ingress depends on other objects. The store therefore keeps its
+//! The translation of such an object depends on other objects. The store therefore keeps its
 //! source, and translates it at the end of a batch and whenever its variables appear or disappear.
+
+mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -21,10 +23,11 @@ use crate::Store;
 use crate::annotations::{ForeignVariables, foreign_variables};
 use crate::budget::Version;
 use crate::ingress::{class, translate_with};
-use crate::objects::{Ingress, Kind, ObjectName};
+use crate::objects::{Ingress, Kind, ObjectName, RouteObject};
+use crate::routes::gateway::ObjectKey;
 use crate::routes::{Class, RouteSet};
 
-/// Shared variables of one Ingress. Each use of a variable searches the list of all.
+/// Shared variables of one object. Each use of a variable searches the list of all.
 const MAX_VARIABLES: usize = 256;
 /// In bytes, for the names that an Ingress gets only because its ConfigMap could have them.
 const MAX_NAME: usize = 128;
@@ -41,30 +44,50 @@ pub(crate) struct SharedVariables {
     /// Definitions of the settings, each with the variables that a reader must have.
     dependent: BTreeMap<Box<str>, Vec<Box<str>>>,
     forbids_snippets: bool,
-    /// By namespace and name.
-    readers: HashMap<Arc<str>, BTreeMap<Arc<str>, Reader>>,
+    /// By namespace.
+    readers: HashMap<Arc<str>, BTreeMap<ObjectKey, Reader>>,
+    /// The routes whose `server-snippet` assigns variables, by namespace and hostname.
+    assigning_routes: HashMap<(Arc<str>, HostPattern), BTreeSet<ObjectKey>>,
     /// Readers with a new version.
-    new: BTreeSet<ObjectName>,
+    new: BTreeSet<ObjectKey>,
     /// Namespaces whose variables may have changed.
     stale: BTreeSet<Arc<str>>,
 }
 
-/// An Ingress that reads variables which it does not assign.
+/// An object that reads variables which it does not assign.
 struct Reader {
-    ingress: Ingress,
+    source: Source,
     foreign: ForeignVariables,
     /// The variables of its last translation.
     known: Option<Vec<Box<str>>>,
 }
 
+enum Source {
+    Ingress(Box<Ingress>),
+    Route(Box<RouteObject>),
+}
+
 impl SharedVariables {
-    pub fn forget(&mut self, name: &ObjectName) {
-        let Some(readers) = self.readers.get_mut(&name.namespace) else {
+    /// Its variables may come later in this batch, so the translation of a reader waits.
+    fn add_reader(&mut self, key: ObjectKey, source: Source, foreign: ForeignVariables) {
+        let reader = Reader {
+            source,
+            foreign,
+            known: None,
+        };
+        let readers = self.readers.entry(key.1.namespace.clone()).or_default();
+        readers.insert(key.clone(), reader);
+        self.new.insert(key);
+    }
+
+    pub fn forget(&mut self, key: &ObjectKey) {
+        let namespace = &key.1.namespace;
+        let Some(readers) = self.readers.get_mut(namespace) else {
             return;
         };
-        readers.remove(&name.name);
+        readers.remove(key);
         if readers.is_empty() {
-            self.readers.remove(&name.namespace);
+            self.readers.remove(namespace);
         }
     }
 
@@ -76,15 +99,12 @@ impl SharedVariables {
     }
 
     /// The readers that may need a new translation.
-    fn take_due(&mut self) -> BTreeSet<ObjectName> {
+    fn take_due(&mut self) -> BTreeSet<ObjectKey> {
         let mut due = take(&mut self.new);
         for namespace in take(&mut self.stale) {
-            let names = self
-                .readers
-                .get(&namespace)
-                .into_iter()
-                .flat_map(BTreeMap::keys);
-            due.extend(names.map(|name| ObjectName::new(namespace.clone(), name.clone())));
+            if let Some(readers) = self.readers.get(&namespace) {
+                due.extend(readers.keys().cloned());
+            }
         }
         due
     }
@@ -95,8 +115,14 @@ pub fn are_read_by(ingress: &Ingress) -> bool {
     foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES).is_some()
 }
 
-/// The variables of `server-snippet`, by namespace, host and class.
-type Cache = HashMap<(Arc<str>, HostPattern, Option<Box<str>>), Rc<Names>>;
+/// The variables of `server-snippet`, by namespace, host and the objects that share them.
+type Cache = HashMap<(Arc<str>, HostPattern, Peers), Rc<Names>>;
+
+#[derive(PartialEq, Eq, Hash)]
+enum Peers {
+    IngressesOf(Option<Box<str>>),
+    RoutesOf(ObjectKey),
+}
 
 impl Store {
     /// Takes the variables that the snippets of the settings assign, and whether those of
@@ -127,8 +153,10 @@ impl Store {
     pub fn translate(&self, ingress: &Ingress) -> RouteSet {
         let foreign = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES);
         let except = Some(&ingress.metadata.name);
-        let shared = foreign
-            .map(|foreign| self.variables_for(ingress, &foreign, except, &mut Cache::default()));
+        let shared = foreign.map(|foreign| {
+            let of_hosts = self.variables_of_hosts(ingress, except, &mut Cache::default());
+            self.variables_for(&foreign, &of_hosts)
+        });
         translate_with(
             ingress,
             &self.annotation_options,
@@ -141,10 +169,10 @@ impl Store {
         // A later change of a Service can turn one of its paths into that of a solver.
         self.solver_services.track(&ingress);
 
-        let name = ingress.metadata.name.clone();
+        let key = (Kind::Ingress, ingress.metadata.name.clone());
         let shared = &mut self.shared_variables;
         let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
-            shared.forget(&name);
+            shared.forget(&key);
             let set = translate_with(
                 &ingress,
                 &self.annotation_options,
@@ -155,27 +183,17 @@ impl Store {
             return;
         };
 
-        // Its variables may come later in this batch, so the translation waits.
-        let readers = shared.readers.entry(name.namespace.clone()).or_default();
-        readers.insert(
-            name.name.clone(),
-            Reader {
-                ingress,
-                foreign,
-                known: None,
-            },
-        );
-        shared.new.insert(name);
+        shared.add_reader(key, Source::Ingress(ingress.into()), foreign);
     }
 
     /// Translates the readers that are due, and admits the waiting versions.
     pub(crate) fn translate_and_admit(&mut self) {
         for _ in 0..ROUNDS {
             let mut cache = Cache::default();
-            for name in self.shared_variables.take_due() {
-                let _mark = mark(Kind::Ingress, &name, Blame::Full);
-                if let Some(set) = self.translate_reader(&name, &mut cache) {
-                    self.submit_version(Version::Ingress(set.into()));
+            for key in self.shared_variables.take_due() {
+                let _mark = mark(key.0, &key.1, Blame::Full);
+                if let Some(version) = self.translate_reader(&key, &mut cache) {
+                    self.submit_version(version);
                 }
             }
             self.admit_waiting();
@@ -186,41 +204,34 @@ impl Store {
     }
 
     /// `None` if its last translation still holds.
-    fn translate_reader(&mut self, name: &ObjectName, cache: &mut Cache) -> Option<RouteSet> {
-        let reader = self
-            .shared_variables
-            .readers
-            .get(&name.namespace)?
-            .get(&name.name)?;
-        let variables = self.variables_for(&reader.ingress, &reader.foreign, None, cache);
+    fn translate_reader(&mut self, key: &ObjectKey, cache: &mut Cache) -> Option<Version> {
+        let namespace = &key.1.namespace;
+        let reader = self.shared_variables.readers.get(namespace)?.get(key)?;
+        let of_hosts = match &reader.source {
+            Source::Ingress(ingress) => self.variables_of_hosts(ingress, None, cache),
+            Source::Route(object) => self.variables_of_hostnames(&object.route, cache),
+        };
+        let variables = self.variables_for(&reader.foreign, &of_hosts);
         if reader.known.as_ref() == Some(&variables) {
             return None;
         }
 
-        let set = translate_with(
-            &reader.ingress,
-            &self.annotation_options,
-            &self.solver_services,
-            &variables,
-        );
-        self.shared_variables
-            .readers
-            .get_mut(&name.namespace)?
-            .get_mut(&name.name)?
-            .known = Some(variables);
-        Some(set)
+        let version = match &reader.source {
+            Source::Ingress(ingress) => {
+                let options = &self.annotation_options;
+                let set = translate_with(ingress, options, &self.solver_services, &variables);
+                Version::Ingress(set.into())
+            }
+            Source::Route(object) => Version::Route(object.with_variables(&variables).into()),
+        };
+        let readers = self.shared_variables.readers.get_mut(namespace)?;
+        readers.get_mut(key)?.known = Some(variables);
+        Some(version)
     }
 
-    /// The variables among `foreign` that a snippet assigns, other than the one of `except`.
-    fn variables_for(
-        &self,
-        ingress: &Ingress,
-        foreign: &ForeignVariables,
-        except: Option<&ObjectName>,
-        cache: &mut Cache,
-    ) -> Vec<Box<str>> {
+    /// The variables among `foreign` that the settings or the snippets of the hosts assign.
+    fn variables_for(&self, foreign: &ForeignVariables, of_hosts: &[Rc<Names>]) -> Vec<Box<str>> {
         let shared = &self.shared_variables;
-        let of_hosts = self.variables_of_hosts(ingress, except, cache);
         let assigned = [&shared.of_settings]
             .into_iter()
             .chain(of_hosts.iter().map(Rc::as_ref));
@@ -274,7 +285,8 @@ impl Store {
         let mut of_hosts = Vec::new();
         for host in hosts_of(ingress) {
             // The key lacks `except`, so a cache must not be shared between different values of it.
-            let key = (namespace.clone(), host, name_of(&class).map(Box::from));
+            let peers = Peers::IngressesOf(name_of(&class).map(Box::from));
+            let key = (namespace.clone(), host, peers);
             let names = cache.entry(key).or_insert_with_key(|(_, host, _)| {
                 let names = self
                     .routes_by_host
@@ -305,7 +317,7 @@ fn hosts_of(ingress: &Ingress) -> BTreeSet<HostPattern> {
 }
 
 /// Whether `name` is short enough, and no variable of the gateway.
-fn is_custom(name: &str) -> bool {
+pub fn is_custom(name: &str) -> bool {
     name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
 }
 

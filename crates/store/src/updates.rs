@@ -11,7 +11,6 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
-use super::budget::Version;
 use super::index::Index;
 use super::objects::{
     ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Service,
@@ -75,7 +74,7 @@ impl Store {
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
             Object::Secret(new) => self.put_secret(&name, new),
             Object::Ingress(new) => self.put_ingress(new),
-            Object::GatewayRoute(new) => self.submit_version(Version::Route(new.route.into())),
+            Object::GatewayRoute(new) => self.put_gateway_route(new),
             plain => self.set_plain(plain.kind(), &name, Some(plain)),
         }
     }
@@ -96,8 +95,10 @@ impl Store {
 
     /// Deletes an object, with its share of the budget and its diagnostics.
     pub(super) fn remove(&mut self, kind: Kind, name: &ObjectName) {
-        self.forget(&(kind, name.clone()));
-        self.set_misplaced((kind, name.clone()), Vec::new());
+        let key = (kind, name.clone());
+        self.forget(&key);
+        self.shared_variables.forget(&key);
+        self.set_misplaced(key.clone(), Vec::new());
 
         match kind {
             Kind::Authorization => self.changes.policies |= self.ready_policies.remove(name),
@@ -122,11 +123,10 @@ impl Store {
             Kind::EndpointSlice => self.set_endpoint_slice(name, None),
             Kind::Secret => self.set_secret(name, None),
             Kind::Ingress => {
-                self.shared_variables.forget(name);
                 self.solver_services.forget(name);
                 self.set_routes(name, None);
             }
-            _ if kind.is_route() => self.gateways.remove(kind, name, &mut self.changes),
+            _ if kind.is_route() => self.set_gateway_route(&key, None),
             _ => self.set_plain(kind, name, None),
         }
     }

@@ -98,6 +98,11 @@ pub(crate) fn compile_cluster(
 
     if let Some(problem) = problem {
         report_to_ingresses(store, users, key, settings, &problem, &mut diagnostics);
+        // The conditions of a route only cover its `backendRefs`.
+        let of_routes = store.gateways().annotations_naming(key);
+        for set in of_routes.into_iter().take(MAX_DIAGNOSTICS) {
+            diagnostics.extend(problem_of(store, set, key, settings, &problem));
+        }
         diagnostics.extend(setting.and_then(|setting| about_setting(setting, &problem)));
         diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
     } else if let Some((problem, affects)) = backend_warnings::about(&cluster, settings) {

@@ -18,6 +18,7 @@ use portcullis_snippets::places::Place;
 use portcullis_snippets::request_text::split_name;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, PassedService};
+use portcullis_store::shared_variables::is_custom;
 use portcullis_store::{Store, annotations};
 
 use super::header_fields;
@@ -434,7 +435,12 @@ fn add_response_fields(
     let Some(config_map) = &effects.policy.response_fields else {
         return Ok(());
     };
-    let fields = header_fields::resolve(config_map, &[], store).map_err(|error| {
+
+    // A variable of the gateway keeps its value, even if a snippet assigns one of that name.
+    let mut variables = settings.snippet_variables();
+    variables.extend_from_slice(&effects.response_variables);
+    variables.retain(|name| is_custom(name));
+    let fields = header_fields::resolve(config_map, &variables, store).map_err(|error| {
         Problem::error(
             "custom-headers",
             error.reason(),

@@ -105,7 +105,7 @@ pub fn service_of_url(url: &str) -> Option<ServiceBackend> {
 /// The variables that a value which is parsed later can use.
 type Variables = Box<[Box<str>]>;
 
-const FIELD_MAP: Reader<(ObjectName, Variables)> = Reader {
+pub(super) const FIELD_MAP: Reader<(ObjectName, Variables)> = Reader {
     expects: CONFIG_MAP.expects,
     read: |value| Ok(((CONFIG_MAP.read)(value)?, value.variables.into())),
 };

@@ -8,7 +8,8 @@ use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::rewrites::{PathTarget, Template, TemplateError, UrlTarget};
 use portcullis_snippets::request_text::RequestText;
 
-use super::readers::{CONFIG_MAP, SWITCH};
+use super::external_auth::FIELD_MAP;
+use super::readers::SWITCH;
 use super::row::OnInvalid::Ignored;
 use super::row::{Annotation, CLOSES, Invalid, OnInvalid, Reader, annotations};
 use crate::routes::backend_host::{BackendHost, BackendHostError};
@@ -149,7 +150,10 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "the header of the client", "/shop";
     /// ConfigMap with response headers, which replace those of the backend. Values can contain
     /// [variables](snippets.md#variables).
-    "custom-headers": CONFIG_MAP => |stated, name| stated.route.policy.response_fields = Some(name),
+    "custom-headers": FIELD_MAP => |stated, (name, variables)| {
+            stated.route.policy.response_fields = Some(name);
+            stated.route.response_variables = variables;
+        },
         Ignored, "none", "security-headers";
     /// Replaces the Host header for the backend. It is also used as SNI. It can contain
     /// [variables](snippets.md#variables); `$service_port` requires that the Ingress sets the port

@@ -99,7 +99,7 @@ pub(super) fn clusters_of_gateway(gateway: &Gateway) -> BTreeSet<ClusterKey> {
     all
 }
 
-fn clusters_of_annotations(effects: &Effects) -> impl Iterator<Item = ClusterKey> {
+pub(super) fn clusters_of_annotations(effects: &Effects) -> impl Iterator<Item = ClusterKey> {
     let others = effects
         .other_services()
         .map(|(_, backend)| backend.cluster());

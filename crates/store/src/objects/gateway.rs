@@ -82,7 +82,7 @@ impl ForRoutes {
             ..metadata.clone()
         };
 
-        let mut set = annotated::read_all(&owner, &metadata);
+        let mut set = annotated::read_all(&owner, &metadata, &[]);
         if let Some(name) = selected.refusal {
             Arc::make_mut(&mut set.effects).refusal = Some(Cause::Annotation(name));
             // What closes the routes counts as a guard when versions are compared.

@@ -73,7 +73,7 @@ impl RouteObject {
             name: metadata.name.clone(),
             created: metadata.created,
         };
-        let annotated = annotated::read(&owner, &metadata);
+        let annotated = annotated::read(&owner, &metadata, &[]);
         let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
 
         if let Some(problems) = check_object(object, fields::route(kind)) {
@@ -112,6 +112,15 @@ impl RouteObject {
             pattern_text: patterns.length().max(covered.length()),
         };
         Some(Self { metadata, route })
+    }
+
+    /// The route with annotations that can read `shared`, the variables of other snippets.
+    pub(crate) fn with_variables(&self, shared: &[Box<str>]) -> GatewayRoute {
+        let mut route = self.route.clone();
+        if !shared.is_empty() {
+            route.annotated = annotated::read(&route.owner, &self.metadata, shared);
+        }
+        route
     }
 }
 

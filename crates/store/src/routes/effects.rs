@@ -75,6 +75,8 @@ pub struct Effects {
     pub snippet: Option<Arc<Snippet>>,
     /// One of the valid snippet annotations of the object, which the settings can forbid.
     pub snippet_annotation: Option<&'static str>,
+    /// The assigned variables that the ConfigMap of `custom-headers` can read.
+    pub response_variables: Box<[Box<str>]>,
     /// The Services that its snippets forward to.
     pub passed: Vec<PassedService>,
     /// The zones that its snippets name, each with the annotation.

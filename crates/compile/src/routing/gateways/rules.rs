@@ -30,6 +30,7 @@ use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
 use crate::routing::host_wide::HostWide;
 use crate::routing::hosts::policies::{PolicyDefaults, RoutePolicies, RulePath};
+use crate::routing::hosts::routes::reads_groups;
 use crate::routing::hosts::routes::{fit_cookie_path, own_response, shared_key};
 
 /// The host on a listener for which a route is compiled.
@@ -183,6 +184,7 @@ impl<'a> RouteBuilder<'a> {
             prefix: effects.rewriting.prefix.clone(),
             ..Rewrite::default()
         };
+        let needs_rewrite = !rewrite.is_empty() || reads_groups(&policy, matched.pattern.as_ref());
 
         Route {
             host: target.host.clone(),
@@ -193,7 +195,7 @@ impl<'a> RouteBuilder<'a> {
             action: RouteAction::Fail,
             withheld: Box::default(),
             fallback: fallback.map(|key| shared_key(key, &self.snapshot.clusters)),
-            rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),
+            rewrite: needs_rewrite.then(|| rewrite.into()),
             policy,
             canary: None,
             conditional: None,

@@ -82,12 +82,18 @@ impl<'a> Hosts<'a> {
         common: &SharedByRoutes<'_>,
         previous: Option<&Arc<Host>>,
     ) -> Arc<Route> {
+        // A guest covers these paths only with its `server-snippet`.
+        let effects = if common.options.is_guest(set.name()) {
+            Arc::default()
+        } else {
+            set.effects.clone()
+        };
         let rule = Rule {
             field: RuleField::DefaultBackend,
             path: "/".into(),
             path_type: PathType::Prefix,
             answer: RuleAction::NotFound,
-            effects: set.effects.clone(),
+            effects,
         };
         let claim = PathClaim::of_rule(set, &rule);
         let mut route = self.build_route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
@@ -308,15 +314,7 @@ impl<'a> Hosts<'a> {
         };
 
         // The pattern is kept only if something needs its captures.
-        let reads_groups = policy
-            .snippet
-            .as_ref()
-            .is_some_and(|snippet| snippet.reads_groups)
-            || policy
-                .hash_by
-                .as_ref()
-                .is_some_and(|hash| hash.key.has_groups());
-        let has_readers = reads_groups && pattern.is_some_and(|pattern| pattern.groups() > 0);
+        let has_readers = reads_groups(policy, pattern);
         if groups > 0 || rewrite.redirect.is_some() || has_readers {
             rewrite.pattern = pattern.cloned();
         }
@@ -453,4 +451,13 @@ fn is_same_host(previous: &Host, new: &Host, derived: &Derived) -> bool {
                 old_kind == kind && old_path == path && Arc::ptr_eq(old, route)
             },
         )
+}
+
+/// Whether a snippet or `upstream-hash-by` reads groups of the path.
+pub(crate) fn reads_groups(policy: &RoutePolicy, pattern: Option<&Arc<PathPattern>>) -> bool {
+    let snippet = policy.snippet.as_ref();
+    let hash = policy.hash_by.as_ref();
+    let has_reader = snippet.is_some_and(|snippet| snippet.reads_groups)
+        || hash.is_some_and(|hash| hash.key.has_groups());
+    has_reader && pattern.is_some_and(|pattern| pattern.groups() > 0)
 }

@@ -14,11 +14,15 @@ use crate::routes::gateway::alternative_to;
 use crate::routes::{Class, Owner, Role, RouteSet};
 
 /// Returns `None` for a route without such annotations.
-pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> {
+pub(super) fn read(
+    owner: &Owner,
+    metadata: &Metadata,
+    shared: &[Box<str>],
+) -> Option<Arc<RouteSet>> {
     if metadata.annotations.is_empty() && metadata.labels.is_empty() {
         return None;
     }
-    let set = read_all(owner, metadata);
+    let set = read_all(owner, metadata, shared);
     (!set.own_annotations.is_empty() || !set.diagnostics.is_empty()).then(|| set.into())
 }
 
@@ -35,8 +39,13 @@ fn hint_if_ignored(key: &str) -> Option<&'static str> {
     }
 }
 
-/// Reads the annotations of a route or Gateway into a route set without rules.
-pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteSet {
+/// Reads the annotations of a route or Gateway into a route set without rules. `shared` are the
+/// variables that snippets outside the object assign for it.
+pub(in crate::objects) fn read_all(
+    owner: &Owner,
+    metadata: &Metadata,
+    shared: &[Box<str>],
+) -> RouteSet {
     let object = ObjectRef::new(owner.kind, &owner.name);
     let mut ignored: Vec<_> =
         annotations::misplaced::among_labels(&object, &metadata.labels).collect();
@@ -59,7 +68,7 @@ pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteS
     }
 
     let options = AnnotationOptions::with_prefix(OWN_PREFIX);
-    let mut read = annotations::read(&object, &supported, &options, &[]);
+    let mut read = annotations::read(&object, &supported, &options, shared);
     // These kinds relay connections as `ssl-passthrough` does, so `proxy-protocol` applies.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);

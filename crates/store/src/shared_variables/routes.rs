@@ -1,0 +1,119 @@
+//! Shared variables for routes of the Gateway API.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::{Cache, MAX_VARIABLES, Names, Peers, SharedVariables, Source, lower_case};
+use crate::Store;
+use crate::annotations::foreign_variables;
+use crate::budget::Version;
+use crate::objects::RouteObject;
+use crate::routes::gateway::{GatewayRoute, ObjectKey};
+use crate::table::IndexUpdate;
+
+/// The limit of the Gateway API. It bounds the work for a route whose budget is not yet checked.
+const MAX_PARENTS: usize = 32;
+
+impl SharedVariables {
+    /// Records that a route is added or removed, which may change the variables of readers.
+    fn index_route(&mut self, route: &GatewayRoute, update: IndexUpdate) {
+        if assigned_by(route).is_empty() {
+            return;
+        }
+
+        let namespace = &route.owner.name.namespace;
+        self.stale.insert(namespace.clone());
+        for host in route.hostnames() {
+            let place = (namespace.clone(), host.clone());
+            let routes = self.assigning_routes.entry(place.clone()).or_default();
+            match update {
+                IndexUpdate::Add => routes.insert(route.key()),
+                IndexUpdate::Remove => routes.remove(&route.key()),
+            };
+            if routes.is_empty() {
+                self.assigning_routes.remove(&place);
+            }
+        }
+    }
+}
+
+impl Store {
+    pub(crate) fn put_gateway_route(&mut self, object: Box<RouteObject>) {
+        let key = object.route.key();
+        let shared = &mut self.shared_variables;
+        if let Some(foreign) = foreign_variables(&object.metadata.annotations, MAX_VARIABLES) {
+            shared.add_reader(key, Source::Route(object), foreign);
+        } else {
+            shared.forget(&key);
+            self.submit_version(Version::Route(object.route.into()));
+        }
+    }
+
+    /// Replaces or removes the version of a route that `compile` sees.
+    pub(crate) fn set_gateway_route(&mut self, key: &ObjectKey, new: Option<Arc<GatewayRoute>>) {
+        if let Some(old) = self.gateways.route(key) {
+            self.shared_variables.index_route(old, IndexUpdate::Remove);
+        }
+        if let Some(new) = &new {
+            self.shared_variables.index_route(new, IndexUpdate::Add);
+        }
+        self.gateways.set_route(key, new, &mut self.changes);
+    }
+
+    /// Translates a route with the variables of the stored objects, without storing it.
+    pub(crate) fn translate_route(&self, object: RouteObject) -> GatewayRoute {
+        let Some(foreign) = foreign_variables(&object.metadata.annotations, MAX_VARIABLES) else {
+            return object.route;
+        };
+        let of_hosts = self.variables_of_hostnames(&object.route, &mut Cache::default());
+        object.with_variables(&self.variables_for(&foreign, &of_hosts))
+    }
+
+    /// For each hostname and parent of a route, the variables that `server-snippet`s assign there.
+    pub(super) fn variables_of_hostnames(
+        &self,
+        route: &GatewayRoute,
+        cache: &mut Cache,
+    ) -> Vec<Rc<Names>> {
+        let shared = &self.shared_variables;
+        if shared.forbids_snippets {
+            return Vec::new();
+        }
+
+        let namespace = &route.owner.name.namespace;
+        let mut of_hosts = Vec::new();
+        for host in route.hostnames() {
+            let place = (namespace.clone(), host.clone());
+            let Some(assigning) = shared.assigning_routes.get(&place) else {
+                continue;
+            };
+            for parent in parents_of(route) {
+                let peers = Peers::RoutesOf(parent.clone());
+                let key = (namespace.clone(), host.clone(), peers);
+                let names = cache.entry(key).or_insert_with(|| {
+                    let names = assigning
+                        .iter()
+                        .filter_map(|key| self.gateways.route(key))
+                        .filter(|peer| parents_of(peer).any(|other| other == parent))
+                        .flat_map(|peer| lower_case(assigned_by(peer)));
+                    Rc::new(names.collect())
+                });
+                of_hosts.push(names.clone());
+            }
+        }
+        of_hosts
+    }
+}
+
+fn parents_of(route: &GatewayRoute) -> impl Iterator<Item = ObjectKey> {
+    let parents = route.parents.iter().take(MAX_PARENTS);
+    parents.filter_map(|parent| route.parent_key(parent))
+}
+
+/// The variables of its `server-snippet`, which only runs for HTTP.
+fn assigned_by(route: &GatewayRoute) -> &[Box<str>] {
+    match &route.annotated {
+        Some(set) if route.is_http() => &set.host_effects.variables,
+        _ => &[],
+    }
+}
