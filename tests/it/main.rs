@@ -105,6 +105,7 @@ mod revocation;
 mod revoked_credentials;
 mod rewrites;
 mod rotation;
+mod route_kinds;
 mod routing;
 mod served;
 mod site;

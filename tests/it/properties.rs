@@ -6,6 +6,7 @@
 mod access;
 pub mod client;
 mod damage;
+pub mod handshakes;
 mod isolation;
 pub mod objects;
 mod paths;
