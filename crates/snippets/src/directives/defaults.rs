@@ -6,6 +6,7 @@
 use crate::Context;
 
 const DEFAULTS: &[&str] = &[
+    "absolute_redirect on",
     "add_header_inherit on",
     "add_trailer_inherit on",
     "addition_types text/html",
@@ -13,6 +14,7 @@ const DEFAULTS: &[&str] = &[
     "auth_delay 0s",
     "auth_digest off",
     "autoindex off",
+    "client_body_in_file_only off",
     "create_full_put_path off",
     "dav_methods off",
     "disable_symlinks off",
@@ -23,6 +25,7 @@ const DEFAULTS: &[&str] = &[
     "gunzip off",
     "http2 on",
     "if_modified_since exact",
+    "ignore_invalid_headers on",
     "limit_conn_dry_run off",
     "limit_conn_status 503",
     "limit_rate 0",
@@ -32,8 +35,10 @@ const DEFAULTS: &[&str] = &[
     "mirror_request_body on",
     "msie_refresh off",
     "override_charset off",
+    "port_in_redirect off",
     "proxy_bind off",
     "proxy_force_ranges off",
+    "proxy_ignore_client_abort off",
     "proxy_limit_rate 0",
     "proxy_pass_request_headers on",
     "proxy_pass_trailers off",
@@ -41,8 +46,10 @@ const DEFAULTS: &[&str] = &[
     "proxy_store off",
     "proxy_store_access user:rw",
     "random_index off",
+    "real_ip_recursive on",
     "recursive_error_pages off",
     "root html",
+    "server_name_in_redirect off",
     "slice 0",
     "ssi off",
     "ssi_last_modified off",
@@ -56,6 +63,9 @@ const DEFAULTS: &[&str] = &[
     "ssl_protocols TLSv1.2 TLSv1.3",
     "ssl_protocols TLSv1.3 TLSv1.2",
     "ssl_reject_handshake off",
+    "ssl_stapling off",
+    "ssl_stapling_verify off",
+    "underscores_in_headers off",
     "userid off",
 ];
 

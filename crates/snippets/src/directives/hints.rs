@@ -88,6 +88,11 @@ const INSTEAD: &[(&str, &str)] = &[
     ("alias", "files are served by a backend"),
     ("mirror*", "use the annotation `mirror-target`"),
     ("set_real_ip_from", "use the setting `proxy-real-ip-cidr`"),
+    // ingress-nginx has `on`. With `off`, a client in a trusted network cannot name another address.
+    (
+        "real_ip_recursive",
+        "remove it, and list only load balancers in the setting `proxy-real-ip-cidr`",
+    ),
     (
         "real_ip_*",
         "use the settings `enable-real-ip` and `forwarded-for-header`",
