@@ -10,6 +10,10 @@ use crate::manifests::{Ingress, secret, service};
 use crate::nginx_class::NGINX;
 
 const SNIPPET: &str = "server-snippet";
+const HOOK: (&str, &str) = (
+    SNIPPET,
+    "location /hook { proxy_pass http://web.default.svc; }",
+);
 const OLDER: &str = "2024-01-01T00:00:00Z";
 const LOGIN_CREATED: &str = "2025-01-01T00:00:00Z";
 const YOUNGER: &str = "2026-01-01T00:00:00Z";
@@ -142,6 +146,10 @@ const SITES: &[Site] = &[
         ..PLAIN
     },
     Site {
+        annotations: &[("ssl-ciphers", "HIGH:!aNULL")],
+        ..PLAIN
+    },
+    Site {
         needs_host: true,
         annotations: &[("ssl-ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384")],
         ..PLAIN
@@ -166,9 +174,44 @@ const SITES: &[Site] = &[
         ..PLAIN
     },
     Site {
-        needs_host: true,
+        paths: &["/app"],
+        annotations: &[(
+            SNIPPET,
+            "rewrite ^/old/(.*) /app/$1 last; location = / { return 302 /app; } \
+             location /ws { proxy_pass http://web.default.svc; } location /ws/a { return 403; }",
+        )],
+        answers: &[
+            ("http://HOST/", "302"),
+            ("http://HOST/old/1", "/app/1"),
+            ("http://HOST/ws", "/ws"),
+            ("http://HOST/ws/a", "403"),
+            ("http://HOST/ws/;x/a", "400"),
+            ("http://HOST/other", "404"),
+        ],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[HOOK, ("whitelist-source-range", "192.0.2.0/24")],
+        answers: &[("http://HOST/hook", "/hook"), ("http://HOST/", "403")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[HOOK, ("auth-type", "basic"), ("auth-secret", "ca")],
+        answers: &[("http://HOST/hook", "/hook"), ("http://HOST/", "401")],
+        ..PLAIN
+    },
+    Site {
         annotations: &[
             (SNIPPET, "rewrite ^/b /c last;"),
+            ("configuration-snippet", "if ($arg_no) { return 403; }"),
+        ],
+        answers: &[("http://HOST/b", "/c"), ("http://HOST/b?no=1", "403")],
+        ..PLAIN
+    },
+    Site {
+        needs_host: true,
+        annotations: &[
+            (SNIPPET, "rewrite ^/b /b last;"),
             ("configuration-snippet", "if ($arg_no) { return 403; }"),
         ],
         ..PLAIN
@@ -229,7 +272,7 @@ fn a_site_works_beside_a_login_ingress_in_either_order() {
     let certificate = CertificateDer::from_pem_slice(pair.leaf_pem.as_bytes()).unwrap();
     let client_ca = serde_json::json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "ca" },
-        "stringData": { "ca.crt": authority.pem() },
+        "stringData": { "ca.crt": authority.pem(), "auth": "a:{SHA}UWuXg/ylF+7L0dBk2i0WUxCxl1k=" },
     });
     let sites = || {
         (0..)
@@ -287,4 +330,29 @@ fn a_location_of_a_younger_site_skips_no_statement_of_the_operator() {
 
     let statuses = ["/a", "/a?no=1"].map(|path| gateway.client().get("shop.test", path).status);
     assert_eq!(statuses, [204, 410]);
+}
+
+#[test]
+fn a_location_of_a_younger_site_skips_no_guard_of_the_operator() {
+    let site = Site {
+        annotations: &[HOOK, ("denylist-source-range", "192.0.2.1")],
+        ..PLAIN
+    };
+    let web = Backend::echo();
+    for (setting, status) in [
+        ("whitelist-source-range: 192.0.2.0/24", 403),
+        ("server-snippet: 'deny all;'", 403),
+        ("global-auth-url: http://missing.default.svc/", 500),
+    ] {
+        let gateway = Setup::new()
+            .setting(setting)
+            .service("web", &[web.address()])
+            .manifest(site.manifests("shop.test", YOUNGER))
+            .start();
+        assert_eq!(
+            gateway.client().get("shop.test", "/hook").status,
+            status,
+            "{setting}"
+        );
+    }
 }

@@ -17,7 +17,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::Settings;
+use portcullis_settings::{Settings, openssl};
 use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
 use portcullis_snapshot::tls::client_auth::ClientAuth;
@@ -28,7 +28,7 @@ use portcullis_store::routes::effects::{Effects, StatedTls};
 use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
 
-use self::guest_snippets::RouteSnippets;
+use self::guest_snippets::{OperatorRules, RouteSnippets};
 use super::hosts::policies::RulePath;
 use super::ownership::{CLOSES, Ownership};
 use crate::backends::backend_tls;
@@ -57,8 +57,7 @@ pub(crate) struct HostWide {
     backend_tls: Option<Arc<StatedTls>>,
     /// The owner closes all paths.
     refusal: Option<Closure>,
-    /// The setting `location-snippet`.
-    location_snippet: Option<Arc<Snippet>>,
+    operator: OperatorRules,
     /// By namespace.
     guests: BTreeMap<Arc<str>, GuestOptions>,
 }
@@ -124,7 +123,7 @@ impl HostWide {
             let mut limits = Vec::from_iter(host.limit_snippet(settings, derived, &own, guest));
             // If the owner states cipher suites, those of a guest have never applied.
             if ciphers.is_none() {
-                limits.extend(host.limit_ciphers(guest));
+                limits.extend(host.limit_ciphers(settings, guest));
             }
             for limit in limits {
                 let field = annotations::field_in(guest, limit.annotation, settings);
@@ -171,7 +170,7 @@ impl HostWide {
             backend_tls: backend_tls.map(Arc::from),
             snippet: snippets::of_host(settings, own, derived),
             owner: Some(owner),
-            location_snippet: settings.location_snippet.snippet(),
+            operator: OperatorRules::of(settings),
             ..Self::default()
         };
 
@@ -186,13 +185,25 @@ impl HostWide {
     }
 
     /// A handshake precedes the path, so the cipher suites of a guest cannot be enforced.
-    fn limit_ciphers(&mut self, guest: &RouteSet) -> Option<GuestLimit> {
+    fn limit_ciphers(&mut self, settings: &Settings, guest: &RouteSet) -> Option<GuestLimit> {
         let stated = guest.host_effects.ciphers.as_ref()?;
         if stated.suites.is_empty() {
             return Some(GuestLimit {
                 annotation: "ssl-prefer-server-ciphers",
                 severity: Severity::Warning,
                 consequence: "has no effect: remove it",
+            });
+        }
+
+        let is_in = |list: &[String], suite: &str| list.iter().any(|name| name == suite);
+        let mut offered = openssl::SUITES
+            .into_iter()
+            .filter(|suite| settings.ssl_ciphers.is_empty() || is_in(&settings.ssl_ciphers, suite));
+        if offered.all(|suite| is_in(&stated.suites, suite)) {
+            return Some(GuestLimit {
+                annotation: "ssl-ciphers",
+                severity: Severity::Warning,
+                consequence: "has no effect. The host offers only suites of that list: remove it",
             });
         }
         Some(self.close_guest(guest, "ssl-ciphers"))
@@ -331,8 +342,7 @@ impl HostWide {
                 self.snippet.as_ref().map(Identity::of),
             );
             derived.change(policy, change, |policy| {
-                let setting = self.location_snippet.as_deref();
-                guest_snippets::prepend(policy, &snippet, self.snippet.as_deref(), setting)
+                guest_snippets::prepend(policy, &snippet, self.snippet.as_deref(), &self.operator)
             });
         }
 

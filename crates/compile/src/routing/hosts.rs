@@ -255,11 +255,13 @@ impl<'a> Hosts<'a> {
             clusters,
         };
 
+        let guest = self.covering_guest(ingresses, &paths.claims, &options);
         // In ingress-nginx, annotations also apply to the paths that no rule matches.
         let unmatched = self
             .covering_set(ingresses, &paths.claims)
+            .filter(|_| guest.is_none())
             .map(|set| self.unmatched(set, &shared, previous));
-        let routes = self.build_routes(paths.claims, &paths.canaries, &shared, previous);
+        let routes = self.build_routes(paths.claims, guest, &paths.canaries, &shared, previous);
         let location_route = options.location_route(pattern, &routes, self.store, |effects| {
             self.policies.with_refusal(effects)
         });

@@ -4,12 +4,15 @@
 use std::mem;
 use std::sync::Arc;
 
+use portcullis_base::work;
+use portcullis_settings::Settings;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
-use portcullis_snippets::Snippet;
+use portcullis_snapshot::routing::paths::canonical_path;
 use portcullis_snippets::access_rules::Satisfy;
 use portcullis_snippets::locations::{LocationBlock, LocationPath};
 use portcullis_snippets::request_text::RequestText;
 use portcullis_snippets::script::{Branch, Condition, RewriteFlag, Statement};
+use portcullis_snippets::{Context, Origin, Snippet};
 use portcullis_store::routes::RouteSet;
 
 /// The variable that is set once the statements have run for a request.
@@ -17,6 +20,25 @@ const HAS_RUN: &str = "portcullis_server_snippet_has_run";
 
 /// Limit for the paths of an owner that are compared with each location.
 const MAX_COMPARED_PATHS: usize = 16;
+
+/// What the settings require of all routes. No location of a guest skips it.
+#[derive(Default)]
+pub(super) struct OperatorRules {
+    location_snippet: Option<Arc<Snippet>>,
+    has_login: bool,
+    has_address_lists: bool,
+}
+
+impl OperatorRules {
+    pub fn of(settings: &Settings) -> Self {
+        Self {
+            location_snippet: settings.location_snippet.snippet(),
+            has_login: settings.global_auth_url.is_some(),
+            has_address_lists: !settings.whitelist_source_range.is_empty()
+                || !settings.denylist_source_range.is_empty(),
+        }
+    }
+}
 
 /// What the routes of a namespace have in their own snippets.
 #[derive(Clone, Copy, Default)]
@@ -47,7 +69,8 @@ pub(super) fn fits_routes(server: &Snippet, guest: &RouteSet, routes: RouteSnipp
         return !has_rewrites && !has_locations;
     }
 
-    let could_skip_statements = has_rewrites && routes.have_statements;
+    let could_skip_statements =
+        routes.have_statements && has_statement(&server.statements, may_stay_in_route);
     let could_hide_locations = has_locations && routes.have_locations;
     let loses_backend_tls = !server.services.is_empty() && guest.host_effects.backend_tls.is_some();
     !(could_skip_statements || could_hide_locations || loses_backend_tls)
@@ -64,6 +87,26 @@ fn is_internal_rewrite(statement: &Statement) -> bool {
     match statement {
         Statement::Rewrite(rewrite) => !matches!(rewrite.then, RewriteFlag::Redirect(_)),
         _ => false,
+    }
+}
+
+/// Whether an internal rewrite might not select the route again, so that the statements of the new
+/// path would not run. One that ends the script with a fixed, different path always does.
+fn may_stay_in_route(statement: &Statement) -> bool {
+    let Statement::Rewrite(rewrite) = statement else {
+        return false;
+    };
+    match rewrite.then {
+        RewriteFlag::Redirect(_) => false,
+        RewriteFlag::Next => true,
+        RewriteFlag::Last | RewriteFlag::Break => {
+            let target = rewrite.replacement.without_variables();
+            let path = target.split('?').next().unwrap_or_default();
+            let is_fixed = rewrite.replacement.is(&target)
+                && !path.contains('%')
+                && canonical_path(path).is_ok_and(|canonical| canonical == path);
+            !is_fixed || work::bounded(|| rewrite.pattern.is_match(path.as_bytes())) != Some(false)
+        }
     }
 }
 
@@ -100,13 +143,12 @@ fn may_overlap(location: &LocationBlock, path: &str) -> bool {
 /// Limits the `server-snippet` of a guest to one of its routes, by running it before the route's
 /// own snippet.
 ///
-/// `server` must pass [`fits_routes`]. `host` is the snippet that applies to the whole host, and
-/// `setting` is the operator's `location-snippet`.
+/// `server` must pass [`fits_routes`]. `host` is the snippet that applies to the whole host.
 pub(super) fn prepend(
     policy: &mut RoutePolicy,
     server: &Snippet,
     host: Option<&Snippet>,
-    setting: Option<&Snippet>,
+    operator: &OperatorRules,
 ) {
     let mut headers = server.headers.clone();
     if let Some(own) = &policy.headers {
@@ -131,6 +173,7 @@ pub(super) fn prepend(
         all.access.limit_to(&host.access);
     }
     inherit_from_server(&mut all);
+    skip_guards_of_route(&mut all, policy, host, operator);
 
     // The access rules of a route replace those of servers.
     if policy
@@ -143,7 +186,7 @@ pub(super) fn prepend(
 
     if let Some(own) = &policy.snippet {
         // No location skips the operator's statements, which come first unless they are deferred.
-        if let Some(setting) = setting
+        if let Some(setting) = &operator.location_snippet
             && own.deferred_statements == 0
         {
             all.common_statements += setting.statements.len();
@@ -203,6 +246,53 @@ fn inherit_from_server(server: &mut Snippet) {
         }
         // With the route's `satisfy: any`, a login would lift the `deny` of the location.
         block.proxy.satisfy.get_or_insert(Satisfy::All);
+    }
+}
+
+/// As for an owner, a location that forwards does not have the password, `auth-url` and address
+/// lists of the route. A guard stays if one of the operator or the host would go with it.
+fn skip_guards_of_route(
+    server: &mut Snippet,
+    route: &RoutePolicy,
+    host: Option<&Snippet>,
+    operator: &OperatorRules,
+) {
+    // A location with its own address rules replaces the snippet of the route, and its limits.
+    let skips_addresses = route.sources.is_some()
+        && !operator.has_address_lists
+        && operator
+            .location_snippet
+            .as_ref()
+            .is_none_or(|setting| setting.is_passive())
+        && server.rates.rules.is_empty();
+    // The address lists of a route replace the rules of the host, which a location must have.
+    let restricting_host = host.filter(|host| !host.access.is_empty());
+    if restricting_host.is_some() && route.sources.is_some() && !skips_addresses {
+        return;
+    }
+
+    let origin = Origin::Annotation {
+        namespace: "",
+        variables: &[],
+    };
+    let open = Snippet::parse("allow all;", Context::Route, origin).unwrap_or_default();
+
+    for location in &mut server.locations {
+        // These can get requests that nginx gives to the route, and so keeps protected.
+        let may_overreach = matches!(location.path, LocationPath::Pattern(_))
+            || !location.snippet.locations.is_empty();
+        if location.snippet.pass.is_none() || may_overreach {
+            continue;
+        }
+
+        let block = Arc::make_mut(&mut location.snippet);
+        block.proxy.skips_password = true;
+        block.proxy.skips_login |= !operator.has_login;
+        if skips_addresses && block.access.is_empty() {
+            block.access = restricting_host.unwrap_or(&open).access.clone();
+            // This rule must not lift the authentication that remains.
+            block.proxy.satisfy = Some(Satisfy::All);
+        }
     }
 }
 

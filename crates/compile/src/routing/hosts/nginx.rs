@@ -12,6 +12,7 @@ use portcullis_store::routes::{PathType, RouteSet, Rule};
 use super::Hosts;
 use super::claims::{Claimed, PathClaim, PathClaims};
 use crate::routing::host_ingresses::HostIngresses;
+use crate::routing::host_wide::HostWide;
 
 impl<'a> Hosts<'a> {
     pub(super) fn is_nginx(&self) -> bool {
@@ -35,9 +36,7 @@ impl<'a> Hosts<'a> {
         ingresses: &HostIngresses<'a, '_>,
         claims: &PathClaims<'a>,
     ) -> Option<&'a Arc<RouteSet>> {
-        let is_needed = *ingresses.host != HostPattern::Any
-            && !claims.contains_key(&(PathMatch::Prefix, "/".into()));
-        if !is_needed {
+        if !has_free_paths(ingresses, claims) {
             return None;
         }
 
@@ -46,6 +45,38 @@ impl<'a> Hosts<'a> {
             .min_by_key(|set| set.index.has_only_challenges)?;
         let redirects_host = ingresses.rules_of(oldest).is_empty() && oldest.may_redirect();
         (self.is_nginx() || redirects_host).then_some(oldest)
+    }
+
+    /// The guest whose `server-snippet` gets the paths without a rule, if the owner has no use for
+    /// them. A rule for `/` would give it the same requests.
+    pub(super) fn covering_guest(
+        &mut self,
+        ingresses: &HostIngresses<'a, '_>,
+        claims: &PathClaims<'a>,
+        options: &HostWide,
+    ) -> Option<&'a Arc<RouteSet>> {
+        let guest = ingresses
+            .sets
+            .iter()
+            .copied()
+            .find(|set| options.serves_by_snippet(set))?;
+        let has_root = [PathMatch::Text, PathMatch::Pattern]
+            .into_iter()
+            .any(|kind| claims.contains_key(&(kind, "/".into())));
+        if has_root
+            || !has_free_paths(ingresses, claims)
+            || self.policies.of(&guest.effects).refusal.is_some()
+        {
+            return None;
+        }
+
+        let is_used_by_owner = ingresses.own().any(|own| {
+            own.may_redirect()
+                || ingresses.rules_of(own).is_empty()
+                || own.effects.errors.statuses.is_some()
+                || self.policies.of(&own.effects).restricts_access
+        });
+        (!is_used_by_owner).then_some(guest)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.
@@ -83,4 +114,8 @@ impl<'a> Hosts<'a> {
         }
         claims.extend(added);
     }
+}
+
+fn has_free_paths(ingresses: &HostIngresses<'_, '_>, claims: &PathClaims<'_>) -> bool {
+    *ingresses.host != HostPattern::Any && !claims.contains_key(&(PathMatch::Prefix, "/".into()))
 }

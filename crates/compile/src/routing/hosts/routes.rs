@@ -44,6 +44,7 @@ impl<'a> Hosts<'a> {
     pub(super) fn build_routes(
         &mut self,
         claims: PathClaims<'a>,
+        covering_guest: Option<&Arc<RouteSet>>,
         canaries: &Canaries<'a>,
         common: &SharedByRoutes<'_>,
         previous: Option<&Arc<Host>>,
@@ -71,6 +72,14 @@ impl<'a> Hosts<'a> {
             }
             routes.push((kind, path, route));
         }
+
+        // Its snippet can forward, so other readings of a path must find this route too.
+        if let Some(guest) = covering_guest {
+            let route = self.route_without_rule(guest, Arc::default(), common);
+            let previous = before.get(&(PathMatch::Prefix, "/", guest.name())).copied();
+            let route = reuse_route(route, previous, &self.policies.derived);
+            routes.push((PathMatch::Prefix, "/".into(), route));
+        }
         PathMap::with_patterns(routes, |text| patterns.get(text).cloned())
     }
 
@@ -82,12 +91,19 @@ impl<'a> Hosts<'a> {
         common: &SharedByRoutes<'_>,
         previous: Option<&Arc<Host>>,
     ) -> Arc<Route> {
-        // A guest covers these paths only with its `server-snippet`.
-        let effects = if common.options.is_guest(set.name()) {
-            Arc::default()
-        } else {
-            set.effects.clone()
-        };
+        let route = self.route_without_rule(set, set.effects.clone(), common);
+        let previous = previous
+            .and_then(|host| host.unmatched.as_ref())
+            .filter(|old| old.owner == *set.name() && old.host == *common.host);
+        reuse_route(route, previous, &self.policies.derived)
+    }
+
+    fn route_without_rule(
+        &mut self,
+        set: &Arc<RouteSet>,
+        effects: Arc<Effects>,
+        common: &SharedByRoutes<'_>,
+    ) -> Route {
         let rule = Rule {
             field: RuleField::DefaultBackend,
             path: "/".into(),
@@ -117,11 +133,7 @@ impl<'a> Hosts<'a> {
                 policy.affinity = None;
             });
         }
-
-        let previous = previous
-            .and_then(|host| host.unmatched.as_ref())
-            .filter(|old| old.owner == *set.name() && old.host == *common.host);
-        reuse_route(route, previous, derived)
+        route
     }
 
     /// The policy of a claimed path, and what closes its route, if anything does.
