@@ -70,6 +70,11 @@ fn a_lost_name_or_redirect_is_refused() {
     for (name, value) in [
         ("server-alias", "blog.example"),
         ("server-snippet", "return 301 https://blog.example/;"),
+        ("server-snippet", "rewrite ^/old/(.*) /blog/$1 last;"),
+        (
+            "server-snippet",
+            "location /ws { proxy_pass http://web.blog.svc; }",
+        ),
         ("app-root", "/blog"),
     ] {
         let owner = ingress(&team("shop", 2020), "/").object();
@@ -121,6 +126,16 @@ fn an_allowed_visitor_must_get_past_the_load_balancer() {
         (
             "configuration-snippet",
             "allow 2001:db8::/32; deny all;",
+            denied,
+        ),
+        (
+            "configuration-snippet",
+            "if ($remote_addr != 192.0.2.7) { return 403; }",
+            denied,
+        ),
+        (
+            "configuration-snippet",
+            r"if ($remote_addr !~ ^192\.0\.) { return 404; }",
             denied,
         ),
         ("whitelist-source-range", "0.0.0.0/0", ""),
@@ -211,4 +226,138 @@ fn the_conversion_fails_if_a_request_is_lost() {
         "{errors}"
     );
     assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn a_snippet_that_no_longer_covers_the_host_is_refused() {
+    for (snippet, reason) in [
+        ("location /cart/admin { deny all; }", "ProtectionLost"),
+        ("location ~ [.]env$ { return 404; }", "ProtectionLost"),
+        (
+            "if ($http_user_agent ~ bot) { return 403; }",
+            "SnippetSkipped",
+        ),
+        (
+            "location ~ ^/blog/hook { proxy_pass http://web.blog.svc; }",
+            "RequestLost",
+        ),
+    ] {
+        for (year, expected) in [
+            (2021, format!("blog {reason} server-snippet")),
+            (2019, String::new()),
+        ] {
+            let mut blog = ingress(&team("blog", year), "/blog");
+            blog.annotate("server-snippet", snippet)
+                .annotate("whitelist-source-range", "192.0.2.0/24");
+            let objects = [
+                ingress(&team("shop", 2020), "/cart").object(),
+                blog.object(),
+            ];
+            assert_eq!(refusals(&objects, &json!({})), expected, "{snippet}");
+        }
+    }
+}
+
+#[test]
+fn an_expression_that_loses_a_match_is_refused() {
+    let lost = "blog RequestLost spec.rules";
+    for (pattern, expected) in [
+        (r"/my\sdocs", lost),
+        ("/static|[.]css$", lost),
+        ("/files/.*[.]png", lost),
+        ("/my docs/.*", ""),
+    ] {
+        let objects = [
+            ingress(&team("shop", 2020), "/files/a").object(),
+            ingress(&team("blog", 2021), pattern)
+                .annotate("use-regex", "true")
+                .object(),
+        ];
+        assert_eq!(refusals(&objects, &json!({})), expected, "{pattern}");
+    }
+}
+
+#[test]
+fn defaults_of_ingress_nginx_are_unchanged() {
+    let snippet = "real_ip_recursive on; port_in_redirect off; underscores_in_headers off;";
+    let objects = [ingress(&team("shop", 2020), "/")
+        .annotate("server-snippet", snippet)
+        .object()];
+    for (underscores, verdict) in [(false, "unchanged"), (true, "differs")] {
+        let config = json!({"enable-underscores-in-headers": underscores});
+        let output = migrate(&objects, &config, "--output=json");
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(report["ingresses"][0]["verdict"], verdict);
+    }
+}
+
+#[test]
+fn a_lost_certificate_is_refused() {
+    let shop = team("shop", 2020);
+    let mut route = ingress(&shop, "/")
+        .annotate("server-alias", "www.shop.example")
+        .object();
+    route["spec"]["tls"] =
+        json!([{"hosts": [HOST], "secretName": "tls"}, {"hosts": ["www.shop.example"]}]);
+    let objects = [route, certificate(&shop, "*.shop.example")];
+    assert_eq!(
+        refusals(&objects, &json!({})),
+        "shop CertificateLost spec.tls"
+    );
+}
+
+#[test]
+fn the_conversion_keeps_a_secret_that_may_cover_the_host() {
+    let mut route = ingress(&team("shop", 2020), "/")
+        .annotate("from-to-www-redirect", "true")
+        .object();
+    route["spec"]["tls"] = json!([{"hosts": ["shop.example"], "secretName": "wildcard"}]);
+    let objects = [route];
+
+    let output = migrate(&objects, &json!({}), "--to=gateway-api");
+    assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("name: wildcard"));
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("error:"));
+
+    let config = json!({"default-ssl-certificate": "shop/other"});
+    let output = migrate(&objects, &config, "--to=gateway-api");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("may have its certificate"));
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn the_conversion_fails_for_a_loss_without_an_example() {
+    for (name, value) in [
+        ("server-alias", "~^w[0-9]+.example$"),
+        ("custom-http-errors", "404"),
+    ] {
+        let mut route = ingress(&team("shop", 2020), "/cart");
+        route
+            .annotate("default-backend", "web")
+            .annotate(name, value);
+        let output = migrate(&[route.object()], &json!({}), "--to=gateway-api");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(name),
+            "{output:?}"
+        );
+        assert_eq!(output.status.code(), Some(1));
+    }
+}
+
+#[test]
+fn a_shared_host_is_converted_if_it_keeps_its_owner() {
+    for (guest, code) in [("sso", 0), ("auth", 1)] {
+        let mut objects = Vec::new();
+        for (team, path) in [(team("shop", 2020), "/"), (team(guest, 2021), "/oauth2")] {
+            let mut route = ingress(&team, path);
+            route.tls = true;
+            if path == "/" {
+                route.annotate("server-snippet", "location /data { deny all; }");
+            }
+            objects.extend([route.object(), certificate(&team, HOST)]);
+            objects.extend(team.service("web", &[]));
+        }
+        let output = migrate(&objects, &json!({}), "--to=gateway-api");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
 }

@@ -15,7 +15,7 @@ use super::closures::{Closure, ServedPaths, prevents_requests};
 use super::controller::Controller;
 use super::differences::{Case, OF_INGRESSES};
 use super::examples::losses::Losses;
-use super::served::{Served, short, url};
+use super::served::{Served, annotation, short, url};
 use super::verdict::Compatibility::{Differs, Refused, Unchanged};
 use super::verdict::{Cause, IngressReport, MAX_EXAMPLES, ReportedDifference};
 use super::{causes, settings};
@@ -111,6 +111,7 @@ impl<'a> Judge<'a> {
                 found.extend(without_route(paths.missing(ingress)));
             }
             found.extend(self.judge_settings(routes).chain(known_differences(&case)));
+            found.extend(kept_underscores(&case));
             reports.push(self.report(name, found));
         }
         reports.extend(self.invalid_ingresses());
@@ -305,6 +306,23 @@ fn known_differences(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference
             }],
             ..ReportedDifference::new(Differs, known.reason, "", known.message.into())
         })
+    })
+}
+
+/// Snippets ignore the directive as a default, which it is only without the setting.
+fn kept_underscores(case: &Case<'_>) -> Option<ReportedDifference> {
+    let snippet = annotation(case.ingress, "server-snippet")?;
+    let mut values = snippet.split("underscores_in_headers").skip(1);
+    let is_off = values.any(|value| value.trim_start().starts_with("off"));
+    let message = "underscores_in_headers off has no effect: with enable-underscores-in-headers, \
+                   such header fields reach the backend.";
+    (is_off && case.settings.enable_underscores_in_headers).then(|| {
+        ReportedDifference::new(
+            Differs,
+            "UnsupportedAnnotation",
+            "server-snippet",
+            message.into(),
+        )
     })
 }
 

@@ -12,19 +12,22 @@ mod requests;
 mod rules;
 mod self_check;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 use documents::Documents;
 use hosts::Converter;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
 use requests::ServedExamples;
 
+use super::compatibility::Judge;
 use super::controller::Controller;
+use super::examples::losses;
 use super::served::sorted_hosts;
+use super::verdict::Compatibility;
 use crate::examine::Examined;
 use crate::output::Text;
 
@@ -89,15 +92,20 @@ impl ConvertArgs {
         let converter = Converter::new(&examined);
         let mut documents = Documents::new(self.gateway, &self.gateway_class);
         let mut code = ExitCode::SUCCESS;
-        let mut converted_hosts = HashSet::new();
+        let mut converted_hosts = HashMap::new();
         for host in hosts {
             match converter.convert(host) {
                 Ok(converted) => {
                     for warning in &converted.warnings {
                         errln!("warning: host {}: {warning}", host.pattern);
                     }
+                    let mut secrets = converted
+                        .listener
+                        .iter()
+                        .flat_map(|listener| &listener.secrets);
+                    let lacks_secret = secrets.any(|name| examined.store.secret(name).is_none());
+                    converted_hosts.insert(&host.pattern, lacks_secret);
                     documents.add(&host.pattern, converted)?;
-                    converted_hosts.insert(&host.pattern);
                 }
                 Err(reason) => {
                     errln!("error: host {} is not converted: {reason}", host.pattern);
@@ -108,18 +116,28 @@ impl ConvertArgs {
         let yaml = documents.into_yaml()?;
         Text::document(&yaml).print()?;
 
-        // An error of the input, such as a missing Service, is one of the output too.
-        let was_valid = examined
+        // A host that is not converted has its own error, which the report would repeat.
+        if code == ExitCode::SUCCESS && print_refusals(&examined, controller)? {
+            code = ExitCode::FAILURE;
+        }
+
+        let errors = examined
             .diagnostics
             .iter()
-            .all(|found| found.severity < Severity::Error);
+            .filter(|found| found.severity == Severity::Error);
+        let mut of_input: BTreeSet<_> = errors.map(|error| error.reason).collect();
+        // An Ingress has no error for a Secret that it does not list for any of its hosts.
+        if converted_hosts.values().any(|lacks_secret| *lacks_secret) {
+            of_input.insert(Reason::SecretNotFound);
+        }
         let examples = ServedExamples::new(&examined, controller, &converted_hosts)?;
-        let (output, problems) = self_check::compile_output(examined, &yaml, &self.gateway_class);
+        let (output, mut problems) =
+            self_check::compile_output(examined, &yaml, &self.gateway_class);
+        self_check::excuse(&mut problems, &of_input);
         self_check::print(&problems);
-        if was_valid
-            && problems
-                .iter()
-                .any(|found| found.severity == Severity::Error)
+        if problems
+            .iter()
+            .any(|found| found.severity == Severity::Error)
         {
             code = ExitCode::FAILURE;
         }
@@ -130,4 +148,27 @@ impl ConvertArgs {
         }
         Ok(code)
     }
+}
+
+/// The output cannot serve what the gateway already refuses in the Ingresses of ingress-nginx.
+/// Returns whether there is any such Ingress.
+fn print_refusals(examined: &Examined, controller: &Controller) -> anyhow::Result<bool> {
+    if !examined.compiled.snapshot.settings.is_nginx() {
+        return Ok(false);
+    }
+
+    let losses = losses::find(examined, controller)?;
+    let (mut reports, _) = Judge::new(examined, controller, &[]).all(losses);
+    reports.retain(|report| report.compatibility == Compatibility::Refused);
+    for report in &reports {
+        if let Some(row) = report.differences.first() {
+            errln!(
+                "error: Ingress {} is refused: {}: {}",
+                report.name(),
+                row.request(),
+                row.text()
+            );
+        }
+    }
+    Ok(!reports.is_empty())
 }

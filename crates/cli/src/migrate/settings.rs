@@ -92,6 +92,7 @@ pub(super) fn affects(setting: &Diagnostic, controller: &Controller, route: &Ser
             false
         }
         "add-headers" | "proxy-set-headers" => true,
+        "ssl-ciphers" if setting.reason == Reason::CipherGroups => route.host.has_tls,
         "limit-conn-zone-variable" => route.route.policy.limits.is_some(),
         "http-snippet" => value.is_some_and(|text| {
             ACTIVE_DIRECTIVES

@@ -40,6 +40,10 @@ const SERVER_SNIPPET: &str = "server-snippet";
 /// The consequence for the `server-snippet` of a guest.
 const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move \
                        it to an object of the owner; otherwise use configuration-snippet";
+/// Like [`LIMITED`], for a snippet that forwards.
+const LIMITED_AND_OPEN: &str = "applies only to the paths of its own namespace and to free ones. A \
+                                location with proxy_pass can bypass their password, auth-url and \
+                                address lists: to protect it, replace it with an Ingress";
 
 /// The options that apply to a whole host, or to all paths of one of its guests.
 #[derive(Default)]
@@ -267,7 +271,11 @@ impl HostWide {
         Some(GuestLimit {
             annotation: SERVER_SNIPPET,
             severity,
-            consequence: LIMITED,
+            consequence: if snippet.services.is_empty() {
+                LIMITED
+            } else {
+                LIMITED_AND_OPEN
+            },
         })
     }
 

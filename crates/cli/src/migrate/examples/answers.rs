@@ -5,13 +5,14 @@ use std::{fmt, io};
 
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderValue, Request, StatusCode, Uri};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use portcullis_certs::map::ServedCertificate;
 use portcullis_proxy::dry_run::{Arrival, DryRun, Simulator};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_store::objects::ObjectName;
 use portcullis_telemetry::reasons::Reason;
 
 use super::Example;
@@ -51,6 +52,21 @@ impl Answer {
             Outcome::Forwarded(..) => true,
             Outcome::Response(status, ..) => status < StatusCode::BAD_REQUEST,
             Outcome::HandshakeRejected => false,
+        }
+    }
+
+    /// The decoded path that the backend gets.
+    pub fn forwarded_path(&self) -> Option<String> {
+        let Outcome::Forwarded(_, Some(target)) = &self.outcome else {
+            return None;
+        };
+        Some(percent_decode_str(target.path()).decode_utf8_lossy().into())
+    }
+
+    pub fn service(&self) -> Option<&ObjectName> {
+        match &self.outcome {
+            Outcome::Forwarded(key, _) => Some(&key.service),
+            _ => None,
         }
     }
 

@@ -1,4 +1,5 @@
-//! Finds the examples that no longer reach their Service, their redirect or their certificate.
+//! Finds the examples that no longer reach their Service, their redirect or their certificate, and
+//! those that a snippet no longer stops.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,9 +11,10 @@ use portcullis_store::objects::ObjectName;
 use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 use portcullis_telemetry::reasons::Reason;
 
-use super::answers::{Gateway, Outcome};
+use super::Example;
+use super::answers::{Answer, Gateway, Outcome};
 use super::servers::{Location, Name, Server, Servers, Visit};
-use super::snippets::{SharedSnippets, SnippetEffect};
+use super::snippets::{SharedSnippets, SnippetEffect, has_untested_rules};
 use super::visitors::STRANGER;
 use crate::examine::Examined;
 use crate::migrate::alike::is_alike;
@@ -143,9 +145,13 @@ impl<'a> Comparison<'a> {
         options: &ServerOptions<'a>,
         visit: &Visit<'a>,
     ) -> Option<Loss<'a>> {
-        let Some((set, field, before)) = self.lost_response(server, options, visit) else {
+        let effect = self.shared_snippets.effect(server, visit);
+        let effect = effect.as_ref();
+        let Some((set, field, before)) = self.lost_response(server, options, visit, effect) else {
             return self
-                .lost_certificate(server, options, visit)
+                .lost_protection(server, visit, effect)
+                .or_else(|| self.guarded_location(server, visit, effect))
+                .or_else(|| self.lost_certificate(server, options, visit))
                 .or_else(|| self.lost_visitor(visit));
         };
         let (set, field) = match visit.name {
@@ -168,17 +174,20 @@ impl<'a> Comparison<'a> {
 
     /// The Ingress and the field that no longer serve the request, and what it used to get.
     fn lost_response(
-        &mut self,
+        &self,
         server: &Server<'a>,
         options: &ServerOptions<'a>,
         visit: &Visit<'a>,
+        effect: Option<&SnippetEffect>,
     ) -> Option<(&'a RouteSet, &'static str, String)> {
         let Location { set, rule } = visit.location;
-        let effect = self.shared_snippets.effect(server, visit);
-        if let Some(SnippetEffect::Responded(before)) = effect {
-            let is_kept = visit.answer.outcome == before.outcome
-                || visit.answer.reason() == Some(Reason::ClientCertificateMissing);
-            if is_kept || !before.is_served() {
+        if let Some(
+            SnippetEffect::Responded(before)
+            | SnippetEffect::Forwarded(before)
+            | SnippetEffect::Rewritten(before),
+        ) = effect
+        {
+            if !before.is_served() || is_like(&visit.answer, before) {
                 return None;
             }
             let before = format!("{} from the snippet of this Ingress", before.outcome);
@@ -301,6 +310,85 @@ impl<'a> Comparison<'a> {
         route.is_some_and(|route| route.owner == *set.name())
     }
 
+    /// The snippet of a guest does not run on the paths of other namespaces.
+    fn lost_protection(
+        &self,
+        server: &Server<'a>,
+        visit: &Visit<'_>,
+        effect: Option<&SnippetEffect>,
+    ) -> Option<Loss<'a>> {
+        let set = server.with_snippet?;
+        let snippet = set.host_effects.snippet.as_ref()?;
+        let host = self.examined.compiled.snapshot.hosts.get(server.host)?;
+        let running = [
+            &host.owner.as_ref()?.namespace,
+            &visit.answer.route.as_ref()?.owner.namespace,
+        ];
+        let still_runs = server.sets.iter().any(|other| {
+            running.contains(&&other.name().namespace)
+                && other.host_effects.snippet.as_ref() == Some(snippet)
+        });
+        if still_runs || visit.answer.forwarded_path().is_none() {
+            return None;
+        }
+
+        let (reason, before) = match effect {
+            Some(SnippetEffect::Responded(before) | SnippetEffect::Rewritten(before))
+                if !before.is_served() =>
+            {
+                ("ProtectionLost", before.outcome.to_string())
+            }
+            Some(SnippetEffect::Forwarded(_)) => ("SnippetSkipped", "enters a location".into()),
+            _ if has_untested_rules(snippet) => {
+                ("SnippetSkipped", "can be denied or redirected".into())
+            }
+            _ => return None,
+        };
+        let message = format!(
+            "The request {} without the server-snippet of this Ingress, by which it {before} in \
+             ingress-nginx. Move the snippet to an Ingress of the namespace that owns the host.",
+            visit.answer.outcome
+        );
+        Some((
+            set,
+            ReportedDifference::new(Refused, reason, "server-snippet", message),
+        ))
+    }
+
+    /// In ingress-nginx, a location of a server has none of the guards in annotations.
+    fn guarded_location(
+        &mut self,
+        server: &Server<'a>,
+        visit: &Visit<'a>,
+        effect: Option<&SnippetEffect>,
+    ) -> Option<Loss<'a>> {
+        let SnippetEffect::Forwarded(before) = effect? else {
+            return None;
+        };
+        let example = Example {
+            visitor: STRANGER,
+            ..visit.example.clone()
+        };
+        let stranger = Visit {
+            answer: self.gateway.answer(&example)?,
+            example,
+            ..*visit
+        };
+        let is_newly_denied = stranger.answer.is_denied()
+            && matches!(
+                self.shared_snippets.effect(server, &stranger),
+                Some(SnippetEffect::Forwarded(_))
+            );
+        if !is_newly_denied && (before.authenticates || !visit.answer.authenticates) {
+            return None;
+        }
+
+        let message = "The location keeps the access rules of the path around it, unlike in \
+                       ingress-nginx. Replace it with an Ingress for its path.";
+        let row = ReportedDifference::new(Refused, "RequestLost", "server-snippet", message.into());
+        Some((server.with_snippet?, row))
+    }
+
     fn lost_certificate(
         &self,
         server: &Server<'_>,
@@ -361,10 +449,14 @@ impl<'a> Comparison<'a> {
         }
 
         let answer = self.gateway.answer_behind_balancer(&visit.example)?;
-        let result = if answer.is_denied() {
-            "gets 403"
+        let is_turned_away =
+            !answer.is_served() || answer.service().is_none() && visit.answer.service().is_some();
+        let result = if let Outcome::Response(status, ..) = answer.outcome
+            && is_turned_away
+        {
+            format!("gets {}", status.as_str())
         } else if answer.authenticates && !visit.answer.authenticates {
-            "must authenticate"
+            "must authenticate".into()
         } else {
             return None;
         };
@@ -377,6 +469,27 @@ impl<'a> Comparison<'a> {
             ReportedDifference::new(Refused, "VisitorDenied", "proxy-real-ip-cidr", message),
         ))
     }
+}
+
+/// Whether `answer` is what a snippet made of the request `before`.
+fn is_like(answer: &Answer, before: &Answer) -> bool {
+    // The same path is also sent over HTTPS.
+    if answer.reason() == Some(Reason::ClientCertificateMissing)
+        || before.reason() == Some(Reason::HttpsRedirect)
+    {
+        return true;
+    }
+    if before.service().is_none() {
+        return answer.outcome == before.outcome;
+    }
+
+    let has_canary = answer
+        .route
+        .as_ref()
+        .is_some_and(|route| route.canary.is_some());
+    answer.reason() == Some(Reason::HttpsRedirect)
+        || answer.forwarded_path() == before.forwarded_path()
+            && (has_canary || answer.service() == before.service())
 }
 
 /// The Ingress that serves an example in ingress-nginx, and how. `None` if it gets 404 there.

@@ -1,12 +1,18 @@
 //! Paths that a rule, a regular expression or a snippet is written for.
 
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::locations::LocationPath;
+use portcullis_snippets::script::{Condition, Statement};
 use regex_syntax::ParserBuilder;
+use regex_syntax::ast::Ast;
+use regex_syntax::ast::parse::Parser;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 /// Examples for one expression. Each takes the next of its alternatives.
 const VARIANTS: usize = 8;
+/// The variant that has a space where the expression asks for one.
+const WITH_SPACES: usize = 6;
 /// Limit for the work on one example, because nested repetitions multiply.
 const MAX_STEPS: usize = 1024;
 
@@ -32,12 +38,62 @@ pub(super) fn of_snippet(snippet: &Snippet) -> Vec<String> {
             paths.push(path.to_string());
         }
     }
+    for statement in &snippet.statements {
+        if let Statement::If(Condition::Equals { value, .. }, _) = statement {
+            paths.push(value.without_variables());
+        }
+    }
     snippet.visit_patterns(&mut |pattern| paths.extend(matching(pattern.as_str())));
     paths
 }
 
-/// Texts in the form of `pattern`. Anchors are not considered, so some may not match it.
+/// Paths in the form of `pattern`, which may describe only their end.
 pub(super) fn matching(pattern: &str) -> Vec<String> {
+    let complete = |text: String| {
+        if text.starts_with('/') {
+            text
+        } else {
+            below("/") + &text
+        }
+    };
+    texts(pattern).into_iter().map(complete).collect()
+}
+
+/// Paths in the form of `pattern` below each of `prefixes`, where both compete for requests.
+pub(super) fn matching_below(pattern: &str, prefixes: &[&str]) -> Vec<String> {
+    let covering = PathPattern::covering(pattern);
+    let start = if pattern.starts_with('^') {
+        covering.prefix()
+    } else {
+        "/"
+    };
+
+    let mut paths = Vec::new();
+    for path in matching(pattern) {
+        let rest = path
+            .get(start.len()..)
+            .unwrap_or_default()
+            .trim_start_matches('/');
+        for prefix in prefixes.iter().filter(|prefix| prefix.starts_with(start)) {
+            paths.push(format!("{}/{rest}", prefix.trim_end_matches('/')));
+        }
+    }
+    paths
+}
+
+/// The expression as ingress-nginx matches it, if that differs: only its first alternative must
+/// match from the start.
+pub(super) fn with_floating_alternatives(pattern: &str) -> Option<String> {
+    let parsed = Parser::new().parse(pattern).ok()?;
+    let Ast::Alternation(alternation) = &parsed else {
+        return None;
+    };
+    let (first, rest) = pattern.split_at_checked(alternation.asts.get(1)?.span().start.offset)?;
+    Some(format!("{first}.*(?:{rest})"))
+}
+
+/// Texts in the form of `pattern`. Anchors are not considered, so some may not match it.
+pub(super) fn texts(pattern: &str) -> Vec<String> {
     let mut parser = ParserBuilder::new().unicode(false).utf8(false).build();
     let Ok(expression) = parser.parse(pattern) else {
         return Vec::new();
@@ -74,7 +130,7 @@ impl Writer {
         match expression.kind() {
             HirKind::Empty | HirKind::Look(_) => {}
             HirKind::Literal(literal) => self.text.extend_from_slice(&literal.0),
-            HirKind::Class(class) => self.text.extend(member(class)),
+            HirKind::Class(class) => self.text.extend(member(class, self.variant)),
             HirKind::Capture(group) => self.write(&group.sub),
             HirKind::Concat(parts) => {
                 for part in parts {
@@ -98,15 +154,21 @@ impl Writer {
 }
 
 /// A character of `class`, preferably one without a meaning in URLs.
-fn member(class: &Class) -> Option<u8> {
+fn member(class: &Class, variant: usize) -> Option<u8> {
     let class = match class {
         Class::Bytes(class) => class.clone(),
         Class::Unicode(class) => class.to_byte_class()?,
     };
-    let mut preferred = (b'a'..=b'z').rev().chain(b'0'..=b'9').chain(b'!'..=b'~');
-    preferred.find(|byte| {
+    let has = |byte: &u8| {
         class
             .iter()
             .any(|range| (range.start()..=range.end()).contains(byte))
-    })
+    };
+    // The gateway sees a space as `%20`.
+    if variant == WITH_SPACES && has(&b' ') && !has(&b'%') {
+        return Some(b' ');
+    }
+
+    let preferred = (b'a'..=b'z').rev().chain(b'0'..=b'9').chain(b'!'..=b'~');
+    preferred.chain([b' ']).find(has)
 }

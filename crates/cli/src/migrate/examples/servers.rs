@@ -12,6 +12,7 @@ use portcullis_compile::is_served;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_store::routes::effects::PathSyntax;
 use portcullis_store::routes::{PathType, Role, RouteSet, Rule};
+use portcullis_telemetry::reasons::Reason as ResponseReason;
 
 use super::answers::{Answer, Gateway};
 use super::visitors::{STRANGER, Visitors};
@@ -23,6 +24,8 @@ use crate::migrate::controller::Controller;
 const PATHS_PER_ALIAS: usize = 8;
 /// A snippet applies to each host of its Ingress, which multiplies its paths.
 const PATHS_PER_SNIPPET: usize = 64;
+/// Limit for the expressions and for the paths of a shared host that are combined with each other.
+const MAX_COMBINED: usize = 32;
 
 /// All servers of the input.
 pub struct Servers<'a> {
@@ -153,7 +156,9 @@ impl<'a> Servers<'a> {
         for visitor in self.visitors.allowed(location.set, server.with_snippet) {
             example.visitor = visitor;
             let answer = gateway.answer(example)?;
-            if !answer.is_denied() {
+            let is_turned_away =
+                answer.reason() == Some(ResponseReason::Snippet) && !answer.is_served();
+            if !answer.is_denied() && !is_turned_away {
                 return Some(answer);
             }
         }
@@ -251,9 +256,43 @@ impl<'a> Server<'a> {
                 );
             }
         }
-        server.paths.retain(|path| paths::is_normal(path));
         server.sets = sets;
+        server.add_contested_paths();
+        server.paths.retain(|path| paths::is_normal(path));
         Some(server)
+    }
+
+    /// Adds paths that an expression of one namespace matches below a rule of another one.
+    fn add_contested_paths(&mut self) {
+        let mut combined = 0;
+        for set in &self.sets {
+            let mut patterns = Vec::new();
+            if let Some(snippet) = &set.host_effects.snippet {
+                snippet.visit_patterns(&mut |pattern| patterns.push(pattern.as_str().to_owned()));
+            }
+            for rule in set.rules_of(self.host) {
+                if self.has_patterns && PathPattern::needs_automaton(&rule.path) {
+                    patterns.push(format!("^{}", rule.path));
+                }
+            }
+            patterns.truncate(MAX_COMBINED - combined);
+            combined += patterns.len();
+
+            for pattern in patterns {
+                let others = self
+                    .sets
+                    .iter()
+                    .filter(|other| !other.owner.shares_namespace_with(&set.owner));
+                let prefixes: Vec<_> = others
+                    .flat_map(|other| other.rules_of(self.host))
+                    .map(|rule| &*rule.path)
+                    .filter(|path| !PathPattern::needs_automaton(path))
+                    .take(MAX_COMBINED)
+                    .collect();
+                self.paths
+                    .extend(paths::matching_below(&pattern, &prefixes));
+            }
+        }
     }
 
     /// Adds the locations of a rule, and paths that lead to them.
@@ -278,8 +317,11 @@ impl<'a> Server<'a> {
                 };
                 // An expression that cannot be parsed has a diagnostic, which refuses it.
                 let Some(pattern) = pattern else { return };
+                let floating = paths::with_floating_alternatives(path)
+                    .and_then(|text| PathPattern::new(&text).ok());
+                let pattern = floating.map_or(pattern, Arc::new);
                 add_location(
-                    pattern.prefix().to_ascii_lowercase(),
+                    pattern.prefix().replace("%20", " ").to_ascii_lowercase(),
                     Selector::Pattern(pattern),
                 );
             }
@@ -309,6 +351,8 @@ impl<'a> Server<'a> {
             path.into()
         };
 
+        // A space in the text of an expression is stored as its escape.
+        let escaped = path.replace(' ', "%20");
         let mut best = None;
         let mut found = self.root;
         work::bounded(|| {
@@ -319,7 +363,9 @@ impl<'a> Server<'a> {
                         Selector::Exact if start == text => (2, 0, ""),
                         Selector::Bare if start == text => (1, 0, ""),
                         Selector::Prefix => (0, start.len(), ""),
-                        Selector::Pattern(pattern) if pattern.matches(path) => {
+                        Selector::Pattern(pattern)
+                            if pattern.matches(path) || pattern.matches(&escaped) =>
+                        {
                             (0, written.len(), written)
                         }
                         _ => continue,

@@ -7,13 +7,17 @@ use std::collections::HashSet;
 
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
+use portcullis_snippets::Snippet;
 use portcullis_snippets::locations::{self, CompetingRoute};
+use portcullis_snippets::request_text::RequestText;
+use portcullis_snippets::script::{Condition, Statement};
 use portcullis_sources::Batch;
 use portcullis_store::Event;
-use portcullis_store::objects::Object;
+use portcullis_store::objects::{Object, ObjectName};
 use portcullis_store::routes::RouteSet;
 use portcullis_telemetry::reasons::Reason;
 
+use super::Example;
 use super::answers::{Answer, Gateway};
 use super::servers::{Server, Servers, Visit};
 use crate::examine::{Examined, examine_batch};
@@ -22,6 +26,10 @@ use crate::examine::{Examined, examine_batch};
 pub(super) enum SnippetEffect {
     /// In ingress-nginx, the oldest one sends this response.
     Responded(Answer),
+    /// In ingress-nginx, a location of the oldest one forwards the request.
+    Forwarded(Answer),
+    /// In ingress-nginx, the oldest one rewrites the request, which then gets this answer.
+    Rewritten(Answer),
     /// In the gateway, one that ingress-nginx ignores responds.
     Intercepts,
 }
@@ -47,10 +55,14 @@ impl<'a> SharedSnippets<'a> {
 
         // The copies have no Secrets, so authentication would close their routes.
         let is_snippet = |key: &str| key.ends_with("/server-snippet");
+        // A default backend shows the new path of a request that is rewritten to another Ingress.
+        let settings = Settings::clone(&examined.compiled.snapshot.settings);
+        let mut with_default = settings.clone();
+        with_default.default_backend_service = Some(ObjectName::new("", "other-ingress"));
         Ok(Self {
             hosts: shared.iter().map(|server| server.host).collect(),
-            oldest_alone: compile(examined, oldest, is_snippet)?,
-            without: compile(examined, all, |key| {
+            oldest_alone: compile(examined, with_default, oldest, is_snippet)?,
+            without: compile(examined, settings, all, |key| {
                 !is_snippet(key) && !key.contains("/auth-")
             })?,
         })
@@ -63,8 +75,12 @@ impl<'a> SharedSnippets<'a> {
 
         if !is_location_outranked(server, visit) {
             let alone = self.oldest_alone.answer(&visit.example)?;
-            if responds(&alone) {
+            // With a default backend, only a location leaves a request without a route.
+            if responds(&alone) || alone.reason() == Some(Reason::NoRoute) {
                 return Some(SnippetEffect::Responded(alone));
+            }
+            if let Some(effect) = self.diversion(server, &visit.example, alone) {
+                return Some(effect);
             }
         }
 
@@ -75,6 +91,64 @@ impl<'a> SharedSnippets<'a> {
             && without.reason() != Some(Reason::HttpsRedirect);
         intercepts.then_some(SnippetEffect::Intercepts)
     }
+
+    /// The effect if the oldest snippet, with the answer `alone`, chooses the backend or the path.
+    fn diversion(
+        &mut self,
+        server: &Server<'_>,
+        example: &Example,
+        alone: Answer,
+    ) -> Option<SnippetEffect> {
+        let snippet = server.with_snippet?.host_effects.snippet.as_ref()?;
+        let path = alone.forwarded_path()?;
+        let has_location = |path: &str| locations::find(&snippet.locations, path, None).is_some();
+        let is_passed = snippet
+            .services
+            .iter()
+            .any(|to| Some(&to.service) == alone.service());
+        if is_passed && (has_location(&example.path) || has_location(&path)) {
+            return Some(SnippetEffect::Forwarded(alone));
+        }
+        if path == example.path || snippet.is_passive() {
+            return None;
+        }
+
+        let rewritten = Example {
+            path,
+            ..example.clone()
+        };
+        self.without
+            .answer(&rewritten)
+            .map(SnippetEffect::Rewritten)
+    }
+}
+
+/// Whether `snippet` decides by something that the examples do not vary, such as a header field.
+pub(super) fn has_untested_rules(snippet: &Snippet) -> bool {
+    let decides = |statement: &Statement| match statement {
+        Statement::If(condition, branch) => {
+            !is_tested(condition)
+                && branch
+                    .statements
+                    .iter()
+                    .any(|inner| matches!(inner, Statement::Return(_) | Statement::Rewrite(_)))
+        }
+        _ => false,
+    };
+    !snippet.rates.rules.is_empty()
+        || !snippet.access.is_empty()
+        || snippet.statements.iter().any(decides)
+}
+
+fn is_tested(condition: &Condition) -> bool {
+    let (text, operand) = match condition {
+        Condition::Holds(_) => return false,
+        Condition::Equals { text, value, .. } => (text, value.without_variables()),
+        Condition::Matches { text, pattern, .. } => (text, pattern.as_str().into()),
+    };
+    let is_variable = |name| RequestText::parse(name).is_ok_and(|variable| variable == *text);
+    let is_about_path = operand.starts_with(['^', '/']) && !operand.contains(['?', '=', '%']);
+    ["$uri", "$host", "$scheme"].into_iter().any(is_variable) || text.is_target() && is_about_path
 }
 
 /// Whether the answer is of a kind that snippets send.
@@ -118,6 +192,7 @@ fn is_location_outranked(server: &Server<'_>, visit: &Visit<'_>) -> bool {
 /// Compiles only the Ingresses of `sets`, with the annotations that `keeps` accepts.
 fn compile<'a>(
     examined: &Examined,
+    mut settings: Settings,
     sets: impl Iterator<Item = &'a RouteSet>,
     keeps: impl Fn(&str) -> bool,
 ) -> anyhow::Result<Gateway> {
@@ -132,7 +207,6 @@ fn compile<'a>(
         }
     }
 
-    let mut settings = Settings::clone(&examined.compiled.snapshot.settings);
     settings.watch_ingress_without_class = true;
     let reduced = examine_batch(batch, settings)?;
     Ok(Gateway::new(&reduced.compiled.snapshot)?)

@@ -7,6 +7,7 @@ use portcullis_settings::Settings;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::routes::RouteSet;
 
+use super::paths;
 use crate::examine::Examined;
 use crate::migrate::controller::Controller;
 
@@ -18,7 +19,7 @@ pub(super) const BALANCER: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 18, 0, 1));
 /// The number of entries that are taken from each list.
 const PER_LIST: usize = 4;
 
-/// The addresses in the allowlists and `allow` directives of the input.
+/// The addresses in the allowlists and snippets of the input.
 pub(super) struct Visitors<'a> {
     settings: &'a Settings,
     in_settings: Vec<IpAddr>,
@@ -61,16 +62,37 @@ fn allowed_by_snippets<'a>(
     let mut addresses = Vec::new();
     for (key, text) in entries {
         if key.ends_with("-snippet") {
-            let allowed = text.split("allow").skip(1).filter_map(|rest| {
-                let address = rest.split([';', '/']).next()?;
-                address
-                    .trim()
-                    .trim_matches(['"', '\''])
-                    .parse::<IpAddr>()
-                    .ok()
-            });
+            let allowed = text.split([';', '{', '}', '\n']).filter_map(named_address);
             addresses.extend(allowed.take(PER_LIST));
         }
     }
     addresses
+}
+
+/// An address from `allow`, from a condition on `$remote_addr`, or from an entry of `geo` or `map`.
+fn named_address(directive: &str) -> Option<IpAddr> {
+    let mut words = directive.split_whitespace();
+    let word = match words.next()? {
+        "allow" => words.next()?,
+        _ if directive.contains("$remote_addr") => {
+            let condition = directive.trim_end().strip_suffix(')')?;
+            condition.split_whitespace().next_back()?
+        }
+        key => key,
+    };
+    let word = word.trim_matches(['"', '\'', '~']).split('/').next()?;
+    if let Ok(address) = word.parse() {
+        return Some(address);
+    }
+
+    // An expression may have bare dots, and may describe only the start of an address.
+    let pattern = word
+        .replace(".*", "")
+        .replace("\\.", ".")
+        .replace('.', "\\.");
+    let text = paths::texts(&pattern)
+        .into_iter()
+        .find(|text| text.contains('.'))?;
+    let parts: Vec<_> = text.split_terminator('.').chain(["1"; 3]).take(4).collect();
+    parts.join(".").parse().ok()
 }

@@ -136,11 +136,10 @@ impl<'a> Converter<'a> {
 
     /// Converts all of a host, or says why that is not possible.
     pub fn convert(&self, host: &Host) -> Result<ConvertedHost, String> {
-        self.check_host_annotations(host)?;
-        let mut converted = ConvertedHost {
-            listener: self.listener(host)?,
-            ..ConvertedHost::default()
-        };
+        let mut converted = ConvertedHost::default();
+        self.check_host_annotations(host, &mut converted.warnings)?;
+        self.check_error_pages(host)?;
+        converted.listener = self.listener(host, &mut converted.warnings)?;
 
         let siblings = rules::Siblings::of(host);
         for (kind, _, route) in host.routes.entries() {
@@ -166,6 +165,23 @@ impl<'a> Converter<'a> {
             );
         }
         Ok(converted)
+    }
+
+    /// The examples do not show error pages, and no route gets the requests that no rule matches.
+    fn check_error_pages(&self, host: &Host) -> Result<(), String> {
+        if let Some(route) = &host.unmatched
+            && route.policy.error_pages.is_some()
+            && self
+                .value(&route.owner, "custom-http-errors")
+                .is_some_and(|statuses| statuses.contains("404"))
+        {
+            return Err(format!(
+                "custom-http-errors of Ingress {} also answers the paths without a rule: add the \
+                 path / with the Service for those",
+                route.owner
+            ));
+        }
+        Ok(())
     }
 
     fn check_route(&self, route: &Route) -> Result<(), String> {
@@ -204,6 +220,16 @@ impl<'a> Converter<'a> {
             converted
                 .warnings
                 .insert("tracing annotations have no effect on routes: use the settings");
+        }
+        let target = route
+            .rewrite
+            .as_ref()
+            .and_then(|rewrite| rewrite.target.as_ref());
+        if route.policy.is_nginx && target.is_some_and(|target| target.groups() > 0) {
+            converted.warnings.insert(
+                "rewrite-target keeps escapes such as %2F on a route, and decodes them on an \
+                 Ingress: check that the backend accepts them",
+            );
         }
 
         // A BackendTLSPolicy takes the place of the `proxy-ssl-*` annotations.
@@ -269,7 +295,11 @@ impl<'a> Converter<'a> {
 
     /// Refuses a host whose host-wide annotations cannot be converted. They need a route that
     /// carries them, and must not depend on the age of Ingresses.
-    fn check_host_annotations(&self, host: &Host) -> Result<(), String> {
+    fn check_host_annotations(
+        &self,
+        host: &Host,
+        warnings: &mut BTreeSet<&'static str>,
+    ) -> Result<(), String> {
         let aliasing = self.store.routes_with_alias(&host.pattern);
         let names = aliasing
             .iter()
@@ -286,12 +316,19 @@ impl<'a> Converter<'a> {
             let is_host_wide = set.host_effects.snippet.is_some()
                 || set.host_effects.ciphers.is_some()
                 || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;
-            if is_host_wide
-                && host
-                    .routes
-                    .iter()
-                    .any(|route| route.owner.namespace != name.namespace)
+            let namespaces = || host.routes.iter().map(|route| &route.owner.namespace);
+            let depends_on_owner =
+                is_host_wide && namespaces().any(|other| *other != name.namespace);
+            // Routes are printed by namespace, which also decides between those of the same age.
+            let stays_owner = host
+                .owner
+                .as_ref()
+                .is_some_and(|owner| owner.namespace == name.namespace);
+            if depends_on_owner && stays_owner && namespaces().all(|other| *other >= name.namespace)
             {
+                warnings
+                    .insert("create the routes in this order, so that the host keeps its owner");
+            } else if depends_on_owner {
                 return Err(format!(
                     "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the \
                      namespace that owns the host: write the routes by hand, and create those of \
@@ -318,7 +355,11 @@ impl<'a> Converter<'a> {
     }
 
     /// The TLS listener of a host. Plain HTTP needs none, because it uses that of the Gateway.
-    fn listener(&self, host: &Host) -> Result<Option<TlsListener>, String> {
+    fn listener(
+        &self,
+        host: &Host,
+        warnings: &mut BTreeSet<&'static str>,
+    ) -> Result<Option<TlsListener>, String> {
         if let Some(passthrough) = &host.passthrough {
             let set = passthrough.route.owner.clone();
             return Ok(Some(TlsListener {
@@ -330,6 +371,15 @@ impl<'a> Converter<'a> {
         // A host without `spec.tls` is served over HTTPS too, with the certificate of its wildcard
         // or the default one.
         let mut secrets = self.secrets(&host.pattern);
+        if secrets.is_empty()
+            && let Some(secret) = self.unlisted_secret(&host.pattern)?
+        {
+            warnings.insert(
+                "spec.tls does not list it, and the listener assumes that its Secret covers it: \
+                 add the Secret to the input to check that",
+            );
+            secrets.push(secret);
+        }
         if secrets.is_empty()
             && let Some(wildcard) = host.pattern.wildcard()
         {
@@ -383,16 +433,6 @@ impl<'a> Converter<'a> {
                 .collect();
         }
 
-        let sets = [
-            self.store.routes_for(host),
-            self.store.routes_with_alias(host),
-            self.store.routes_redirecting(host),
-        ];
-        let sets = sets
-            .into_iter()
-            .flatten()
-            .filter(|set| is_served(self.store, &self.snapshot.settings, set));
-
         let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
         let first = |set: &'a Arc<RouteSet>| {
             let entries = names.iter().flatten().filter_map(|name| {
@@ -405,7 +445,64 @@ impl<'a> Converter<'a> {
                 entries.min_by_key(|entry| entry.index)?.secret.name()?,
             ))
         };
-        sets.filter_map(first).take(1).collect()
+        self.claimants(host)
+            .into_iter()
+            .filter_map(first)
+            .take(1)
+            .collect()
+    }
+
+    /// A Secret that the input lacks, with its Ingress. It serves `host` if its certificate covers
+    /// that, although `spec.tls` lists other hosts.
+    fn unlisted_secret(
+        &self,
+        host: &HostPattern,
+    ) -> Result<Option<(&'a ObjectName, &'a ObjectName)>, String> {
+        if *host == HostPattern::Any {
+            return Ok(None);
+        }
+
+        let mut missing = BTreeMap::new();
+        for set in self.claimants(host) {
+            // cert-manager issues a certificate for exactly the listed hosts.
+            let is_known = !self.copied(set.name(), "cert-manager.io/").is_empty()
+                || set.tls.naming(host).next().is_some();
+            for secret in set.tls.iter().filter_map(|entry| entry.secret.name()) {
+                if !is_known && self.store.secret(secret).is_none() {
+                    missing.entry(secret).or_insert(set.name());
+                }
+            }
+        }
+        let Some((secret, ingress)) = missing.pop_first() else {
+            return Ok(None);
+        };
+
+        // A wrong guess would displace a certificate that works.
+        let has_alternative = !missing.is_empty()
+            || self.snapshot.settings.default_ssl_certificate.is_some()
+            || host
+                .wildcard()
+                .is_some_and(|wildcard| !self.secrets(&wildcard).is_empty());
+        if has_alternative {
+            return Err(format!(
+                "Secret {secret} may have its certificate: add the Secret to the input, or list \
+                 the host in spec.tls of Ingress {ingress}"
+            ));
+        }
+        Ok(Some((ingress, secret)))
+    }
+
+    /// The Ingresses with a rule, an alias or a redirect for `host`.
+    fn claimants(&self, host: &HostPattern) -> Vec<&'a Arc<RouteSet>> {
+        let sets = [
+            self.store.routes_for(host),
+            self.store.routes_with_alias(host),
+            self.store.routes_redirecting(host),
+        ];
+        sets.into_iter()
+            .flatten()
+            .filter(|set| is_served(self.store, &self.snapshot.settings, set))
+            .collect()
     }
 
     /// Annotations of another controller.
@@ -441,7 +538,13 @@ impl<'a> Converter<'a> {
                 .map(|(name, value)| (own(name), (*value).clone())),
         );
 
-        if route.policy.redirect == HttpsRedirect::IfTls && host.has_tls {
+        let follows_tls = match route.policy.redirect {
+            HttpsRedirect::IfTls => true,
+            // This is the effect of `spec.tls` in a guest.
+            HttpsRedirect::Always => host.is_guest(route),
+            HttpsRedirect::Never | HttpsRedirect::Exempt => false,
+        };
+        if follows_tls && host.has_tls {
             result.insert(own("ssl-redirect"), "true".into());
         }
         if let Some((location, status)) = generated {

@@ -1,6 +1,6 @@
 //! Compares what the Ingresses and the converted objects do with the example requests.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 
 use portcullis_base::names::HostPattern;
@@ -11,16 +11,17 @@ use crate::examine::Examined;
 use crate::migrate::controller::Controller;
 use crate::migrate::examples::Example;
 use crate::migrate::examples::answers::{Answer, Gateway, Outcome};
-use crate::migrate::examples::servers::{Servers, Visit};
+use crate::migrate::examples::servers::{Name, Servers, Visit};
 
 /// The examples that the Ingresses serve, with their answers.
 pub(super) struct ServedExamples(Vec<(Example, Answer)>);
 
 impl ServedExamples {
+    /// `converted` says for each host whether the input lacks a Secret of its listener.
     pub fn new(
         examined: &Examined,
         controller: &Controller,
-        converted: &HashSet<&HostPattern>,
+        converted: &HashMap<&HostPattern, bool>,
     ) -> io::Result<Self> {
         let store = &examined.store;
         let servers = Servers::new(examined, controller);
@@ -28,31 +29,28 @@ impl ServedExamples {
 
         let mut served = Vec::new();
         for server in &servers.all {
-            let entries = server.sets.iter().flat_map(|set| set.tls.iter());
-            let lacks_secret = entries
-                .filter_map(|entry| entry.secret.name())
-                .any(|name| store.secret(name).is_none());
-
             for Visit {
-                example, answer, ..
+                example,
+                answer,
+                name,
+                ..
             } in servers.visit(server, &mut gateway)
             {
+                let Some(&lacks_secret) = converted.get(&example.host) else {
+                    continue;
+                };
+                // The redirect of a name with or without `www.` depends on its certificate.
+                let needs_secret = example.is_https || matches!(name, Name::Redirected(_));
                 // The Gateway API rejects references to objects that the input lacks, which the
                 // check of the output reports.
-                let is_incomplete = example.is_https
-                    && lacks_secret
-                    && answer.certificate.is_none()
+                let is_incomplete = needs_secret && lacks_secret && answer.certificate.is_none()
                     || matches!(&answer.outcome, Outcome::Forwarded(key, _) if store.service(&key.service).is_none());
                 // The same path over HTTPS may not be served, and is an example of its own.
                 let leads_nowhere = answer.reason() == Some(Reason::HttpsRedirect)
                     && !served.last().is_some_and(|(last, _): &(Example, _)| {
                         last.host == example.host && last.path == example.path
                     });
-                if answer.is_served()
-                    && !is_incomplete
-                    && !leads_nowhere
-                    && converted.contains(&example.host)
-                {
+                if answer.is_served() && !is_incomplete && !leads_nowhere {
                     served.push((example, answer));
                 }
             }

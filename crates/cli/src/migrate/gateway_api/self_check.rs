@@ -1,6 +1,6 @@
 //! Compiles the converted objects in place of the Ingresses, as `portcullis check` would.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use portcullis_base::clock;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
@@ -67,6 +67,17 @@ pub(super) fn compile_output(
     (after.snapshot, found)
 }
 
+/// Turns the errors of the output into warnings if the input has them too, such as a missing
+/// Service. `of_input` has the reasons of its errors.
+pub(super) fn excuse(problems: &mut [Diagnostic], of_input: &BTreeSet<Reason>) {
+    for problem in problems {
+        let lacks_object = !of_input.is_empty() && OF_MISSING_OBJECTS.contains(&problem.reason);
+        if lacks_object || of_input.contains(&problem.reason) {
+            problem.severity = Severity::Warning;
+        }
+    }
+}
+
 /// Prints the problems of the output. Those about objects that are missing from the input can be
 /// many, so only the first few of each reason are printed.
 pub(super) fn print(problems: &[Diagnostic]) {
@@ -91,7 +102,7 @@ pub(super) fn print(problems: &[Diagnostic]) {
         .filter(|(_, count)| *count > MAX_REPEATED)
     {
         errln!(
-            "error: in the output: {} more with the reason {reason}",
+            "warning: in the output: {} more with the reason {reason}",
             count - MAX_REPEATED
         );
     }
