@@ -64,11 +64,12 @@ fn a_request_beyond_the_limit_is_refused_and_nothing_is_sent() {
     }
     let path = web("path.test").path("ImplementationSpecific", "/.*a.{2000}[!?]", "web");
     let canary = Ingress::new("canary", "canary.test")
-        .path("Prefix", "/", "web")
+        .path("Prefix", "/", "next")
         .annotation("canary", "true")
         .annotation("canary-by-header", "X-Text")
         .annotation("canary-by-header-pattern", COSTLY);
     let gateway = setup
+        .service("next", &[backend.address()])
         .ingress(&path.annotation("use-regex", "true"))
         .ingress(&web("canary.test"))
         .ingress(&canary)
