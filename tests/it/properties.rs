@@ -7,6 +7,7 @@ mod access;
 pub mod client;
 mod damage;
 pub mod handshakes;
+mod heads;
 mod isolation;
 pub mod objects;
 mod paths;

@@ -25,6 +25,7 @@ pub mod name_pattern;
 pub mod places;
 pub mod proxying;
 pub mod rate_rules;
+pub mod readings;
 pub mod replacements;
 pub mod request_text;
 pub mod script;

@@ -368,6 +368,7 @@ mod tests {
             response: None,
             inherited: None,
             is_rewrite_phase: false,
+            reading: None,
         };
         Some(RequestText::parse(text).ok()?.fill_bytes(&values))
     }

@@ -11,7 +11,8 @@ use super::header_rules::{InputRule, ResponseRule};
 use super::locations::matches_path;
 use super::proxying::{ProxyPass, ServicePort};
 use super::request_text::{Assigned, RequestText, RequestValues};
-use super::variables::KEPT_BYTE_COST;
+use super::variables::choices::Form;
+use super::variables::{KEPT_BYTE_COST, name_of_sent_form};
 
 /// A directive of the rewrite phase.
 #[derive(Clone, Debug, PartialEq)]
@@ -160,10 +161,7 @@ impl Run<'_> {
             }
 
             match statement {
-                Statement::Set(name, value) => {
-                    let value = value.fill_bytes(&self.values());
-                    self.assigned.set(name, value);
-                }
+                Statement::Set(name, value) => self.set(name, value),
                 Statement::SetQuery(query) => self.set_query(query),
                 Statement::SetBackend(backend) => self.effects.backend = Some(backend.clone()),
                 Statement::If(condition, branch) => {
@@ -183,6 +181,16 @@ impl Run<'_> {
             }
         }
         None
+    }
+
+    #[inline]
+    fn set(&mut self, name: &str, text: &RequestText) {
+        let value = text.fill_bytes(&self.values_in(Form::Decoded));
+        if self.request.is_other_reading() {
+            let sent = text.fill_bytes(&self.values_in(Form::Sent));
+            self.assigned.set(&name_of_sent_form(name), sent);
+        }
+        self.assigned.set(name, value);
     }
 
     #[inline]
@@ -237,7 +245,17 @@ impl Run<'_> {
     fn values(&self) -> RequestValues<'_> {
         RequestValues {
             assigned: Some(self.assigned),
+            reading: None,
             ..self.request
+        }
+    }
+
+    /// Like [`Self::values`], in the current reading. Only what can reach a condition uses it.
+    #[inline]
+    fn values_in(&self, form: Form) -> RequestValues<'_> {
+        RequestValues {
+            assigned: Some(self.assigned),
+            ..self.request.in_form(form)
         }
     }
 
@@ -246,25 +264,35 @@ impl Run<'_> {
     }
 
     fn holds(&mut self, condition: &Condition) -> bool {
+        let matches = self.compare(condition, Form::Decoded)
+            || (self.request.is_other_reading() && self.compare(condition, Form::Sent));
         match condition {
-            Condition::Holds(text) => !matches!(&*self.fill(text), "" | "0"),
-            Condition::Equals {
-                text,
-                value,
-                is_negated,
-            } => (self.fill(text) == self.fill(value)) != *is_negated,
-            Condition::Matches {
-                text,
-                pattern,
-                is_negated,
-            } => self.match_and_capture(text, pattern) != *is_negated,
+            Condition::Holds(_) => matches,
+            Condition::Equals { is_negated, .. } | Condition::Matches { is_negated, .. } => {
+                matches != *is_negated
+            }
+        }
+    }
+
+    /// Evaluates `condition` without its negation.
+    fn compare(&mut self, condition: &Condition, form: Form) -> bool {
+        let values = self.values_in(form);
+        match condition {
+            Condition::Holds(text) => !matches!(&*text.fill(&values), "" | "0"),
+            Condition::Equals { text, value, .. } => text.fill(&values) == value.fill(&values),
+            Condition::Matches { text, pattern, .. } => self.match_and_capture(text, pattern, form),
         }
     }
 
     /// Returns whether `pattern` matches. If so, its groups become `$1` to `$9`.
     #[inline]
-    fn match_and_capture(&mut self, text: &RequestText, pattern: &BoundedRegex) -> bool {
-        let value = self.fill(text);
+    fn match_and_capture(
+        &mut self,
+        text: &RequestText,
+        pattern: &BoundedRegex,
+        form: Form,
+    ) -> bool {
+        let value = text.fill(&self.values_in(form));
 
         // The decision is made on the decoded path, as in nginx. The groups keep its escapes,
         // because they can end up in a field or a target.

@@ -52,6 +52,7 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         response: None,
         inherited: None,
         is_rewrite_phase: false,
+        reading: None,
     };
     let (mut assigned, mut fields) = (Assigned::default(), Vec::new());
     let mut run = Run {

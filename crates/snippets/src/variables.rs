@@ -1,5 +1,7 @@
 //! The variables of nginx, and how they read a request.
 
+pub mod choices;
+
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::io::Write;
@@ -15,6 +17,7 @@ use portcullis_base::fields::Fields;
 use portcullis_base::work;
 use zeroize::Zeroizing;
 
+use self::choices::{Choices, Form};
 use super::Snippet;
 use super::facts::{
     ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, field_name,
@@ -132,6 +135,8 @@ pub struct RequestValues<'a> {
     pub inherited: Option<&'a Inherited>,
     /// In this phase of nginx, the variables of the response are still those of `inherited`.
     pub is_rewrite_phase: bool,
+    /// Set for conditions, which are also evaluated for the values that a backend could read.
+    pub reading: Option<(&'a Choices, Form)>,
 }
 
 impl<'a> RequestValues<'a> {
@@ -155,6 +160,28 @@ impl<'a> RequestValues<'a> {
             },
             ..self
         }
+    }
+
+    pub(super) fn in_form(self, form: Form) -> Self {
+        Self {
+            reading: self.reading.map(|(choices, _)| (choices, form)),
+            ..self
+        }
+    }
+
+    /// Whether variables can have other values than in nginx.
+    pub(super) fn is_other_reading(&self) -> bool {
+        self.reading
+            .is_some_and(|(choices, _)| choices.is_repeated())
+    }
+
+    /// The query after rewrites.
+    pub(super) fn query(&self) -> &'a str {
+        let rewritten = self
+            .assigned
+            .and_then(|assigned| assigned.target.as_deref());
+        let target = rewritten.unwrap_or(self.target);
+        target.split_once('?').map_or("", |(_, query)| query)
     }
 
     pub(super) fn response_so_far(&self) -> ResponseValues<'a> {
@@ -341,6 +368,13 @@ impl Variable {
         if work::spend(self.search_cost(request)) {
             let before = out.len();
             self.write_value(out, request);
+            if let Some((choices, form)) = request.reading
+                && let Some(own) = out.get(before..)
+                && let Some(other) = choices.read(self, own, form, request)
+            {
+                out.truncate(before);
+                out.extend(other);
+            }
             work::spend(BYTE_COST * (out.len() - before));
         }
     }
@@ -450,6 +484,11 @@ fn cookie<'a>(headers: &'a Fields, name: &str) -> &'a [u8] {
     first_value(pairs, name).trim_ascii_start()
 }
 
+/// The name under which `set` keeps the [`Form::Sent`] of a variable. No snippet can write it.
+pub(super) fn name_of_sent_form(name: &str) -> String {
+    format!("{name} as sent")
+}
+
 #[inline]
 fn write_forwarded_for(out: &mut Vec<u8>, request: &RequestValues<'_>) {
     let name = const { HeaderName::from_static("x-forwarded-for") };
@@ -473,7 +512,11 @@ fn write_route_fact(out: &mut Vec<u8>, fact: RouteFact, request: &RequestValues<
 /// `X-Accel-Redirect`, else that of a definition.
 #[inline]
 fn write_own(out: &mut Vec<u8>, name: &str, request: &RequestValues<'_>) {
-    if let Some(value) = request.variable(name) {
+    if let Some((_, Form::Sent)) = request.reading
+        && let Some(value) = request.variable(&name_of_sent_form(name))
+    {
+        out.extend_from_slice(value);
+    } else if let Some(value) = request.variable(name) {
         out.extend_from_slice(value);
     } else if let Some(inherited) = request.inherited
         && let Some(value) = inherited.assigned.get(name)

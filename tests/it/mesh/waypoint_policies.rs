@@ -85,6 +85,7 @@ fn other_spellings_of_a_denied_request_do_not_reach_the_backend() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     let rules = "to: [{operation: {paths: ['/admin*']}}, {operation: {methods: [DELETE]}}, {operation: {hosts: [internal]}}]}, \
+                 {to: [{operation: {methods: [GET], paths: [/report]}}]}, \
                  {when: [{key: 'request.headers[x-role]', values: [root]}]";
     for protocol in ["http", "unknown"] {
         it.apply(&[
@@ -100,6 +101,9 @@ fn other_spellings_of_a_denied_request_do_not_reach_the_backend() {
             "GET http://api/admin",
             "GET /|Host: INTERNAL.:80",
             "GET /|X-Role: guest|X-Role: root",
+            "GET /|X_Role: root",
+            "GET /|X-Role: guest|X.Role: root",
+            "HEAD /report",
         ] {
             assert!(
                 matches!(status(&it, request), 400 | 403),

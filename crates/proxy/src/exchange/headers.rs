@@ -15,6 +15,7 @@ use http::header::{CONNECTION, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::{AsValue, Fields, Value};
 
+pub use portcullis_snippets::readings::is_spelling_of;
 pub use via::ViaEntry;
 
 pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -169,14 +170,6 @@ pub fn dashed(name: &str) -> Cow<'_, str> {
     } else {
         name.into()
     }
-}
-
-/// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all
-/// punctuation.
-pub fn is_spelling_of(name: &str, other: &str) -> bool {
-    let is_alike =
-        |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
-    name.len() == other.len() && name.bytes().zip(other.bytes()).all(is_alike)
 }
 
 /// Whether a backend could take the name for a different one.

@@ -11,6 +11,7 @@ use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::proxying::ProxyPass;
 use portcullis_snippets::request_text::{Assigned, RequestValues};
 use portcullis_snippets::script::ScriptEffects;
+use portcullis_snippets::variables::choices::Choices;
 use portcullis_snippets::variables::{Inherited, OwnerVariables};
 
 use super::accel::Redirected;
@@ -60,6 +61,8 @@ pub struct Scripted {
     pub is_answered_by_host: bool,
     /// A snippet wrote the response, which error pages do not replace.
     pub has_own_body: bool,
+    /// The variables of conditions that a backend could read differently.
+    pub choices: Choices,
 }
 
 /// The results that a namespace finds if a rewrite of another one leads to it.
@@ -80,6 +83,17 @@ impl Scripted {
             .extensions()
             .get::<Redirected>()
             .map(|redirected| redirected.namespace.clone());
+        scripted
+    }
+
+    /// The start of a run for one reading of `request`.
+    pub fn for_reading(request: &ClientRequest<'_>, path: &str, choices: Choices) -> Box<Self> {
+        let mut scripted = if path == request.path() {
+            Box::default()
+        } else {
+            Self::for_path(request, path)
+        };
+        scripted.choices = choices;
         scripted
     }
 

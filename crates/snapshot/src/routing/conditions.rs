@@ -10,6 +10,7 @@ use portcullis_base::fields::Fields;
 use portcullis_base::message::Request;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
+use portcullis_snippets::readings::{Occurrence, Values};
 
 /// Work units to load a route, a condition or a header line.
 const STEP_COST: usize = 60;
@@ -31,6 +32,14 @@ pub enum ValueMatch {
     Pattern(BoundedRegex),
     /// Replaces a pattern of a refused object, or an invalid one.
     Any,
+}
+
+/// How many readings of a request meet a condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Agreement {
+    None,
+    Some,
+    All,
 }
 
 /// The parts of a request that conditions read.
@@ -86,11 +95,81 @@ impl Conditions {
             && (self.query.is_empty() || self.holds_for_query(request.query.unwrap_or_default()))
     }
 
+    /// Like [`Self::hold`], for all the ways in which backends read the request.
+    pub fn agreement(&self, request: Head<'_>, keeps_underscores: bool) -> Agreement {
+        work::spend(STEP_COST);
+        let mut least = match &self.method {
+            None => Agreement::All,
+            Some(method) if method == request.method => Agreement::All,
+            // Frameworks run the handler of GET for HEAD.
+            Some(method) if method == Method::GET && request.method == Method::HEAD => {
+                Agreement::Some
+            }
+            Some(_) => return Agreement::None,
+        };
+
+        let query = request.query.unwrap_or_default();
+        let fields = self.headers.iter().map(|(name, wanted)| {
+            field_agreement(request.headers, name, wanted, keeps_underscores)
+        });
+        let parameters = self
+            .query
+            .iter()
+            .map(|(name, wanted)| parameter_agreement(query, name, wanted));
+        for agreement in fields.chain(parameters) {
+            least = least.min(agreement);
+            if least == Agreement::None {
+                break;
+            }
+        }
+        least
+    }
+
     fn holds_for_query(&self, query: &str) -> bool {
         self.query.iter().all(|(name, wanted)| {
             first_parameter(query, name)
                 .is_some_and(|value| wanted.is_met(decoded(value).as_bytes()))
         })
+    }
+}
+
+fn field_agreement(
+    headers: &Fields,
+    name: &HeaderName,
+    wanted: &ValueMatch,
+    keeps_underscores: bool,
+) -> Agreement {
+    work::spend(STEP_COST + name.as_str().len() + headers.lookup_cost(name));
+    let values = Values::of_field(headers, name, keeps_underscores);
+    let is_met = |line: &Occurrence<'_>| wanted.is_met(&line.sent);
+
+    if !values.all().any(|value| wanted.is_met(value)) {
+        Agreement::None
+    } else if has_field(headers, name, wanted) && values.occurrences.iter().all(is_met) {
+        Agreement::All
+    } else {
+        Agreement::Some
+    }
+}
+
+fn parameter_agreement(query: &str, name: &str, wanted: &ValueMatch) -> Agreement {
+    let values = Values::of_parameter(query, name);
+    // All backends decode escapes, so a value that has one does not count as it was sent.
+    let is_met = |found: &Occurrence<'_>| {
+        wanted.is_met(decoded(&String::from_utf8_lossy(&found.sent)).as_bytes())
+    };
+    let may_be_met = |found: &Occurrence<'_>| {
+        is_met(found) || found.forms().skip(1).any(|value| wanted.is_met(value))
+    };
+    if !values.occurrences.iter().any(may_be_met) {
+        return Agreement::None;
+    }
+
+    let is_present = !values.may_be_absent && first_parameter(query, name).is_some();
+    if is_present && values.occurrences.iter().all(is_met) {
+        Agreement::All
+    } else {
+        Agreement::Some
     }
 }
 

@@ -121,8 +121,8 @@ pub enum ListenerMode {
 pub struct ListenerMatch<'a> {
     pub host: &'a Arc<Host>,
     pub route: Option<&'a Arc<Route>>,
-    /// This host or a narrower one guards variants of a path.
-    pub has_variants: bool,
+    /// A variant of the path, or another reading of a condition, could select a guarded rule.
+    pub needs_readings: bool,
 }
 
 impl Gateways {
@@ -257,11 +257,12 @@ impl Listener {
         // If nothing else matches, the result is the first GRPCRoute that yielded, or else the
         // most specific host without a route.
         let mut fallback = None::<ListenerMatch<'_>>;
-        let mut has_variants = false;
+        let mut needs_readings = false;
 
-        for host in self.serving(host) {
+        let mut hosts = self.serving(host);
+        while let Some(host) = hosts.next() {
             let mut yielded = None;
-            has_variants |= !host.guard_index.with_variants.is_empty();
+            needs_readings |= host.guard_index.needs_readings;
             let found = host.routes.find_map(path, |route| {
                 Route::for_request(route, request, &mut yielded)
             });
@@ -270,7 +271,7 @@ impl Listener {
                 fallback = Some(ListenerMatch {
                     host,
                     route: yielded,
-                    has_variants,
+                    needs_readings,
                 });
             }
 
@@ -281,10 +282,16 @@ impl Listener {
                 {
                     return fallback;
                 }
+
+                // In another reading, its conditions may fail and leave the request to a guard.
+                if route.conditions().is_some() {
+                    needs_readings |= host.guard_index.has_guards
+                        || hosts.any(|wider| wider.guard_index.has_guards);
+                }
                 return Some(ListenerMatch {
                     host,
                     route: Some(route),
-                    has_variants,
+                    needs_readings,
                 });
             }
         }

@@ -398,7 +398,7 @@ pub struct Conditional {
 
 impl Conditional {
     /// Whether this is a GRPCRoute that leaves the request to any HTTPRoute that matches it.
-    fn yields(&self, request: Head<'_>) -> bool {
+    pub fn yields(&self, request: Head<'_>) -> bool {
         self.prefers_grpc && !request.is_grpc()
     }
 }
@@ -420,6 +420,13 @@ impl Route {
     #[inline]
     pub fn request_stats(&self) -> &RouteStats {
         self.service_stats.as_ref().unwrap_or(&self.stats)
+    }
+
+    /// What a request must have besides its path, if anything.
+    #[inline]
+    pub fn conditions(&self) -> Option<&Conditions> {
+        let conditions = &self.conditional.as_ref()?.conditions;
+        (!conditions.is_empty()).then_some(conditions)
     }
 
     /// A route of `object` for the path `/` of any host.

@@ -10,6 +10,7 @@ use portcullis_base::work;
 use crate::geoip::{NoData, RecordField};
 use crate::locations::matches_path;
 use crate::request_text::{RequestText, RequestValues};
+use crate::variables::choices::Form;
 
 /// Work units.
 const LOOKUP_COST: usize = 100;
@@ -41,10 +42,16 @@ pub(super) struct Map {
 impl Table {
     #[inline]
     pub fn look_up(&self, request: &RequestValues<'_>) -> Vec<u8> {
-        let source = self.source.fill(request);
+        let source = self.source.fill(&request.in_form(Form::Decoded));
 
         let found = match &self.entries {
-            Entries::Map(map) => map.find(&source, self.source.is_path()),
+            Entries::Map(map) => match map.find(&source, self.source.is_path()) {
+                None if request.is_other_reading() => {
+                    let sent = self.source.fill(&request.in_form(Form::Sent));
+                    map.find(&sent, self.source.is_path())
+                }
+                found => found,
+            },
             Entries::Geo(networks, lengths) => {
                 longest_prefix_match(networks, lengths, &source).map(|value| (value, Vec::new()))
             }

@@ -228,7 +228,12 @@ impl Compiler<'_> {
                 RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect)
             }),
             HttpValues::Methods(texts) => {
-                request_values(texts, |text| RequestMatch::Method(string_match(text)))
+                // Frameworks run the handler of GET for HEAD.
+                let mut texts = texts.to_vec();
+                if effect == MatchEffect::Denies && texts.iter().any(|text| text == "GET") {
+                    texts.push("HEAD".into());
+                }
+                request_values(&texts, |text| RequestMatch::Method(string_match(text)))
             }
             HttpValues::Paths(texts) => Values::Request(
                 texts

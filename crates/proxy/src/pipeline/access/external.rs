@@ -18,6 +18,7 @@ use portcullis_snapshot::routing::subrequests::{Purpose, ResolutionError, is_sam
 use portcullis_snippets::facts::{ResponseValues, Upstream};
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_snippets::script::{Run, ScriptEffects, ScriptOutcome};
+use portcullis_snippets::variables::choices::{Choices, Form};
 use portcullis_telemetry::reasons::Reason;
 
 use super::auth_service_cache::{AuthServiceResponse, CacheKey};
@@ -176,24 +177,37 @@ fn run_snippet(
     // there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
     let values = scripted::values(None, request, Some(route));
+    let choices = Choices::default();
     let values = RequestValues {
         target: handed_over.as_deref().unwrap_or(values.target),
+        reading: Some((&choices, Form::Decoded)),
         ..values
     };
-    let mut run = Run {
-        request: values,
-        path: request.path(),
-        assigned,
-        fields: &mut Vec::new(),
-        effects: &mut ScriptEffects::default(),
+    let run = |assigned: &mut _| {
+        let mut run = Run {
+            request: values,
+            path: request.path(),
+            assigned,
+            fields: &mut Vec::new(),
+            effects: &mut ScriptEffects::default(),
+        };
+        match run.run(statements) {
+            ScriptOutcome::Reply { status, .. } => Some(status),
+            ScriptOutcome::Continue { .. } => None,
+        }
     };
-    let outcome = run.run(statements);
+    let initial = assigned.clone();
+    let mut status = run(&mut *assigned);
     assigned.target = target;
 
-    match outcome {
-        ScriptOutcome::Reply { status, .. } => Some(status),
-        ScriptOutcome::Continue { .. } => None,
+    // The strictest reading of the request decides: a denial, then the service, then an approval.
+    while status.is_none_or(|status| status.is_success()) && choices.advance() {
+        let other = run(&mut initial.clone());
+        if other.is_none_or(|other| !other.is_success()) {
+            status = other;
+        }
     }
+    status
 }
 
 /// Gets the response from the cache, or else from the service. If that does not respond, the

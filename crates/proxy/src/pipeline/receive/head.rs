@@ -11,11 +11,8 @@ use crate::exchange::headers::exceeds;
 use crate::pipeline::refusal::Refusal;
 
 pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), Box<Refusal>> {
-    if matches!(*request.method(), Method::CONNECT | Method::TRACE) {
-        return Err(Refusal::new(
-            Reason::MethodNotAllowed,
-            "CONNECT and TRACE are not allowed",
-        ));
+    if !matches!(*request.method(), Method::GET | Method::POST) {
+        check_method(request.method())?;
     }
 
     // The `:authority` of HTTP/2 and HTTP/3 is stored as Host, but does not count.
@@ -25,6 +22,26 @@ pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), 
             Reason::TooManyFields,
             "the request has too many header fields (client-max-header-count)",
         ));
+    }
+    Ok(())
+}
+
+fn check_method(method: &Method) -> Result<(), Box<Refusal>> {
+    if matches!(*method, Method::CONNECT | Method::TRACE) {
+        return Err(Refusal::new(
+            Reason::MethodNotAllowed,
+            "CONNECT and TRACE are not allowed",
+        ));
+    }
+
+    // Flask and Django ignore the case, so `delete` would bypass a guard for `DELETE`, also one in
+    // an authentication service. nginx refuses such a method too.
+    if method
+        .as_str()
+        .bytes()
+        .any(|byte| byte.is_ascii_lowercase())
+    {
+        return Err(Refusal::bad_request("the method must be in upper case"));
     }
     Ok(())
 }

@@ -146,6 +146,7 @@ impl<'a> ClientRequest<'a> {
             response: None,
             inherited: None,
             is_rewrite_phase: false,
+            reading: None,
         }
     }
 

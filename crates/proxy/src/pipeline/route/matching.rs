@@ -26,7 +26,7 @@ pub fn find<'a>(
         snapshot,
         rules: Some(&subrequest.rules),
         listener: subrequest.listener.as_ref(),
-        has_variants: !subrequest.rules.guard_index.with_variants.is_empty(),
+        needs_readings: subrequest.rules.guard_index.needs_readings,
     };
     (view, Some(&subrequest.route))
 }
@@ -45,7 +45,7 @@ pub fn find_path<'a>(
         snapshot,
         rules: None,
         listener: None,
-        has_variants: false,
+        needs_readings: false,
     };
 
     // The listener of a Gateway takes precedence over Ingresses.
@@ -59,7 +59,7 @@ pub fn find_path<'a>(
                 return (view, None);
             };
             view.rules = Some(found.host);
-            view.has_variants = found.has_variants;
+            view.needs_readings = found.needs_readings;
             return (view, found.route);
         }
         // Ingresses are not served on a Gateway's own address.
@@ -72,10 +72,10 @@ pub fn find_path<'a>(
         Some(host) => snapshot.hosts.find(host),
         None => snapshot.hosts.any.as_ref(),
     };
-    let has_variants = rules.is_some_and(|host| !host.guard_index.with_variants.is_empty());
+    let needs_readings = rules.is_some_and(|host| host.guard_index.needs_readings);
     let view = RouteView {
         rules,
-        has_variants,
+        needs_readings,
         ..without_host
     };
     (view, rules.and_then(|host| host.routes.find(path)))

@@ -3,9 +3,14 @@
 //!
 //! A *reading* is a path as some backend understands it, such as `/admin` for `/admin;x`. A
 //! *variant* differs in case or in the final slash, and only counts with `guard-path-variants`.
+//!
+//! The method, the fields and the query have readings too. They can select other [`rules`], or
+//! other branches of a snippet (`docs/adr/0091-readings-of-the-whole-request.md`).
 
 mod combined;
+mod rules;
 
+use std::mem::take;
 use std::ptr;
 use std::sync::Arc;
 
@@ -17,6 +22,7 @@ use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snapshot::routing::paths::canonical_path;
 use portcullis_snapshot::routing::paths::readings::{Step, may_have_readings, readings, variants};
+use portcullis_snippets::variables::choices::Choices;
 use portcullis_telemetry::reasons::Reason;
 
 use self::combined::{Conflict, Reading, combine};
@@ -37,8 +43,9 @@ pub fn check(
     route: &mut Arc<Route>,
     scripted: Option<&Scripted>,
 ) -> Result<Option<Box<OtherReadings>>, Box<Refusal>> {
-    let is_rewritten = scripted.is_some_and(|scripted| scripted.selected_by.is_some());
-    if !view.has_variants && !is_rewritten && !may_have_readings(view.request.path()) {
+    let depends_on_snippet = scripted
+        .is_some_and(|scripted| scripted.selected_by.is_some() || !scripted.choices.is_empty());
+    if !view.needs_readings && !depends_on_snippet && !may_have_readings(view.request.path()) {
         return Ok(None);
     }
     check_all(view, host, route, scripted)
@@ -56,7 +63,8 @@ fn check_all(
     let RouteView {
         request, snapshot, ..
     } = *view;
-    if !route.action.forwards() || !has_guards(request, snapshot) {
+    let with_choices = scripted.filter(|scripted| !scripted.choices.is_empty());
+    if !route.action.forwards() || (with_choices.is_none() && !has_guards(request, snapshot)) {
         return Ok(None);
     }
 
@@ -69,6 +77,10 @@ fn check_all(
         host,
         rule,
     };
+    if with_choices.is_some_and(|scripted| served.hides_branch(scripted)) {
+        return Err(hidden_value());
+    }
+
     let others = readings_of(request.path())?;
     let mut is_hidden = served.hides_variant(request.path(), &others);
 
@@ -80,12 +92,23 @@ fn check_all(
             .iter()
             .any(|reading| served.is_elsewhere(reading, path))
             || served.hides_variant(path, &others);
+
+        let mut paths = others.iter().map(String::as_str).chain([path]);
+        if paths.any(|path| served.hidden_rules(path).next().is_some()) {
+            return Err(hidden_value());
+        }
     }
 
     if is_hidden {
         return Err(hidden_path());
     }
-    if others.is_empty() {
+
+    let mut readings = served.route_all(&others)?;
+    let of_paths = readings.len();
+    for path in others.iter().map(String::as_str).chain([request.path()]) {
+        served.add_other_rules(path, &mut readings)?;
+    }
+    if readings.is_empty() {
         return Ok(None);
     }
 
@@ -96,12 +119,13 @@ fn check_all(
         requirement: addresses::requirement(request, route, scripted),
         is_direct: !is_rewritten && served.selects_directly(request.path(), route),
     };
-    match combine(&own, &served.route_all(&others)?) {
+    match combine(&own, &readings) {
         Ok((serving, due)) => {
             *route = serving;
             Ok(Some(Box::new(due)))
         }
         Err(Conflict::AddressDenied) => Err(Refusal::address_denied()),
+        Err(Conflict::Ambiguous) if readings.len() > of_paths => Err(hidden_value()),
         Err(Conflict::Ambiguous) => Err(hidden_path()),
     }
 }
@@ -145,12 +169,23 @@ pub fn check_rewritten(
         .collect();
     candidates.extend(variants);
 
-    let is_reached =
-        |path: &String| served.belongs_to(path, service) && served.is_beyond(path, &written);
+    let is_reached = |path: &String| {
+        served.belongs_to(path, service) && served.is_beyond(&served.rehearse(path), &written)
+    };
     if candidates.iter().any(is_reached) {
         return Err(ambiguous(
             "the path is rewritten to one with access rules: request that path",
         ));
+    }
+
+    for path in &candidates {
+        for (host, rule) in served.hidden_rules(path) {
+            if rule.is_in_front_of(service)
+                && served.is_beyond(&served.run_rule(host, rule, path), &written)
+            {
+                return Err(hidden_value());
+            }
+        }
     }
     Ok(())
 }
@@ -187,6 +222,13 @@ fn readings_of(path: &str) -> Result<Vec<String>, Box<Refusal>> {
 
 fn hidden_path() -> Box<Refusal> {
     ambiguous("an escape such as %2F, a ';' or the case hides a path with access rules")
+}
+
+fn hidden_value() -> Box<Refusal> {
+    Refusal::bad_request(
+        "a backend could read this request as one with access rules: send each parameter, cookie \
+         and header field once, in its plain spelling, and GET in place of HEAD",
+    )
 }
 
 fn ambiguous(message: impl Into<String>) -> Box<Refusal> {
@@ -235,6 +277,51 @@ impl<'a> Served<'a> {
         Ok(readings)
     }
 
+    /// Adds the rules for `path` that other readings of the method, fields or query select.
+    fn add_other_rules<'p>(
+        &self,
+        path: &'p str,
+        readings: &mut Vec<Reading<'p>>,
+    ) -> Result<(), Box<Refusal>> {
+        for (host, rule) in rules::of_other_readings(self.request, self.snapshot, path) {
+            match self.run_rule(host, rule, path) {
+                Rehearsal::Unrouted => {}
+                Rehearsal::Routed(host, route, requirement) if !self.misses_host(host) => {
+                    readings.push(Reading {
+                        path,
+                        is_direct: self.request.sender().has_chosen_url()
+                            && ptr::eq(host, self.host)
+                            && Arc::ptr_eq(rule, &route),
+                        route,
+                        requirement,
+                    });
+                }
+                Rehearsal::Routed(..) | Rehearsal::Answered(_) => return Err(hidden_value()),
+            }
+        }
+        Ok(())
+    }
+
+    /// The rules of other readings that have a guard which the serving rule lacks.
+    fn hidden_rules(&self, path: &str) -> impl Iterator<Item = (&'a Arc<Host>, &'a Arc<Route>)> {
+        let others = rules::of_other_readings(self.request, self.snapshot, path).into_iter();
+        others.filter(|(_, rule)| rule.guard_missing_from(self.rule).is_some())
+    }
+
+    /// Whether the snippets that have let the request pass would stop another reading of it.
+    fn hides_branch(&self, scripted: &Scripted) -> bool {
+        let (mut view, mut route) = matching::find(self.request, self.snapshot);
+        if route.is_none()
+            && (view.rules.is_none() || scripted.locations.is_empty())
+            && let Some((host, default)) = matching::unmatched(&view)
+        {
+            view.rules = Some(host);
+            route = Some(default);
+        }
+        let rehearsal = self.run_branches(&view, route, self.request.path());
+        matches!(rehearsal, Rehearsal::Answered(_))
+    }
+
     /// Whether a client gets to `route` by `path`, on the serving host and without a snippet.
     fn selects_directly(&self, path: &str, route: &Arc<Route>) -> bool {
         let (Some(host), Some(matching)) = self.find(path) else {
@@ -273,30 +360,55 @@ impl<'a> Served<'a> {
     /// get a state of their own, so that neither the request nor its log record changes.
     fn run_snippets(&self, path: &str) -> Rehearsal<'a> {
         let (view, route) = matching::find_path(self.request, self.snapshot, path);
-        let Some(host) = view.rules else {
-            return Rehearsal::Unrouted;
-        };
+        self.run_branches(&view, route, path)
+    }
 
-        let has_snippet =
-            host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
-        let mut scripted = has_snippet.then(|| Scripted::for_path(self.request, path));
-        let route = match snippets::run_for_host(&view, route, &mut scripted) {
-            (_, Some(answer)) => return self.answered(*answer),
-            (None, None) => return Rehearsal::Unrouted,
-            (Some(route), None) => route,
-        };
+    /// Like [`Self::run_snippets`], as if the conditions of `rule` held.
+    fn run_rule(&self, host: &'a Arc<Host>, rule: &'a Arc<Route>, path: &str) -> Rehearsal<'a> {
+        let (mut view, _) = matching::find_path(self.request, self.snapshot, path);
+        view.rules = Some(host);
+        self.run_branches(&view, Some(rule), path)
+    }
 
-        if let Some(scripted) = &mut scripted {
-            guests::enter(&view, host, route, scripted);
-        }
-        let mut unlogged_route = None;
-        match snippets::run_for_route(&view, host, route, &mut scripted, &mut unlogged_route) {
-            Ok(route) => {
-                let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
-                Rehearsal::Routed(host, route, requirement)
+    /// Runs the snippets for each reading of their variables. If one of them meets a guard that
+    /// the reading of nginx does not, the request counts as answered.
+    fn run_branches(
+        &self,
+        view: &RouteView<'a>,
+        route: Option<&'a Arc<Route>>,
+        path: &str,
+    ) -> Rehearsal<'a> {
+        let has_snippet = view.rules.is_some_and(|host| host.snippet.is_some())
+            || route.is_some_and(|route| route.policy.snippet.is_some());
+        let run = |choices: &mut Choices| {
+            let mut scripted =
+                has_snippet.then(|| Scripted::for_reading(self.request, path, take(choices)));
+            let outcome = run_once(view, route, &mut scripted);
+            if let Some(scripted) = scripted {
+                *choices = scripted.choices;
             }
-            Err(answer) => self.answered(*answer),
+            outcome
+        };
+
+        let mut choices = Choices::default();
+        let first = match run(&mut choices) {
+            Ok(first) => first,
+            Err(answer) => return self.answered(*answer),
+        };
+        while choices.advance() {
+            let is_stopped = match run(&mut choices) {
+                Ok(other) => other.is_stricter_than(&first),
+                // A decoded value need not fit into the target of a rewrite. That is no guard.
+                Err(answer) if answer.reason == Reason::BadRequest => false,
+                // Nor is a redirect or a page that only GET receives.
+                Err(answer) if choices.changes_method() => answer.status().as_u16() >= 400,
+                Err(_) => true,
+            };
+            if is_stopped {
+                return Rehearsal::Answered(None);
+            }
         }
+        first
     }
 
     fn answered(&self, answer: Refusal) -> Rehearsal<'a> {
@@ -332,6 +444,7 @@ impl<'a> Served<'a> {
             .any(|variant| {
                 let (_, route) = self.find(&variant);
                 route.is_some_and(|route| route.guard_missing_from(self.rule).is_some())
+                    || self.hidden_rules(&variant).next().is_some()
             })
     }
 
@@ -350,7 +463,12 @@ impl<'a> Served<'a> {
                 let matching = host.all_routes_for(path, self.request.head().into());
                 !matching.into_iter().any(|other| Arc::ptr_eq(other, route))
             }
-            _ => false,
+            _ => self.hidden_rules(variant).any(|(_, rule)| {
+                rule.guards_variants()
+                    && !self
+                        .hidden_rules(path)
+                        .any(|(_, other)| Arc::ptr_eq(other, rule))
+            }),
         };
 
         configured
@@ -370,9 +488,8 @@ impl<'a> Served<'a> {
             .any(|rule| rule.is_in_front_of(service))
     }
 
-    /// Whether `path` is protected in a way that neither the request nor the path `written` is.
-    fn is_beyond(&self, path: &str, written: &str) -> bool {
-        let reached = self.rehearse(path);
+    /// Whether `reached` is protected in a way that neither the request nor the path `written` is.
+    fn is_beyond(&self, reached: &Rehearsal<'a>, written: &str) -> bool {
         let unpassed = || {
             reached
                 .guards()
@@ -404,7 +521,40 @@ impl<'a> Served<'a> {
     }
 }
 
+/// Runs the snippets of the host and of `route`. The response of one is the error.
+fn run_once<'a>(
+    view: &RouteView<'a>,
+    route: Option<&'a Arc<Route>>,
+    scripted: &mut Option<Box<Scripted>>,
+) -> Result<Rehearsal<'a>, Box<Refusal>> {
+    let Some(host) = view.rules else {
+        return Ok(Rehearsal::Unrouted);
+    };
+    let route = match snippets::run_for_host(view, route, scripted) {
+        (_, Some(answer)) => return Err(answer),
+        (None, None) => return Ok(Rehearsal::Unrouted),
+        (Some(route), None) => route,
+    };
+
+    if let Some(scripted) = scripted {
+        guests::enter(view, host, route, scripted);
+    }
+    let mut unlogged_route = None;
+    let route = snippets::run_for_route(view, host, route, scripted, &mut unlogged_route)?;
+    let requirement = addresses::requirement(view.request, &route, scripted.as_deref());
+    Ok(Rehearsal::Routed(host, route, requirement))
+}
+
 impl Rehearsal<'_> {
+    fn is_stricter_than(&self, first: &Self) -> bool {
+        match (self, first) {
+            (Self::Routed(_, route, requirement), Self::Routed(_, own, own_requirement)) => {
+                requirement > own_requirement || route.guard_missing_from(own).is_some()
+            }
+            (_, first) => matches!(first, Self::Routed(..)),
+        }
+    }
+
     fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let route = if let Self::Routed(_, route, _) = self {
             Some(route)

@@ -19,8 +19,8 @@ pub struct RouteView<'a> {
     pub rules: Option<&'a Arc<Host>>,
     /// The listener of a Gateway that serves the host.
     pub listener: Option<&'a Arc<Listener>>,
-    /// A route for the host guards the variants of its path.
-    pub has_variants: bool,
+    /// A route for the host guards the variants of its path, or has a guard and conditions.
+    pub needs_readings: bool,
 }
 
 impl<'a> RouteView<'a> {

@@ -22,12 +22,6 @@ pub fn destination(
     tunnel: &ServiceTunnel,
     request: &Request<RequestBody>,
 ) -> Result<(Arc<Route>, Arc<Cluster>), Box<Refusal>> {
-    // Some backends ignore the case, so `delete` would bypass a DENY policy for `DELETE`.
-    let method = request.method().as_str();
-    if method.bytes().any(|byte| byte.is_ascii_lowercase()) {
-        return Err(Refusal::bad_request("the method must be in upper case"));
-    }
-
     let services = &snapshot.mesh_services;
     let waypoint_routes = snapshot
         .workloads

@@ -4,8 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::{HeaderName, Method};
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::Fields;
 use portcullis_base::work;
+use portcullis_snippets::readings::{Values, field_lines};
 use portcullis_tokens::claims::Claims;
 
 use super::StringMatch;
@@ -211,7 +212,8 @@ impl RequestMatch {
     }
 }
 
-/// A backend may read the first line of a repeated field, the last, or all joined by commas.
+/// A backend may read the first line of a repeated field, the last, or all joined by commas. It
+/// may also take `x_role` for `x-role`.
 #[inline]
 fn header_matches(
     pattern: &StringMatch,
@@ -219,18 +221,17 @@ fn header_matches(
     headers: &Fields,
     name: &HeaderName,
 ) -> bool {
-    let lines = || headers.get_all(name).map(Value::as_bytes);
-    let matches_joined = || {
-        work::spend(lines().map(|line| line.len() / 4).sum())
-            && pattern.matches(lines().collect::<Vec<_>>().join(&b','))
-    };
+    const KEEPS_UNDERSCORES: bool = true;
 
     // To allow a request, each line must match. To deny it, one reading is enough.
-    match (lines().count(), effect) {
-        (0, _) => false,
-        (_, MatchEffect::Denies) if *pattern == StringMatch::Presence => true,
-        (1, _) | (_, MatchEffect::Allows) => lines().all(|line| pattern.matches(line)),
-        (_, MatchEffect::Denies) => lines().any(|line| pattern.matches(line)) || matches_joined(),
+    match effect {
+        MatchEffect::Allows => {
+            let lines = field_lines(headers, name, KEEPS_UNDERSCORES);
+            headers.contains(name) && lines.iter().all(|line| pattern.matches(line))
+        }
+        MatchEffect::Denies => Values::of_field(headers, name, KEEPS_UNDERSCORES)
+            .all()
+            .any(|value| *pattern == StringMatch::Presence || pattern.matches(value)),
     }
 }
 

@@ -194,6 +194,10 @@ pub struct GuardIndex {
     pub has_guards: bool,
     /// The paths of the guarded routes with [`Route::guards_variants`].
     pub with_variants: Box<[Arc<str>]>,
+    /// A route has conditions on the method, the fields or the query.
+    pub has_conditions: bool,
+    /// Even a request with a plain path can miss a guard: by a variant, or by a condition.
+    pub needs_readings: bool,
 }
 
 impl GuardIndex {
@@ -202,13 +206,24 @@ impl GuardIndex {
         client_auth: Option<&ClientAuth>,
         snippet: Option<&Snippet>,
     ) -> Self {
-        let mut has_guards = of_host(client_auth, snippet).next().is_some();
+        let is_guarded = of_host(client_auth, snippet).next().is_some();
+        let mut has_guards = is_guarded;
+        let mut has_conditions = false;
+        let mut needs_readings = false;
         let mut with_variants = Vec::new();
 
-        let all = routes.iter().flat_map(Route::with_alternatives);
-        for route in all.filter(|route| route.restricts_access()) {
+        for route in routes.iter().flat_map(Route::with_alternatives) {
+            if route.conditions().is_some() {
+                has_conditions = true;
+                needs_readings |= is_guarded || route.restricts_access();
+            }
+            if !route.restricts_access() {
+                continue;
+            }
+
             has_guards = true;
             if route.guards_variants() {
+                needs_readings = true;
                 with_variants.push(route.path.clone());
             }
         }
@@ -218,6 +233,8 @@ impl GuardIndex {
         Self {
             has_guards,
             with_variants: with_variants.into(),
+            has_conditions,
+            needs_readings,
         }
     }
 }

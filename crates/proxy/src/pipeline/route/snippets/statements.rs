@@ -10,6 +10,7 @@ use portcullis_snippets::Snippet;
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_snippets::script::{Run, ScriptOutcome, Statement};
 use portcullis_snippets::variables::Inherited;
+use portcullis_snippets::variables::choices::Form;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;
@@ -47,6 +48,7 @@ pub fn run(
         request: RequestValues {
             inherited,
             target,
+            reading: Some((&scripted.choices, Form::Decoded)),
             ..values
         }
         .in_rewrite_phase(),

@@ -1,0 +1,63 @@
+//! Finds the rules whose conditions a backend could consider met, although the gateway does not.
+
+use std::sync::Arc;
+
+use portcullis_base::work;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::conditions::{Agreement, Head};
+use portcullis_snapshot::routing::hosts::{Host, Route};
+
+use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::route::matching;
+
+/// The rules for `path` that only other readings of the method, the fields or the query select.
+pub fn of_other_readings<'a>(
+    request: &'a ClientRequest<'a>,
+    snapshot: &'a Snapshot,
+    path: &str,
+) -> Vec<(&'a Arc<Host>, &'a Arc<Route>)> {
+    let visitor = request.visitor();
+    let keeps_underscores = visitor.settings.settings.enable_underscores_in_headers;
+    let head = Head::from(request.head());
+    let hosts = || snapshot.hosts_for(visitor.connection.site, request.host());
+    if !hosts().any(|host| host.guard_index.has_conditions) {
+        return Vec::new();
+    }
+
+    // In order of precedence, up to the first rule that every reading matches.
+    let mut possible = Vec::new();
+    'hosts: for host in hosts() {
+        for rule in host
+            .routes
+            .find_all(path)
+            .flat_map(Route::with_alternatives)
+        {
+            let agreement = match &rule.conditional {
+                None => Agreement::All,
+                Some(conditional) if conditional.yields(head) => Agreement::None,
+                Some(conditional) => conditional.conditions.agreement(head, keeps_underscores),
+            };
+            match agreement {
+                _ if work::is_exhausted() => break 'hosts,
+                Agreement::None => {}
+                Agreement::Some => possible.push((host, rule)),
+                Agreement::All if possible.is_empty() => return possible,
+                Agreement::All => {
+                    possible.push((host, rule));
+                    break 'hosts;
+                }
+            }
+        }
+    }
+
+    if let (_, Some(own)) = matching::find_path(request, snapshot, path) {
+        possible.retain(|(_, rule)| !Arc::ptr_eq(rule, own) && !names_other_method(rule, own));
+    }
+    possible
+}
+
+/// A rule for `HEAD` beside one for `GET` shows that the two are meant to differ.
+fn names_other_method(rule: &Route, own: &Route) -> bool {
+    let method = |route: &Route| route.conditions()?.method.clone();
+    matches!((method(rule), method(own)), (Some(other), Some(own)) if other != own)
+}
