@@ -74,5 +74,8 @@ fn examples_show_annotations_with_their_prefix() {
             example.trim_start().starts_with("`portcullis.dev/"),
             "{example}"
         );
+        let yaml = example.split('`').nth(1).unwrap();
+        let parsed = serde_saphyr::from_str::<serde_json::Value>(yaml);
+        assert!(parsed.is_ok(), "not YAML: {yaml}");
     }
 }

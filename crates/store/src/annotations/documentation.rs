@@ -46,7 +46,7 @@ pub fn documentation() -> String {
     {
         let _ = writeln!(
             page,
-            "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`\n",
+            "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: {example:?}`\n",
         );
     }
 
@@ -106,7 +106,7 @@ fn write_section(page: &mut String, annotation: &Annotation) {
     } = annotation;
     let _ = writeln!(
         page,
-        "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`"
+        "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: {example:?}`"
     );
 
     let consequence = match on_invalid {
