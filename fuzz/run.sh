@@ -21,9 +21,10 @@ cargo build --locked --profile fuzz --target "$triple" --target-dir "$build"
 for target in "${targets[@]}"; do
     mkdir -p "corpus/$target" "artifacts/$target"
     echo "== $target for $seconds s"
-    # libFuzzer only writes to the first folder.
+    # libFuzzer only writes to the first folder. It prefers fast inputs, which matters in a short run.
     if ! "$build/$triple/fuzz/$target" "corpus/$target" "seeds/$target" -artifact_prefix="artifacts/$target/" \
-        -max_total_time="$seconds" -max_len=8192 -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 2>&1 |
+        -max_total_time="$seconds" -max_len=8192 -timeout=10 -rss_limit_mb=2048 -print_final_stats=1 \
+        -entropic_scale_per_exec_time=1 2>&1 |
         grep -E '^(stat::|SUMMARY|ERROR|==[0-9]|Test unit|thread |.*panicked)|DONE'; then
         echo "error: $target failed; its inputs are in fuzz/artifacts/$target" >&2
         exit 1

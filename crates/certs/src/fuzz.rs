@@ -13,41 +13,45 @@ use crate::revocation::crl::{self, Scope};
 use crate::revocation::testing::UnsignedList;
 use crate::testing::certificates::Authority;
 
-/// Only the signed response may be accepted; changes are possible in its unsigned parts. The input
-/// is parsed as a response, and as a list of edits to a valid one: two bytes for the position, one
-/// for the value.
+/// Only signed responses may be accepted; changes are possible in their unsigned parts. The input
+/// is parsed as a response, and as a list of edits to the valid ones of a CA and of its delegate:
+/// two bytes for the position, one for the value.
 pub fn ocsp_response(bytes: &[u8]) {
     const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     struct Good {
         leaf: CertificateDer<'static>,
         issuer: CertificateDer<'static>,
-        response: Vec<u8>,
+        responses: [Vec<u8>; 2],
     }
     static GOOD: OnceLock<Good> = OnceLock::new();
     let good = GOOD.get_or_init(|| {
         let ca = Ca::new("fuzz");
         let leaf = ca.leaf().issue().der;
-        let response = UnsignedResponse::good(&leaf, &ca.der, NOW).sign(&ca.signer());
+        let delegate = ca.delegate("responder").issue();
+        let mut by_delegate = delegate.signer();
+        by_delegate.by_key = true;
+
+        let unsigned = UnsignedResponse::good(&leaf, &ca.der, NOW);
         Good {
+            responses: [unsigned.sign(&ca.signer()), unsigned.sign(&by_delegate)],
             leaf,
             issuer: ca.der,
-            response,
         }
     });
+
     let verify = |der: &[u8]| response::verify(der, &good.leaf, &good.issuer, NOW);
-    assert!(
-        verify(bytes).is_err() || bytes == good.response,
-        "invalid signature accepted"
-    );
+    assert!(verify(bytes).is_err(), "invalid signature accepted");
     let _ = response::unverified_window(bytes);
-    let mut edited = good.response.clone();
-    for edit in bytes.chunks_exact(3) {
-        let &[high, low, byte] = edit else { continue };
-        let place = usize::from(u16::from_be_bytes([high, low])) % edited.len();
-        edited[place] = byte;
-    }
-    if let Ok(staple) = verify(&edited) {
-        assert_eq!((staple.this_update, staple.next_update), (NOW, NOW + 3600));
+
+    for mut edited in good.responses.clone() {
+        for edit in bytes.chunks_exact(3) {
+            let &[high, low, byte] = edit else { continue };
+            let place = usize::from(u16::from_be_bytes([high, low])) % edited.len();
+            edited[place] = byte;
+        }
+        if let Ok(staple) = verify(&edited) {
+            assert_eq!((staple.this_update, staple.next_update), (NOW, NOW + 3600));
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod http2;
 mod http3;
+pub mod peer;
 
 pub use self::http2::http2_frames;
 pub use self::http3::{http3_frames, qpack_block};

@@ -32,12 +32,18 @@ pub fn passwords(bytes: &[u8]) {
 
 /// The result must not depend on the size of the reads.
 pub fn request_head(bytes: &[u8]) {
-    let limits = HeadLimits {
-        bytes: 4096,
-        fields: 100,
-        keeps_case: false,
-        is_tolerant: false,
-    };
+    for is_tolerant in [false, true] {
+        let limits = HeadLimits {
+            bytes: 4096,
+            fields: 100,
+            keeps_case: is_tolerant,
+            is_tolerant,
+        };
+        compare_read_sizes(bytes, limits);
+    }
+}
+
+fn compare_read_sizes(bytes: &[u8], limits: HeadLimits) {
     let whole = take_head(&mut BytesMut::from(bytes), &mut 0, limits);
     let (mut input, mut scanned) = (BytesMut::new(), 0);
     for byte in bytes {

@@ -1,5 +1,7 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
+use std::collections::BTreeMap;
+
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -8,29 +10,26 @@ use portcullis_settings::load::{ConfigMapSettings, Inputs};
 
 use crate::annotations;
 
-/// The first line names the annotation, or else its first byte selects one. The rest is its value.
-/// Includes the parser of snippets.
+/// The parts between NUL bytes are the annotations of an Ingress. The first line of each is its
+/// key, which can omit the prefix of ingress-nginx. Includes the parser of snippets.
 pub fn annotation(bytes: &[u8]) {
-    let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
-    let (name, value) = (
-        parts.next().unwrap_or_default(),
-        parts.next().unwrap_or_default(),
-    );
-    let named = annotations::rows().find(|row| row.name.as_bytes() == name);
-    let Some(row) = named.or_else(|| annotations::rows().nth(usize::from(*name.first()?))) else {
-        return;
-    };
-    let key = format!("{}/{}", annotations::OWN_PREFIX, row.name);
+    let options = annotations::AnnotationOptions::default();
+    let text = String::from_utf8_lossy(bytes);
+
+    let mut all = BTreeMap::new();
+    for (key, value) in text.split('\0').filter_map(|part| part.split_once('\n')) {
+        let key = if key.contains('/') {
+            key.to_owned()
+        } else {
+            format!("{}/{key}", options.prefix)
+        };
+        all.insert(key, value.to_owned());
+    }
+
     let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("default", "web"));
-    let all = [(key, String::from_utf8_lossy(value).into_owned())].into();
-    annotations::read(
-        &object,
-        &all,
-        &annotations::AnnotationOptions::default(),
-        &[],
-    )
-    .stated
-    .finish(&[]);
+    annotations::read(&object, &all, &options, &[])
+        .stated
+        .finish(&[]);
 }
 
 /// The parts between NUL bytes are `http-snippet`, `server-snippet` and `location-snippet` of a

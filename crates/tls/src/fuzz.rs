@@ -1,10 +1,11 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
-use portcullis_base::clock::Timestamp;
+mod path;
+
 use portcullis_base::names::canonical_host;
 use rustls::server::Acceptor;
 
-use crate::path::{Profile, Purpose, RevocationList, Trust};
+pub use self::path::certificate_path;
 use crate::spiffe::SpiffeId;
 
 pub fn client_hello(bytes: &[u8]) {
@@ -22,25 +23,6 @@ pub fn client_hello(bytes: &[u8]) {
             }
             Err(_) => return,
         }
-    }
-}
-
-/// `bytes` are a revocation list, or a certificate that is its own issuer. Without a CA, it must be
-/// rejected.
-pub fn certificate_path(bytes: &[u8]) {
-    const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
-    let chain = [bytes.into()];
-    let trust_in = |bundle| Trust::new(Profile::Edge, bundle, &[[]; 0]);
-    assert!(trust_in(&[]).is_ok_and(|it| {
-        it.validate(&chain[0], &chain, Purpose::Client, NOW)
-            .is_err()
-    }));
-    let _ = RevocationList::parse(bytes);
-    if let Ok(trust) = trust_in(&chain) {
-        let _ = (
-            trust.validate(&chain[0], &[], Purpose::Server, NOW),
-            trust.findings(Purpose::Client, NOW),
-        );
     }
 }
 

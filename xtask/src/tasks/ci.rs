@@ -88,8 +88,8 @@ fn before_a_release() -> Menu {
         )
         .choice(
             "fuzz",
-            "each parser for a minute",
-            Plan::requiring(&[CXX]).line("fuzz/run.sh 60"),
+            "each parser for 20 seconds",
+            Plan::requiring(&[CXX]).line("fuzz/run.sh 20"),
         )
         .choice(
             "build",

@@ -1,67 +1,146 @@
 //! The fuzz target for the HTTP/2 server.
 
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use http::StatusCode;
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
 use portcullis_net::deadlines::Deadlines;
-use tokio::io::AsyncWrite;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
-use crate::http2;
-use crate::http2::frame::SETTINGS;
-use crate::response_stream::ResponseStream as _;
-use crate::response_stream::StreamEnd;
+use super::peer::{Peer, Step, check_fields};
+use crate::http2::frame::{PREFACE, SETTINGS};
+use crate::http2::{Config, Http2Connection, ReceiveLimits, Request, Windows};
+use crate::response_stream::{Abort, ResponseStream as _, StreamEnd};
 use crate::testing::encoding::frame;
 
-/// Frames of a client after the preface. The server responds to each request with its headers and
-/// body.
-pub fn http2_frames(bytes: &[u8]) {
-    let limits = http2::ReceiveLimits {
+const CONFIG: Config = Config {
+    limits: ReceiveLimits {
         streams: 10,
         header_bytes: 4096,
-    };
-    let config = http2::Config {
-        limits,
-        windows: http2::Windows {
-            initial: 4096,
-            largest: 8192,
-            spare: 10_000,
-        },
-        extended_connect: true,
-    };
-    let (mut client, server) = tokio::io::duplex(1 << 20);
+    },
+    // Small enough for short inputs to exhaust.
+    windows: Windows {
+        initial: 256,
+        largest: 1024,
+        spare: 1500,
+    },
+    extended_connect: true,
+};
+
+/// The input is a series of [`Step`]s after the preface of a client. The output must pass the
+/// checks of [`Peer`], and each request body must have its stated length.
+pub fn http2_frames(mut bytes: &[u8]) {
     let cx = &mut Context::from_waker(Waker::noop());
-    let settings = frame(SETTINGS, 0, 0, b"");
-    let input = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &settings[..], bytes].concat();
-    assert!(Pin::new(&mut client).poll_write(cx, &input).is_ready());
-    let mut connection = http2::Http2Connection::new(server, &config, &Deadlines::new());
-    let mut requests = Vec::new();
-    // Each poll reads up to 64 KiB.
-    for _ in 0..4 {
-        let end = connection.poll(cx, |mut request| {
-            let headers = request
-                .head
-                .as_ref()
-                .map(|head| head.headers.clone())
-                .unwrap_or_default();
-            let _ = request
-                .response
-                .send_head(StatusCode::OK, &headers, StreamEnd::More);
-            requests.push(request);
-        });
-        for http2::Request { body, response, .. } in &mut requests {
-            while let Some(Poll::Ready(Some(Ok(mut data)))) =
-                body.as_mut().map(|body| body.poll_data(cx))
-            {
-                let length = data.len();
-                let _ = response.poll_send(cx, &mut data, StreamEnd::More);
-                body.iter_mut().for_each(|body| body.release(length));
+    let (mut client, server) = tokio::io::duplex(1 << 20);
+    let mut connection = Http2Connection::new(server, &CONFIG, &Deadlines::new());
+    let mut peer = Peer::default();
+    let mut exchanges: Vec<Exchange> = Vec::new();
+
+    let preface = [PREFACE, &frame(SETTINGS, 0, 0, b"")].concat();
+    assert!(Pin::new(&mut client).poll_write(cx, &preface).is_ready());
+
+    let mut packet_size = usize::MAX;
+    while let Some(step) = Step::take(&mut bytes) {
+        let mut packets = vec![&[][..]];
+        match step {
+            Step::Frame(frame) => {
+                peer.record_sent(frame);
+                packets = frame.chunks(packet_size).collect();
+            }
+            Step::Action(b'p', size) => packet_size = size + 1,
+            Step::Action(b'g', _) => connection.finish(),
+            Step::Action(_, index) if index >= exchanges.len() => {}
+            Step::Action(b'x', index) => drop(exchanges.remove(index)),
+            Step::Action(letter, index) => exchanges[index].act(letter, cx),
+        }
+
+        for packet in packets {
+            assert!(Pin::new(&mut client).poll_write(cx, packet).is_ready());
+            let end = connection.poll(cx, |request| exchanges.push(Exchange::new(request)));
+            if end.is_ready() {
+                // The end of the connection must not pass for the end of a body.
+                for exchange in &mut exchanges {
+                    exchange.read_body(cx);
+                }
+                return;
             }
         }
-        if end.is_ready() {
-            break;
+        peer.check_received(&read_available(&mut client, cx));
+    }
+}
+
+fn read_available(stream: &mut DuplexStream, cx: &mut Context<'_>) -> Vec<u8> {
+    let mut all = Vec::new();
+    let mut buffer = [MaybeUninit::uninit(); 4096];
+    loop {
+        let mut room = ReadBuf::uninit(&mut buffer);
+        _ = Pin::new(&mut *stream).poll_read(cx, &mut room);
+        if room.filled().is_empty() {
+            return all;
         }
-        // Cancels half of the requests.
-        requests.truncate(requests.len() / 2);
+        all.extend_from_slice(room.filled());
+    }
+}
+
+/// A request, and the number of bytes that were read from its body.
+struct Exchange {
+    request: Request,
+    received: u64,
+}
+
+impl Exchange {
+    fn new(request: Request) -> Self {
+        if let Ok(head) = &request.head {
+            check_fields(&head.headers);
+        }
+        Self {
+            request,
+            received: 0,
+        }
+    }
+
+    fn act(&mut self, letter: u8, cx: &mut Context<'_>) {
+        let response = &mut self.request.response;
+        let mut large = Bytes::from_static(&[0; 20_000]);
+        match (letter, &self.request.head) {
+            (b'h', Ok(head)) => {
+                _ = response.send_head(StatusCode::OK, &head.headers, StreamEnd::More);
+            }
+            (b'h', Err(_)) => response.abort(Abort::Malformed),
+            (b'd', _) => _ = response.poll_send(cx, &mut large, StreamEnd::More),
+            (b'e', _) => _ = response.poll_send(cx, &mut "end".into(), StreamEnd::Last),
+            (b't', _) => _ = response.send_trailers(&HeaderMap::new()),
+            (b'a', _) => response.abort(Abort::Broken),
+            (b'w', _) => {
+                response.progress();
+                _ = response.poll_delivered(cx);
+                _ = response.poll_closed(cx);
+            }
+            (b'i', _) => self.request.body = None,
+            _ => self.read_body(cx),
+        }
+    }
+
+    fn read_body(&mut self, cx: &mut Context<'_>) {
+        let (Ok(head), Some(body)) = (&self.request.head, &mut self.request.body) else {
+            return;
+        };
+
+        loop {
+            match body.poll_data(cx) {
+                Poll::Ready(Some(Ok(data))) => {
+                    self.received += data.len() as u64;
+                    assert!(head.length.is_none_or(|length| self.received <= length));
+                    body.release(data.len());
+                }
+                Poll::Ready(None) => {
+                    assert!(head.length.is_none_or(|length| self.received == length));
+                    return;
+                }
+                Poll::Ready(Some(Err(_))) | Poll::Pending => return,
+            }
+        }
     }
 }

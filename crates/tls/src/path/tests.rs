@@ -333,7 +333,6 @@ proptest! {
         let Company { issuing, chain, .. } = Company::new();
         let mut parts = [chain[0].clone(), chain[1].clone(), issuing.list(&List::new(&[7]))];
         *at.get_mut(&mut parts[part]) ^= bits;
-        crate::fuzz::certificate_path(&parts[part]);
         if let Ok(trust) = Trust::new(Profile::Edge, &ders(&chain[1..]), &parts[2..]) {
             let chain = ders(&parts[..2]);
             prop_assert!(trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::now()).is_err());

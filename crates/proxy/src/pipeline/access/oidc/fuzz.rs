@@ -3,6 +3,7 @@
 use http::{HeaderValue, Uri};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::fields::AsValue;
+use portcullis_snapshot::access::oidc::OidcClient;
 
 use super::cache::SessionCache;
 use super::flow::Flow;
@@ -15,6 +16,8 @@ use crate::exchange::own_cookies::{self, SetCookies};
 /// flow.
 pub fn login_request(bytes: &[u8]) {
     let client = login("shop", "sub").client;
+    open_as_content(bytes, &client);
+
     let text = String::from_utf8_lossy(bytes).replace("ID", &client.id);
     assert!(
         form::parameter(&text, "state")
@@ -46,4 +49,22 @@ pub fn login_request(bytes: &[u8]) {
     )
     .expect("a flow");
     assert!(flow.is_of_browser(Some(&returned(&new_cookies))));
+}
+
+/// A tenant knows the key of its login, so the content of a state or a session is untrusted too.
+fn open_as_content(bytes: &[u8], client: &OidcClient) {
+    let sealed = client.flows.encrypt(HOST, bytes.to_vec()).expect("a state");
+    if let Some(flow) = Flow::of_state(&format!("{}.{sealed}", client.id), client, HOST) {
+        flow.has_expired(Timestamp::EPOCH);
+        flow.page("https://shop.test");
+    }
+
+    let sealed = client
+        .sessions
+        .encrypt(HOST, bytes.to_vec())
+        .expect("a session");
+    let cookies = returned(&session::cookies(&sealed, client, 1));
+    if let Some(session) = SessionCache::default().open(&cookies, client, HOST) {
+        session.fields();
+    }
 }
