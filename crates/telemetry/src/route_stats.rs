@@ -32,6 +32,8 @@ const METHODS: &[Method] = &[
 const BUSY: u64 = 1 << 16;
 /// Workers beyond this number share counters.
 const SHARDS: usize = 64;
+/// Faster responses are not held on purpose.
+const SHORTEST_POLL: Duration = Duration::from_millis(2500);
 
 thread_local! {
     static WORKER: Cell<usize> = const { Cell::new(0) };
@@ -79,6 +81,8 @@ pub struct Counters {
     pub connect_duration: Histogram,
     reused: AtomicU64,
     abandoned: AtomicU64,
+    /// Responses with a 5xx status that took as long as a long poll.
+    slow_failures: AtomicU64,
     pub request_size: Histogram,
     pub response_size: Histogram,
     /// For each of `requests`, then for each of `other`.
@@ -120,6 +124,9 @@ impl RouteStats {
         counters.request_duration.observe(micros(request.duration));
         if let Some(upstream) = request.upstream {
             counters.response_duration.observe(micros(upstream));
+            if request.status.is_server_error() && upstream > SHORTEST_POLL {
+                counters.slow_failures.fetch_add(1, Ordering::Relaxed);
+            }
         }
         counters.request_size.observe(request.received);
         counters.response_size.observe(request.sent);
@@ -174,8 +181,6 @@ impl RouteStats {
 
     /// Whether one in 20 good responses has taken about as long as `wait`, as with long polls.
     pub fn is_usual_wait(&self, wait: Duration) -> bool {
-        // Faster responses are not held on purpose.
-        const SHORTEST_POLL: Duration = Duration::from_millis(2500);
         let wait = micros(wait.max(SHORTEST_POLL));
 
         let mut all = 0;
@@ -191,7 +196,7 @@ impl RouteStats {
                 }
             }
             faster += within_wait;
-            failed += counters.server_errors();
+            failed += counters.slow_failures.load(Ordering::Relaxed);
         }
 
         // The timeouts of a hung backend are in the histogram too, and must not excuse it.
@@ -223,6 +228,7 @@ impl Default for Counters {
             connect_duration: Histogram::new(&DURATION_BOUNDS),
             reused: AtomicU64::default(),
             abandoned: AtomicU64::default(),
+            slow_failures: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
             response_size: Histogram::new(&SIZE_BOUNDS),
             series: OnceLock::new(),
@@ -371,6 +377,26 @@ mod tests {
             received: 0,
             sent: 1024,
         });
+    }
+
+    #[test]
+    fn only_slow_successes_make_a_wait_usual() {
+        let stats = RouteStats::default();
+        let respond = |status, seconds| {
+            let duration = Duration::from_secs(seconds);
+            stats.observe(&Observation {
+                method: &Method::GET,
+                status,
+                duration,
+                upstream: Some(duration),
+                received: 0,
+                sent: 0,
+            });
+            stats.is_usual_wait(Duration::from_secs(3))
+        };
+        assert!(!respond(StatusCode::GATEWAY_TIMEOUT, 60));
+        assert!(respond(StatusCode::OK, 30));
+        assert!(respond(StatusCode::SERVICE_UNAVAILABLE, 0));
     }
 
     #[test]
