@@ -666,6 +666,22 @@ fn a_guest_neither_aliases_nor_redirects_the_host() {
 }
 
 #[test]
+fn the_alias_of_a_guest_takes_no_name_from_a_younger_site() {
+    let site = |host| ingress("site").created(3).path(host, "/", "web");
+    for site in [
+        site("blog.test"),
+        site("other.test").with("server-alias", "blog.test"),
+    ] {
+        let world = world([
+            owner("/"),
+            guest("/blog").with("server-alias", "blog.test"),
+            site,
+        ]);
+        assert_eq!(world.serves("blog.test", "/blog"), OWN);
+    }
+}
+
+#[test]
 fn the_alias_of_a_guest_bypasses_no_restriction_of_the_owner() {
     for (name, value) in [("server-snippet", "deny all;"), ("auth-tls-secret", "ca")] {
         let mut world = world([owner("/"), guest("/blog").with("server-alias", "blog.test")]);

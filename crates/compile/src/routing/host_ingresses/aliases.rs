@@ -39,13 +39,33 @@ pub(super) struct Aliases<'a, 'c> {
 impl<'a> Aliases<'a, '_> {
     /// The host whose routes `alias` would use, with the set that requests it.
     pub fn request(self, alias: &HostPattern) -> Option<(&'a HostPattern, &'a Arc<RouteSet>)> {
-        self.requesting(alias).into_iter().find_map(|set| {
-            let host = set.named_hosts().take(MAX_ORIGINS).find(|host| {
-                self.decides(set, host)
-                    && (self.owns(set, host) || !self.owner_precludes(alias, host))
-            })?;
-            Some((host, set))
-        })
+        let mut of_guest = None;
+        for set in self.requesting(alias) {
+            let hosts = set.named_hosts().take(MAX_ORIGINS);
+            for host in hosts.filter(|host| self.decides(set, host)) {
+                if self.owns(set, host) {
+                    return Some((host, set));
+                }
+                if of_guest.is_none() && !self.owner_precludes(alias, host) {
+                    of_guest = Some((host, set));
+                }
+            }
+        }
+
+        // A guest gets only a name that nobody else claims, whatever its age.
+        of_guest.filter(|(_, guest)| !self.is_claimed_by_others(alias, guest))
+    }
+
+    /// Whether another namespace than that of `guest` has rules or a redirect for `name`.
+    fn is_claimed_by_others(self, name: &HostPattern, guest: &RouteSet) -> bool {
+        let with_rules = self.store.routes_for(name).into_iter();
+        with_rules
+            .chain(self.store.routes_redirecting(name))
+            .any(|set| {
+                self.classes.serves_as_main(set)
+                    && !set.index.has_only_challenges
+                    && !set.owner.shares_namespace_with(&guest.owner)
+            })
     }
 
     /// Whether the namespace of `set` owns `host`.
