@@ -64,6 +64,9 @@ pub struct Snippet {
     /// The number of statements of earlier snippets, which also run for a request in one of
     /// `locations`.
     pub common_statements: usize,
+    /// The locations were written for a server, and the route has guards. So no regular expression
+    /// forwards the route's own path, as in [`locations::find`].
+    pub protects_route_path: bool,
     /// The number of statements at the end that no `break` and no location skips. See
     /// [`Self::defer`].
     pub deferred_statements: usize,

@@ -43,6 +43,25 @@ const PLAIN: Site = Site {
 
 const SITES: &[Site] = &[
     Site {
+        paths: &["/app"],
+        annotations: &[
+            (
+                SNIPPET,
+                "location ~ ^/app { proxy_pass http://web.default.svc; }",
+            ),
+            ("configuration-snippet", "return 403;"),
+        ],
+        answers: &[("http://HOST/app", "403"), ("http://HOST/app/a", "/app/a")],
+        ..PLAIN
+    },
+    Site {
+        annotations: &[(SNIPPET, "deny all; rewrite ^/a$ /oauth2/start last;")],
+        answers: &[("http://HOST/a", "403")],
+        needs_host: true,
+        covers_login: true,
+        ..PLAIN
+    },
+    Site {
         annotations: &[(SNIPPET, "location /metrics { deny all; }")],
         answers: &[
             ("http://HOST/", "/"),
@@ -355,4 +374,26 @@ fn a_location_of_a_younger_site_skips_no_guard_of_the_operator() {
             "{setting}"
         );
     }
+}
+
+#[test]
+fn locations_for_paths_without_a_rule_guard_all_readings() {
+    let site = Site {
+        paths: &["/app"],
+        annotations: &[(
+            "configuration-snippet",
+            "location ~ ^/ws/admin { deny all; } location ~ ^/ws { proxy_pass http://web.default.svc; }",
+        )],
+        ..PLAIN
+    };
+    let web = Backend::echo();
+    let gateway = Setup::new()
+        .setting(NGINX)
+        .service("web", &[web.address()])
+        .manifest(site.manifests("shop.test", OLDER))
+        .start();
+
+    let statuses = ["/ws/a;x", "/ws/admin", "/ws;x/admin"]
+        .map(|path| gateway.client().get("shop.test", path).status);
+    assert_eq!(statuses, [200, 403, 403]);
 }

@@ -73,7 +73,9 @@ pub(super) fn fits_routes(server: &Snippet, guest: &RouteSet, routes: RouteSnipp
         routes.have_statements && has_statement(&server.statements, may_stay_in_route);
     let could_hide_locations = has_locations && routes.have_locations;
     let loses_backend_tls = !server.services.is_empty() && guest.host_effects.backend_tls.is_some();
-    !(could_skip_statements || could_hide_locations || loses_backend_tls)
+    // The new path can belong to another namespace, whose route lacks these rules.
+    let could_skip_access_rules = has_rewrites && !server.access.is_empty();
+    !(could_skip_statements || could_skip_access_rules || could_hide_locations || loses_backend_tls)
 }
 
 fn has_statement(statements: &[Statement], is_wanted: fn(&Statement) -> bool) -> bool {
@@ -165,6 +167,7 @@ pub(super) fn prepend(
         all.statements = run_once(mem::take(&mut all.statements));
     }
     all.common_statements = all.statements.len();
+    all.protects_route_path = policy.guards().next().is_some() && !server.locations.is_empty();
 
     if let Some(host) = host
         && !server.access.is_empty()

@@ -378,8 +378,9 @@ impl<'a> Served<'a> {
         route: Option<&'a Arc<Route>>,
         path: &str,
     ) -> Rehearsal<'a> {
+        let expected = route.or_else(|| matching::covering(view, view.rules?));
         let has_snippet = view.rules.is_some_and(|host| host.snippet.is_some())
-            || route.is_some_and(|route| route.policy.snippet.is_some());
+            || expected.is_some_and(|route| route.policy.snippet.is_some());
         let run = |choices: &mut Choices| {
             let mut scripted =
                 has_snippet.then(|| Scripted::for_reading(self.request, path, take(choices)));
@@ -400,7 +401,8 @@ impl<'a> Served<'a> {
                 Ok(other) => other.is_stricter_than(&first),
                 // A decoded value need not fit into the target of a rewrite. That is no guard.
                 Err(answer) if answer.reason == Reason::BadRequest => false,
-                // Nor is a redirect or a page that only GET receives.
+                // Nor is a redirect, or a page that only GET receives.
+                Err(answer) if answer.status().is_redirection() => false,
                 Err(answer) if choices.changes_method() => answer.status().as_u16() >= 400,
                 Err(_) => true,
             };
@@ -532,7 +534,11 @@ fn run_once<'a>(
     };
     let route = match snippets::run_for_host(view, route, scripted) {
         (_, Some(answer)) => return Err(answer),
-        (None, None) => return Ok(Rehearsal::Unrouted),
+        // Only its locations can forward or guard a path without a rule.
+        (None, None) => match matching::covering(view, host) {
+            Some(route) if has_locations(route) => route,
+            _ => return Ok(Rehearsal::Unrouted),
+        },
         (Some(route), None) => route,
     };
 
@@ -545,9 +551,15 @@ fn run_once<'a>(
     Ok(Rehearsal::Routed(host, route, requirement))
 }
 
+fn has_locations(route: &Route) -> bool {
+    let snippet = route.policy.snippet.as_ref();
+    snippet.is_some_and(|snippet| !snippet.locations.is_empty())
+}
+
 impl Rehearsal<'_> {
     fn is_stricter_than(&self, first: &Self) -> bool {
         match (self, first) {
+            (Self::Routed(_, route, _), _) if rules::redirects(route) => false,
             (Self::Routed(_, route, requirement), Self::Routed(_, own, own_requirement)) => {
                 requirement > own_requirement || route.guard_missing_from(own).is_some()
             }

@@ -30,7 +30,14 @@ pub fn run_route(
         scripted.assigned.groups = pattern.groups(scripted.path(request)).unwrap_or_default();
     }
 
-    let Some(location) = nested(request, snippet, scripted)? else {
+    let avoids_guards = |location: &&LocationBlock| {
+        snippet.protects_route_path
+            && matches!(location.path, LocationPath::Pattern(_))
+            && location.snippet.pass.is_some()
+            && *decoded_path(scripted.path(request)) == *route.path
+    };
+    let location = nested(request, snippet, scripted)?;
+    let Some(location) = location.filter(|location| !avoids_guards(location)) else {
         check_method(request, snippet)?;
         return statements::run(request, Some(route), snippet, snippet.script(), scripted);
     };
