@@ -149,8 +149,8 @@ async fn http_1_clients_can_use_http_2_backends() {
     let response =
         client.ask("POST /echo HTTP/1.1\r\nHost: a.example\r\nContent-Length: 5\r\n\r\nhello");
     assert_eq!((response.status, response.text().as_str()), (200, "hello"));
-    let request = "POST /echo HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\nTransfer-Encoding: chunked\r\n\r\n\
-                   3\r\nabc\r\n0\r\nX-Sum: 1\r\n\r\n";
+    let request = "POST /echo HTTP/1.1\r\nHost: a.example\r\nTE: trailers\r\nTransfer-Encoding: chunked\r\n\
+                   Trailer: X-Sum\r\n\r\n3\r\nabc\r\n0\r\nX-Sum: 1\r\n\r\n";
     let response = client.ask(request);
     assert_eq!(
         (
@@ -373,10 +373,11 @@ async fn forwards_trailers_over_http_2() {
     let (_gateway, mut client) = grpc_gateway(&backend, "GRPC").await;
     let mut trailers = HeaderMap::new();
     trailers.insert("x-sum", HeaderValue::from_static("1"));
-    let (response, mut stream) = client
-        .begin(post("a.example", "/echo"), false)
-        .await
-        .unwrap();
+    let mut request = post("a.example", "/echo");
+    request
+        .headers_mut()
+        .insert("trailer", HeaderValue::from_static("x-sum"));
+    let (response, mut stream) = client.begin(request, false).await.unwrap();
     stream.send_data("abc".into(), false).unwrap();
     stream.send_trailers(trailers).unwrap();
     assert_eq!(receive(response).await.unwrap().text(), "abc");

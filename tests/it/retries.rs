@@ -103,12 +103,16 @@ async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
             .map(|it| format!("{:x}\r\n{it}\r\n", it.len()))
             .collect();
         let chunked = format!(
-            "POST {} HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\nX-Sum: sum\r\n\r\n",
+            "POST {} HTTP/1.1\r\nHost: a.example\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n{chunks}0\r\nX-Sum: sum\r\n\r\n",
             path("chunked")
         );
         let trailers = HeaderMap::from_iter([("x-sum".parse().unwrap(), "sum".parse().unwrap())]);
+        let mut request = post("a.example", &path("h2"));
+        request
+            .headers_mut()
+            .insert("trailer", "x-sum".parse().unwrap());
         let http3 = [
-            head("POST", "a.example", &path("h3"), &[]),
+            head("POST", "a.example", &path("h3"), &[("trailer", "x-sum")]),
             frame(DATA, body.as_bytes()),
             block(&[("x-sum", "sum")]),
         ];
@@ -125,7 +129,7 @@ async fn a_refused_request_is_sent_again_with_a_body_of_up_to_64_kib() {
             (
                 "h2",
                 http2
-                    .ask(post("a.example", &path("h2")), body.clone(), Some(trailers))
+                    .ask(request, body.clone(), Some(trailers))
                     .await
                     .unwrap(),
                 "sum",

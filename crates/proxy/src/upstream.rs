@@ -532,9 +532,10 @@ impl Upstream {
         };
 
         let size = http2::HeadSize::of(head);
+        let has_trailers = http2::forwards_trailers(head) && !body.is_end_stream();
         let position = max_earlier_streams(too_late);
         let may_use = |open: &SharedConnection| {
-            size.is_safe(open.max_header_list()) && open.streams() <= position
+            !has_trailers && size.is_safe(open.max_header_list()) && open.streams() <= position
         };
 
         let connect = async || {

@@ -237,29 +237,25 @@ fn large_fields_stay_off_a_shared_connection() {
 }
 
 #[test]
-fn large_trailers_fail_only_their_request() {
+fn trailers_stay_off_a_shared_connection() {
     let (backend, gateway) = Recorder::start(Vec::new());
-    let mut client = Frames::connect(gateway.https, "a.example", &[]);
-    let head = [
-        (":method", "POST"),
-        (":scheme", "https"),
-        (":authority", "a.example"),
-        (":path", "/"),
-    ];
-    for (id, length) in [(1, 8000), (3, 8200)] {
-        client.headers(id, &head, END_HEADERS);
-        backend.nth(HEADERS, id as usize - 1);
-        client.headers(
-            id,
-            &[("x-sum", &"1".repeat(length))],
-            END_HEADERS | END_STREAM,
-        );
-        assert_eq!(backend.nth(HEADERS, 1).id, 1);
-    }
-    let response = client.find(|frame| frame.kind == HEADERS).unwrap();
-    assert_eq!((response.stream, response.status()), (3, Some(400)));
-    backend.nth(RST_STREAM, 0);
-    assert_eq!(backend.received(HEADERS).len(), 3);
+    let unannounced = format!("{CHUNKED}0\r\nX-Sum: 1\r\n\r\n");
+    let mut first = gateway.client();
+    first.send(unannounced.replace("Host", "Trailer: X-Sum\r\nHost"));
+    assert_eq!(backend.nth(HEADERS, 1).connection, 0);
+
+    backend.exchange(&gateway, &unannounced, "200", END_STREAM);
+    backend.next_connection(&gateway);
+
+    let mut last = gateway.client();
+    last.send(unannounced.replace("Host", "Trailer: X-Sum\r\nHost"));
+    backend.nth(HEADERS, 5);
+    let blocks = backend.received(HEADERS);
+    let streams: Vec<_> = blocks
+        .iter()
+        .map(|stream| (stream.connection, stream.id))
+        .collect();
+    assert_eq!(streams, [(0, 1), (0, 1), (1, 1), (1, 3), (2, 1), (2, 1)]);
 }
 
 #[test]

@@ -1,8 +1,6 @@
 //! Finds the requests for which a backend may close its connection, instead of rejecting only the
 //! stream.
 
-use http::HeaderMap;
-
 use crate::upstream::head::OutgoingHead;
 
 /// Servers have limits for a single name or value that they do not announce.
@@ -17,7 +15,7 @@ const FIELD_OVERHEAD: usize = 32;
 /// Estimate for the pseudo-header fields, and the overhead of those about the client.
 const ADDED_FIELDS: usize = 1024;
 
-/// The size of a request head or of trailers before compression, in bytes.
+/// The size of a request head before compression, in bytes.
 #[derive(Clone, Copy)]
 pub struct HeadSize {
     total: usize,
@@ -40,16 +38,6 @@ impl HeadSize {
             longest_field: line.max(about_client),
         };
         request.headers.iter().fold(start, |size, (name, value)| {
-            size.with_field(name.as_str().len(), value.len())
-        })
-    }
-
-    pub fn of_trailers(trailers: &HeaderMap) -> Self {
-        let start = Self {
-            total: 0,
-            longest_field: 0,
-        };
-        trailers.iter().fold(start, |size, (name, value)| {
             size.with_field(name.as_str().len(), value.len())
         })
     }

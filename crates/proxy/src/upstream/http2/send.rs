@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 
 use http::Version;
+use http::header::TRAILER;
 use http::uri::Scheme;
 use portcullis_base::message::{Response, ResponseParts};
 
@@ -19,6 +20,12 @@ use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, ResponseWait};
+
+/// nginx closes its connection for request trailers, so a request that announces them needs its
+/// own. Those of other requests are dropped (RFC 9110, section 6.5.1).
+pub fn forwards_trailers(head: OutgoingHead<'_>) -> bool {
+    head.parts.headers.contains(TRAILER)
+}
 
 /// Opens the stream of `lease`, and waits for the response head while the body is sent.
 pub async fn send<B: UploadBody>(
@@ -48,7 +55,7 @@ pub async fn send<B: UploadBody>(
     };
     let mut pending = PendingHead::new(head.interim, expectation, response_wait);
     let timer = ExchangeTimer::new(deadlines, response_wait.timeouts);
-    let upload = Http2Upload::new(body, pending.expectation.is_some());
+    let upload = Http2Upload::new(body, pending.expectation.is_some(), forwards_trailers(head));
     let mut exchange = Http2Exchange {
         upload,
         timer,

@@ -1,6 +1,5 @@
 //! Sends request bodies over HTTP/2, within the flow-control window of the backend.
 
-use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -9,9 +8,8 @@ use http::HeaderMap;
 use http_body::{Body, Frame};
 use portcullis_http::response_stream::StreamEnd;
 
-use super::head_size::HeadSize;
 use crate::exchange::upload_body::UploadBody;
-use crate::upstream::error::{FailureReason, UpstreamError};
+use crate::upstream::error::UpstreamError;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, Wait};
@@ -28,11 +26,12 @@ pub struct Http2Upload<B> {
     paused: bool,
     /// All was sent, or the backend accepts no more data. In that case the response has the reason.
     finished: bool,
+    forwards_trailers: bool,
 }
 
 impl<B: UploadBody> Http2Upload<B> {
     /// `expect` delays the body until [`resume`](Self::resume).
-    pub fn new(body: AttemptBody<B>, expect: bool) -> Self {
+    pub fn new(body: AttemptBody<B>, expect: bool, forwards_trailers: bool) -> Self {
         let finished = body.is_end_stream();
         Self {
             body,
@@ -40,6 +39,7 @@ impl<B: UploadBody> Http2Upload<B> {
             read: 0,
             paused: expect,
             finished,
+            forwards_trailers,
         }
     }
 
@@ -59,7 +59,7 @@ impl<B: UploadBody> Http2Upload<B> {
     }
 
     /// Sends as much as possible, and returns what the exchange waits for. Fails only if reading
-    /// the body fails, or its trailers are too large.
+    /// the body fails.
     pub fn poll(
         &mut self,
         timer: &mut ExchangeTimer,
@@ -76,7 +76,7 @@ impl<B: UploadBody> Http2Upload<B> {
                     return Ok(Wait::Client);
                 };
                 match frame.transpose() {
-                    Ok(frame) => self.accept_frame(frame, lease)?,
+                    Ok(frame) => self.accept_frame(frame, lease),
                     Err(error) => {
                         self.finished = true;
                         return Err(error.into());
@@ -108,24 +108,19 @@ impl<B: UploadBody> Http2Upload<B> {
     /// Keeps data for sending, or ends the stream at the end of the body.
     ///
     /// Sending fails only if the backend has ended the stream, so errors only end the upload.
-    fn accept_frame(
-        &mut self,
-        frame: Option<Frame<Bytes>>,
-        lease: &Lease,
-    ) -> Result<(), UpstreamError> {
+    fn accept_frame(&mut self, frame: Option<Frame<Bytes>>, lease: &Lease) {
         match frame.map(|frame| frame.into_data().map_err(Frame::into_trailers)) {
             Some(Ok(data)) if !data.is_empty() || !self.body.is_end_stream() => self.data = data,
-            Some(Err(Ok(trailers))) => {
+            Some(Err(Ok(trailers))) if self.forwards_trailers => {
                 self.finished = true;
-                end_with_trailers(trailers, lease)?;
+                end_with_trailers(trailers, lease);
             }
             Some(Err(Err(_))) => {}
-            Some(Ok(_)) | None => {
+            Some(Ok(_) | Err(Ok(_))) | None => {
                 _ = lease.send(Bytes::new(), StreamEnd::Last);
                 self.finished = true;
             }
         }
-        Ok(())
     }
 
     fn poll_send(&mut self, lease: &Lease, cx: &Context<'_>) -> Poll<()> {
@@ -142,19 +137,12 @@ impl<B: UploadBody> Http2Upload<B> {
     }
 }
 
-fn end_with_trailers(mut trailers: HeaderMap, lease: &Lease) -> Result<(), UpstreamError> {
+fn end_with_trailers(mut trailers: HeaderMap, lease: &Lease) {
     strip_trailers(&mut trailers);
-    // The backend could close the connection, and the stream can no longer move to its own.
-    if !HeadSize::of_trailers(&trailers).is_safe(lease.connection.max_header_list()) {
-        let cause = io::Error::other("the request trailers are too large for the backend");
-        return Err(UpstreamError::new(FailureReason::ClientBody).caused_by(cause));
-    }
-
     // Some servers count an empty header block as abuse.
     if trailers.is_empty() {
         _ = lease.send(Bytes::new(), StreamEnd::Last);
     } else {
         _ = lease.send_trailers(&trailers);
     }
-    Ok(())
 }
