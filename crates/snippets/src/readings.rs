@@ -87,6 +87,12 @@ impl<'a> Values<'a> {
                     continue;
                 }
 
+                // The value of `a[key]` is none of `a`, but in PHP it displaces that.
+                let value = if is_member_of(&name, wanted) {
+                    &[]
+                } else {
+                    value
+                };
                 let mut occurrence = Occurrence::new(value);
                 occurrence.add(&form_decoded(value));
                 occurrence.add(&form_decoded(before(value, b";#")));
@@ -239,6 +245,12 @@ fn is_taken_for(name: &[u8], wanted: &str) -> bool {
         stripped = rest;
     }
     work::spend(10) && (matches(name.trim_ascii_start()) || matches(stripped))
+}
+
+/// Whether `name` is like `wanted[key]`. An index or empty brackets make a list instead.
+fn is_member_of(name: &[u8], wanted: &str) -> bool {
+    let rest = name.strip_prefix(wanted.as_bytes());
+    matches!(rest, Some([b'[', first, .., b']']) if first.is_ascii_alphabetic())
 }
 
 fn cookie_value(sent: &[u8]) -> Occurrence<'_> {

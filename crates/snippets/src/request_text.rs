@@ -262,6 +262,21 @@ impl RequestText {
         matches!(&*self.0, [Piece::Variable(Variable::Path)])
     }
 
+    /// Whether it is one variable, whose value no `set`, `map` or group provides.
+    pub(super) fn is_request_variable(&self) -> bool {
+        let [Piece::Variable(variable)] = &*self.0 else {
+            return false;
+        };
+        !matches!(
+            variable,
+            Variable::Own(_) | Variable::Route(_) | Variable::Group(_)
+        )
+    }
+
+    pub(super) fn is_literal(&self) -> bool {
+        matches!(&*self.0, [] | [Piece::Text(_)])
+    }
+
     /// Whether it is only `$request_uri`.
     pub fn is_target(&self) -> bool {
         matches!(&*self.0, [Piece::Variable(Variable::Target)])

@@ -1,5 +1,6 @@
 //! Directives of nginx's rewrite phase: `set`, `if`, `return`, `rewrite` and `break`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -10,8 +11,10 @@ use super::facts::ResponseValues;
 use super::header_rules::{InputRule, ResponseRule};
 use super::locations::matches_path;
 use super::proxying::{ProxyPass, ServicePort};
+use super::readings::cost_of;
+use super::readings::decoding::unreserved_decoded;
 use super::request_text::{Assigned, RequestText, RequestValues};
-use super::variables::choices::Form;
+use super::variables::choices::{Alternative, Choices, Form};
 use super::variables::{KEPT_BYTE_COST, name_of_sent_form};
 
 /// A directive of the rewrite phase.
@@ -73,6 +76,73 @@ pub enum Condition {
         pattern: BoundedRegex,
         is_negated: bool,
     },
+}
+
+impl Condition {
+    fn text(&self) -> &RequestText {
+        let (Self::Holds(text) | Self::Equals { text, .. } | Self::Matches { text, .. }) = self;
+        text
+    }
+
+    /// The decoded and the sent form in which it compares `other`. `own` is the value of nginx.
+    fn forms<'a>(&self, own: &'a [u8], other: &'a Alternative) -> [Cow<'a, [u8]>; 2] {
+        let Alternative { sent, decoded } = other;
+        let checks_presence = match self {
+            Self::Holds(_) => true,
+            Self::Equals { value, .. } => value.is(""),
+            Self::Matches { .. } => false,
+        };
+        // Any value passes such a check, so a client gains nothing by an empty duplicate. The
+        // empty result of a `map` is different: it can stand for a denial.
+        if checks_presence
+            && self.text().is_request_variable()
+            && decoded.is_empty()
+            && work::spend(own.len())
+        {
+            return [own.into(), own.into()];
+        }
+
+        // A pattern with `%` was written for the raw text, so the escapes that clients need stay.
+        if let Self::Matches { pattern, .. } = self
+            && sent != decoded
+            && pattern.as_str().contains('%')
+            && work::spend(cost_of(sent))
+        {
+            let escapes = |text: &[u8]| text.iter().filter(|byte| b"%+".contains(byte)).count();
+            let plain = unreserved_decoded(sent);
+            if escapes(decoded) < escapes(&plain) {
+                return [plain.into(), sent.into()];
+            }
+        }
+        [decoded.into(), sent.into()]
+    }
+
+    /// Tells `choices` for which readings the comparison may have another result than `matches`.
+    fn note_outcome(&self, matches: bool, choices: &Choices) {
+        let has_two_variables = matches!(self, Self::Equals { value, .. } if !value.is_literal());
+        if has_two_variables || !self.text().is_request_variable() {
+            choices.note_combination();
+            return;
+        }
+
+        let is_met = |text: &str| match self {
+            Self::Holds(_) => is_true(text),
+            Self::Equals { value, .. } => value.is(text),
+            Self::Matches { pattern, .. } => pattern.is_match(text.as_bytes()),
+        };
+        let captures = matches && matches!(self, Self::Matches { .. });
+        choices.note_comparison(captures, |own, other| {
+            let forms = self.forms(own, other);
+            forms
+                .iter()
+                .any(|form| is_met(&String::from_utf8_lossy(form)))
+                != matches
+        });
+    }
+}
+
+fn is_true(text: &str) -> bool {
+    !matches!(text, "" | "0")
 }
 
 /// A `return` directive.
@@ -191,6 +261,9 @@ impl Run<'_> {
             self.assigned.set(&name_of_sent_form(name), sent);
         }
         self.assigned.set(name, value);
+        if let Some((choices, _)) = self.request.reading {
+            choices.note_copy();
+        }
     }
 
     #[inline]
@@ -264,8 +337,16 @@ impl Run<'_> {
     }
 
     fn holds(&mut self, condition: &Condition) -> bool {
-        let matches = self.compare(condition, Form::Decoded)
-            || (self.request.is_other_reading() && self.compare(condition, Form::Sent));
+        let matches = if self.request.is_other_reading() {
+            self.compare_other_reading(condition)
+        } else {
+            let filled = condition.text().fill(&self.values_in(Form::Decoded));
+            self.compare(condition, &filled, Form::Decoded)
+        };
+        if let Some((choices, _)) = self.request.reading {
+            condition.note_outcome(matches, choices);
+        }
+
         match condition {
             Condition::Holds(_) => matches,
             Condition::Equals { is_negated, .. } | Condition::Matches { is_negated, .. } => {
@@ -274,13 +355,32 @@ impl Run<'_> {
         }
     }
 
-    /// Evaluates `condition` without its negation.
-    fn compare(&mut self, condition: &Condition, form: Form) -> bool {
-        let values = self.values_in(form);
+    fn compare_other_reading(&mut self, condition: &Condition) -> bool {
+        let text = condition.text();
+        let other = Alternative {
+            decoded: text.fill_bytes(&self.values_in(Form::Decoded)),
+            sent: text.fill_bytes(&self.values_in(Form::Sent)),
+        };
+        // Only an empty reading can be replaced by the value of nginx.
+        let own = if other.decoded.is_empty() {
+            text.fill_bytes(&self.values())
+        } else {
+            Vec::new()
+        };
+
+        let [decoded, sent] = condition.forms(&own, &other);
+        self.compare(condition, &String::from_utf8_lossy(&decoded), Form::Decoded)
+            || self.compare(condition, &String::from_utf8_lossy(&sent), Form::Sent)
+    }
+
+    /// Evaluates `condition` without its negation. `filled` is its text in `form`.
+    fn compare(&mut self, condition: &Condition, filled: &str, form: Form) -> bool {
         match condition {
-            Condition::Holds(text) => !matches!(&*text.fill(&values), "" | "0"),
-            Condition::Equals { text, value, .. } => text.fill(&values) == value.fill(&values),
-            Condition::Matches { text, pattern, .. } => self.match_and_capture(text, pattern, form),
+            Condition::Holds(_) => is_true(filled),
+            Condition::Equals { value, .. } => filled == value.fill(&self.values_in(form)),
+            Condition::Matches { text, pattern, .. } => {
+                self.match_and_capture(text, pattern, filled)
+            }
         }
     }
 
@@ -290,16 +390,14 @@ impl Run<'_> {
         &mut self,
         text: &RequestText,
         pattern: &BoundedRegex,
-        form: Form,
+        value: &str,
     ) -> bool {
-        let value = text.fill(&self.values_in(form));
-
         // The decision is made on the decoded path, as in nginx. The groups keep its escapes,
         // because they can end up in a field or a target.
-        let groups = pattern.groups(&value);
+        let groups = pattern.groups(value);
         let is_escaped_path = text.is_path() && value.contains('%');
         let matches = if is_escaped_path {
-            matches_path(pattern, &value)
+            matches_path(pattern, value)
         } else {
             groups.is_some()
         };

@@ -1,6 +1,7 @@
 //! A guard depends on the method, the host, a field, a parameter or a cookie. However a framework
 //! reads these, it never finds the protected value in a request without credentials.
 
+mod examples;
 mod frameworks;
 mod sites;
 
@@ -218,8 +219,18 @@ fn conditions_that_were_written_for_nginx_keep_their_meaning() {
         ("if ($http_host !~ :81$)", Part::Host, "www.{}.test:81", 200),
         ("if ($request_method != HEAD)", Part::Get, "HEAD", 200),
         ("if ($http_via !~ b)", Part::Field, "Via: a\r\nVia: b", 200),
-        ("if ($arg_id = x)", Part::Query, many.as_str(), 200),
-        ("if ($arg_id = x)", Part::Query, too_many.as_str(), 503),
+        (
+            "set $a $arg_id; if ($a = x)",
+            Part::Query,
+            many.as_str(),
+            200,
+        ),
+        (
+            "set $a $arg_id; if ($a = x)",
+            Part::Query,
+            too_many.as_str(),
+            503,
+        ),
     ];
 
     let servers = Servers::start(&["web"]);

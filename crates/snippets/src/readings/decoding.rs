@@ -12,9 +12,17 @@ pub fn before<'a>(text: &'a [u8], separators: &'static [u8]) -> &'a [u8] {
     split(text, separators).next().unwrap_or(text)
 }
 
-/// Django also strips the spaces of Unicode from cookies.
-pub fn trimmed(text: &[u8]) -> &[u8] {
-    str::from_utf8(text).map_or(text.trim_ascii(), |text| text.trim().as_bytes())
+/// Django also strips the spaces of Unicode from cookies, and Starlette those of Latin-1.
+pub fn trimmed(mut text: &[u8]) -> &[u8] {
+    if let Ok(text) = str::from_utf8(text) {
+        return text.trim().as_bytes();
+    }
+    while let [b' ' | b'\t' | 0x85 | 0xa0, rest @ ..] | [rest @ .., b' ' | b'\t' | 0x85 | 0xa0] =
+        text
+    {
+        text = rest;
+    }
+    text
 }
 
 pub fn percent_decoded(text: &[u8]) -> Cow<'_, [u8]> {
@@ -50,7 +58,8 @@ pub fn unreserved_decoded(mut text: &[u8]) -> Vec<u8> {
 
 /// Removes the quotes of a cookie's value. Within them, Python reads `\141` and `\a` as `a`.
 pub fn unquoted(value: &[u8]) -> Cow<'_, [u8]> {
-    let [b'"', inner @ .., b'"'] = value else {
+    // Tomcat needs no closing quote.
+    let ([b'"', inner @ .., b'"'] | [b'"', inner @ ..]) = value else {
         return value.into();
     };
 
@@ -87,5 +96,6 @@ pub fn plain_cookies(line: &[u8]) -> Vec<u8> {
         plain.push(b'=');
         plain.extend_from_slice(&unquoted(trimmed(value)));
     }
-    unreserved_decoded(&plain)
+    // An invalid byte in another cookie must not stop a pattern such as `.*`.
+    unreserved_decoded(String::from_utf8_lossy(&plain).as_bytes())
 }

@@ -1,9 +1,11 @@
 //! Steps through the readings of the variables that the conditions of a script depend on.
 //!
 //! The first run has the values of nginx, and notes each variable that a backend could read
-//! differently. Each [`Choices::advance`] then selects another combination for a further run.
+//! differently. Each [`Choices::advance`] then selects another combination for a further run. It
+//! skips the readings for which every condition had the outcome of an earlier run.
 
 use std::cell::{Cell, RefCell};
+use std::mem::take;
 
 use http::Method;
 use http::header::HOST;
@@ -15,6 +17,9 @@ use crate::readings::{Occurrence, Values, cost_of, field_value};
 
 /// Work units to prepare a further run. A request can therefore cause at most 800.
 const RUN_COST: usize = 10_000;
+
+/// Work units to compare a reading, besides its bytes.
+const COMPARISON_COST: usize = 40;
 
 /// The variables with several readings, and the reading of each in the current run.
 #[derive(Default)]
@@ -28,15 +33,23 @@ struct Choice {
     variable: Variable,
     /// The value of nginx. A rewrite of the query can change it within a run.
     own: Vec<u8>,
-    others: Vec<Alternative>,
-    /// An index of `others`, or `None` for `own`.
-    selected: Option<usize>,
+    /// `None` for `own`.
+    selected: Option<Alternative>,
+    /// The readings that no condition has told from the selected one.
+    alike: Vec<Alternative>,
+    /// The readings that need another run.
+    different: Vec<Alternative>,
+    /// The current statement has read the variable.
+    is_read: bool,
+    /// Another variable or a group may hold its value.
+    is_copied: bool,
 }
 
+/// A reading in both of its forms.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Alternative {
-    sent: Vec<u8>,
-    decoded: Vec<u8>,
+pub(crate) struct Alternative {
+    pub sent: Vec<u8>,
+    pub decoded: Vec<u8>,
 }
 
 /// The form in which a variable has its selected occurrence.
@@ -50,10 +63,13 @@ pub enum Form {
 }
 
 impl Choices {
-    /// Whether all backends agree on the variables that were read.
+    /// Whether the conditions so far have the same outcome in all readings.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.all.borrow().is_empty()
+        self.all
+            .borrow()
+            .iter()
+            .all(|choice| choice.different.is_empty())
     }
 
     /// Selects the next combination. Returns `false` after the last one, or if the [`work`]
@@ -64,9 +80,9 @@ impl Choices {
         // Later variables are forgotten, because another value can lead to other statements.
         let mut all = self.all.borrow_mut();
         while let Some(last) = all.last_mut() {
-            let next = last.selected.map_or(0, |index| index + 1);
-            if next < last.others.len() {
+            if let Some(next) = last.different.pop() {
                 last.selected = Some(next);
+                last.alike = take(&mut last.different);
                 return work::spend(RUN_COST);
             }
             all.pop();
@@ -85,6 +101,44 @@ impl Choices {
         self.is_repeated.get()
     }
 
+    /// Ends a statement that has stored what it read.
+    pub(crate) fn note_copy(&self) {
+        for choice in self.all.borrow_mut().iter_mut() {
+            choice.is_copied |= take(&mut choice.is_read);
+        }
+    }
+
+    /// Ends a condition on one variable. `differs` gets the value of nginx and a reading, and
+    /// returns whether that has another outcome than the selected one.
+    pub(crate) fn note_comparison(
+        &self,
+        captures: bool,
+        differs: impl Fn(&[u8], &Alternative) -> bool,
+    ) {
+        for choice in self.all.borrow_mut().iter_mut() {
+            if !take(&mut choice.is_read) {
+                continue;
+            }
+            choice.is_copied |= captures;
+
+            let different = choice.alike.extract_if(.., |other| {
+                let cost = COMPARISON_COST + other.sent.len() + other.decoded.len();
+                !work::spend(cost) || differs(&choice.own, other)
+            });
+            choice.different.extend(different);
+        }
+    }
+
+    /// Ends any other condition. Its outcome can depend on each value that was read or copied.
+    pub(crate) fn note_combination(&self) {
+        self.note_copy();
+        for choice in self.all.borrow_mut().iter_mut() {
+            if choice.is_copied {
+                choice.different.append(&mut choice.alike);
+            }
+        }
+    }
+
     /// The value that replaces `own` in the current run.
     pub(crate) fn read(
         &self,
@@ -95,9 +149,10 @@ impl Choices {
     ) -> Option<Vec<u8>> {
         let mut all = self.all.borrow_mut();
         work::spend(10 * all.len());
-        let is_same = |choice: &&Choice| choice.variable == *variable && choice.own == own;
-        if let Some(choice) = all.iter().find(is_same) {
-            let other = choice.others.get(choice.selected?)?;
+        let is_same = |choice: &&mut Choice| choice.variable == *variable && choice.own == own;
+        if let Some(choice) = all.iter_mut().find(is_same) {
+            choice.is_read = true;
+            let other = choice.selected.as_ref()?;
             return Some(match form {
                 Form::Sent => other.sent.clone(),
                 Form::Decoded => other.decoded.clone(),
@@ -109,8 +164,11 @@ impl Choices {
             all.push(Choice {
                 variable: variable.clone(),
                 own: own.to_vec(),
-                others,
                 selected: None,
+                alike: others,
+                different: Vec::new(),
+                is_read: true,
+                is_copied: false,
             });
         }
         None

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::conditions::{Agreement, Head};
-use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
 
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::route::matching;
@@ -53,7 +53,13 @@ pub fn of_other_readings<'a>(
     if let (_, Some(own)) = matching::find_path(request, snapshot, path) {
         possible.retain(|(_, rule)| !Arc::ptr_eq(rule, own) && !names_other_method(rule, own));
     }
+    possible.retain(|(_, rule)| !redirects(rule));
     possible
+}
+
+/// A redirect guards its path, but not the other readings of its conditions.
+pub fn redirects(rule: &Route) -> bool {
+    matches!(rule.action, RouteAction::Redirect(_))
 }
 
 /// A rule for `HEAD` beside one for `GET` shows that the two are meant to differ.
