@@ -518,7 +518,7 @@ fn conditions() {
             "request.headers[tenant_id]",
             "a",
             &["tenant_id=a"],
-            &["tenant-id=a"],
+            &["tenantid=a"],
         ),
         (
             "request.headers[key]",
@@ -592,6 +592,12 @@ fn conditions() {
     for (key, value, matching, others) in cases {
         assert_condition(key, value, matching, others);
     }
+
+    // A backend may take one spelling for the other, which is enough to deny but not to allow.
+    let rules = "rules: [{when: [{key: 'request.headers[tenant_id]', values: ['a']}]}]";
+    assert_decides(&[rules], &[], &["tenant-id=a"]);
+    assert_decides(&[&format!("action: DENY, {rules}")], &[], &["tenant-id=a"]);
+
     assert_decides(
         &["rules: [{when: [{key: 'request.headers[key]', values: ['*']}]}]"],
         &[],
