@@ -136,7 +136,9 @@ impl MigrateArgs {
             for diagnostic in &unenforced {
                 errln!("warning: {diagnostic}");
             }
-            return self.convert.run(examined, &installation.controller, &unread);
+            return self
+                .convert
+                .run(examined, &installation.controller, &unread);
         }
 
         let Installation {
