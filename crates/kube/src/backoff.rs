@@ -39,7 +39,7 @@ impl Retries {
     }
 
     /// The delay after `error`: randomly between half and all of a value that doubles each time, or
-    /// up to 50% more than `Retry-After`.
+    /// up to 50% more than `Retry-After`. After a 429, the doubling value is a minimum too.
     pub fn delay_after(&mut self, error: &ApiError) -> Duration {
         let earlier_failures = self.failures;
         self.failures = earlier_failures.saturating_add(1);

@@ -124,6 +124,7 @@ impl Watch {
         let due = Instant::now() + self.membership.stretch(self.backoff.delay_after(&error));
         self.recovery = Some(match &error {
             ApiError::Absent => Recovery::AwaitType,
+            // A list of one object is cheap, and its callers wait for a page after a failure.
             error if error.is_rejection() && !is_single => Recovery::Resume(due),
             _ => Recovery::List(due),
         });

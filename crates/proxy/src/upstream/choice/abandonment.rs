@@ -46,6 +46,7 @@ impl<'a, F: Fn() -> bool> AbandonmentGuard<'a, F> {
         }
     }
 
+    /// The attempt has an outcome, so the check in `drop` must not run.
     #[inline]
     pub fn end(self) {
         std::mem::forget(self);
