@@ -2,6 +2,7 @@
 
 mod guest_limits;
 mod options;
+mod responses;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;

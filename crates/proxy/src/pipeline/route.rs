@@ -188,7 +188,8 @@ fn find(
         }
         return Err(response);
     }
-    let (host, route) = matched.ok_or_else(Refusal::no_route)?;
+    let (host, route) =
+        matched.ok_or_else(|| snippets::refuse_unrouted(request, context.scripted.as_deref()))?;
 
     // 7. The route's snippet. It can rewrite the path and select another route, so the other
     // readings of the path are checked after it. CORS precedes it, but follows the

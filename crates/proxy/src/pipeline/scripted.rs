@@ -59,8 +59,10 @@ pub struct Scripted {
     pub is_denied_by_host: bool,
     /// The snippet of the host responded, so the rules of the route do not apply.
     pub is_answered_by_host: bool,
-    /// The statements in the `server-snippet` of the current guest have run.
-    pub has_run_guest_server: bool,
+    /// The `server-snippet` of the current guest, once its statements have run.
+    pub guest_server: Option<Arc<Snippet>>,
+    /// The request has ended before or between routes, so only the rules of server blocks apply.
+    pub is_outside_route: bool,
     /// In a location of a guest: the redirect of the route that it has taken the request from.
     pub https_redirect: Option<HttpsRedirect>,
     /// A snippet wrote the response, which error pages do not replace.
@@ -137,6 +139,11 @@ impl Scripted {
             .or(self.owner.as_ref())
     }
 
+    /// Whether the header rules and `error_page` of the route apply to the response.
+    pub fn is_in_route(&self) -> bool {
+        !self.is_answered_by_host && !self.is_denied_by_host && !self.is_outside_route
+    }
+
     /// Forgets what holds only for the current route or location.
     pub fn leave_route(&mut self) {
         self.locations = Vec::new();
@@ -181,7 +188,7 @@ impl Scripted {
         };
         self.fields = fields;
         self.of_owner = None;
-        self.has_run_guest_server = false;
+        self.guest_server = None;
     }
 
     /// The variables of the owner, if `rules` are those of the host and the route is a guest.
@@ -212,14 +219,20 @@ pub fn header_rules<'a>(
     route: Option<&'a HeaderRules>,
 ) -> impl Iterator<Item = &'a HeaderRules> + Clone {
     let host = scripted.and_then(|scripted| scripted.host.as_ref());
+    // The rules of a guest's route already include those of its server.
+    let guest = scripted
+        .filter(|scripted| scripted.is_outside_route)
+        .and_then(|scripted| scripted.guest_server.as_ref());
     let implied = scripted.and_then(|scripted| scripted.implied.as_ref());
     let locations = scripted
         .map_or(&[][..], |scripted| &scripted.locations)
         .iter()
         .map(|block| &block.headers);
 
-    host.map(|snippet| &snippet.headers)
+    [host, guest]
         .into_iter()
+        .flatten()
+        .map(|snippet| &snippet.headers)
         .chain(route)
         .chain(implied)
         .chain(locations)

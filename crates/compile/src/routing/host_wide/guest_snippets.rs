@@ -63,8 +63,8 @@ fn may_overlap(location: &LocationBlock, path: &str) -> bool {
 }
 
 /// Makes `server` the block around a route of its guest. The route inherits all except the
-/// statements and locations, which the proxy runs first. `host` is the snippet of the whole host,
-/// and `setting` is `location-snippet`.
+/// statements, locations and error pages, which the proxy reads from `server`. `host` is the snippet
+/// of the whole host, and `setting` is `location-snippet`.
 pub(super) fn enclose(
     policy: &mut RoutePolicy,
     server: &Arc<Snippet>,
@@ -86,8 +86,6 @@ pub(super) fn enclose(
         server: Some(server.clone()),
         only_inherits: own.is_none_or(|own| own.is_passive()),
         rates: server.rates.clone(),
-        error_rules: server.error_rules.clone(),
-        pages: server.pages.clone(),
         variables: server.variables.clone(),
         ..Snippet::default()
     };
@@ -102,6 +100,10 @@ pub(super) fn enclose(
     }
 
     if let Some(own) = own {
+        // A `limit_req` of the route replaces those of its server.
+        if own.rates.rules.iter().any(|rule| !rule.is_of_settings) {
+            all.rates.rules.clear();
+        }
         all.extend(own);
 
         // The guest has not written the rules of the setting, so they do not replace its own.

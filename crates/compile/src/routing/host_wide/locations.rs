@@ -26,6 +26,8 @@ pub(super) struct Forwarding {
     sets: Vec<Arc<RouteSet>>,
     /// The oldest set whose snippet can serve a path without a rule.
     serving: Option<Arc<RouteSet>>,
+    /// The oldest set whose snippet can replace the 404 of such a path, for example by `deny`.
+    refusing: Option<Arc<RouteSet>>,
     /// `proxy_ssl_*` of the oldest snippet that has any.
     pub tls: Option<Arc<StatedTls>>,
     /// The set that states `tls`.
@@ -40,6 +42,9 @@ impl Forwarding {
         if !snippet.statements.is_empty() || !snippet.locations.is_empty() {
             self.serving.get_or_insert_with(|| set.clone());
         }
+        if !snippet.access.is_empty() || !snippet.error_rules.is_empty() {
+            self.refusing.get_or_insert_with(|| set.clone());
+        }
         if self.tls.is_none()
             && let Some(tls) = &set.host_effects.backend_tls
         {
@@ -51,13 +56,24 @@ impl Forwarding {
 
 impl HostWide {
     /// Whether `set` is the oldest one of a guest whose `server-snippet` is in effect, and can
-    /// serve a path by itself.
+    /// answer a path by itself.
     pub fn serves_by_snippet(&self, set: &Arc<RouteSet>) -> bool {
         let Some(guest) = self.guests.get(&set.name().namespace) else {
             return false;
         };
-        let serving = guest.forwarding.serving.as_ref();
-        guest.refusal.is_none() && serving.is_some_and(|serving| Arc::ptr_eq(serving, set))
+        if guest.refusal.is_some() {
+            return false;
+        }
+        if let Some(serving) = &guest.forwarding.serving {
+            return Arc::ptr_eq(serving, set);
+        }
+
+        // A guest that would only refuse the free paths leaves them to one that serves them.
+        let serves =
+            |other: &GuestOptions| other.refusal.is_none() && other.forwarding.serving.is_some();
+        let refusing = guest.forwarding.refusing.as_ref();
+        refusing.is_some_and(|refusing| Arc::ptr_eq(refusing, set))
+            && !self.guests.values().any(serves)
     }
 
     /// Builds the route of the owner if its snippet forwards, and those of the guests among `sets`.

@@ -77,14 +77,14 @@ impl RequestContext<'_> {
     /// The header rules of `route` if the request has reached it, or else those of the settings.
     #[inline]
     fn header_rules_for(&self, route: Option<&Route>) -> Option<Arc<HeaderRules>> {
-        let is_answered_by_host = self
+        let is_in_route = self
             .scripted
             .as_ref()
-            .is_some_and(|scripted| scripted.is_answered_by_host || scripted.is_denied_by_host);
+            .is_none_or(|scripted| scripted.is_in_route());
         let worker = &self.connection.pipeline.worker;
 
         match route {
-            Some(route) if !is_answered_by_host => route.policy.headers.clone(),
+            Some(route) if is_in_route => route.policy.headers.clone(),
             _ if self.connection.tunnel.is_some() => None,
             _ => worker.with_snapshot(|snapshot| snapshot.hosts.default_headers.clone()),
         }

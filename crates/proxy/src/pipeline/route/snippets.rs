@@ -21,6 +21,7 @@ use super::matching::{self, is_for_ingresses};
 use super::view::RouteView;
 use crate::exchange::handles::Handle;
 use crate::pipeline::access::closed;
+use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{Checkpoint, Scripted};
 use crate::pipeline::weighted;
@@ -63,6 +64,20 @@ pub fn run_for_host<'a>(
         .err();
     scripted.is_answered_by_host = answer.is_some();
     (view.rules.and(route), answer)
+}
+
+/// The response for a path without a route. As in nginx, `allow` and `deny` of the server blocks
+/// precede the 404.
+#[cold]
+pub fn refuse_unrouted(request: &ClientRequest<'_>, scripted: Option<&Scripted>) -> Box<Refusal> {
+    if let Some(scripted) = scripted {
+        for server in scripted.host.iter().chain(&scripted.guest_server) {
+            if let Err(denial) = check_addresses(request, server) {
+                return denial;
+            }
+        }
+    }
+    Refusal::no_route()
 }
 
 /// Enters the location of the host's snippet that takes precedence over `route`, and replaces that.
@@ -178,7 +193,7 @@ enum Place {
     Location,
 }
 
-impl Walk<'_, '_> {
+impl<'a> Walk<'a, '_> {
     /// Runs all that precedes the route's own snippet.
     #[inline(never)]
     fn run_servers(&mut self) -> Result<Place, Box<Refusal>> {
@@ -194,12 +209,18 @@ impl Walk<'_, '_> {
                 break;
             }
 
-            match guest_server::run(request, self.host, self.route, self.scripted)? {
+            let outcome = guest_server::run(request, self.host, self.route, self.scripted);
+            self.scripted.is_outside_route = outcome.is_err();
+            match outcome? {
                 Outcome::Passed => return Ok(Place::Route),
                 Outcome::Rewritten => self.select_again()?,
                 Outcome::Forwarded(route) => {
-                    self.route = route;
+                    self.move_to(route);
                     return Ok(Place::Location);
+                }
+                Outcome::AnsweredBySetting(route, response) => {
+                    self.move_to(route);
+                    return Err(response);
                 }
             }
         }
@@ -225,13 +246,19 @@ impl Walk<'_, '_> {
         Ok(self.recorded.insert(Handle::new(route)).clone())
     }
 
+    fn move_to(&mut self, route: &'a Arc<Route>) {
+        self.route = route;
+        *self.recorded = Some(self.view.handle(route));
+    }
+
     /// Moves to the route for the rewritten path.
     fn select_again(&mut self) -> Result<(), Box<Refusal>> {
         let Self { view, host, .. } = *self;
-        let next = follow_rewrite(view, host, self.route, &self.after_host, self.scripted)?;
-        self.route = weighted::choose_early(next, view.request.headers(), &view.snapshot.clusters);
-        guests::enter(view, host, self.route, self.scripted);
-        *self.recorded = Some(view.handle(self.route));
+        let next = follow_rewrite(view, host, self.route, &self.after_host, self.scripted);
+        self.scripted.is_outside_route = next.is_err();
+        let next = weighted::choose_early(next?, view.request.headers(), &view.snapshot.clusters);
+        self.move_to(next);
+        guests::enter(view, host, next, self.scripted);
 
         self.rewrites += 1;
         if self.rewrites == MAX_REWRITES {
@@ -285,7 +312,7 @@ fn follow_rewrite<'a>(
     let Some(next) = next.or(covering) else {
         // The rules of the last route would read the variables of another namespace.
         scripted.is_answered_by_host = leaves_namespace;
-        return Err(Refusal::no_route());
+        return Err(refuse_unrouted(view.request, Some(scripted)));
     };
     Ok(next)
 }

@@ -21,7 +21,7 @@ pub struct ErrorReply {
     pub rules: Option<Option<Box<ResponseRules>>>,
 }
 
-/// Renders the error pages of the route's snippet, or else those of the host's. Each sees the
+/// Renders the error pages of the route's snippet, or else those of the servers. Each sees the
 /// variables of its own namespace.
 pub fn prepare(
     request: &ClientRequest<'_>,
@@ -30,21 +30,30 @@ pub fn prepare(
 ) -> Vec<ErrorReply> {
     let is_refused_by_host = scripted.is_denied_by_host || scripted.is_answered_by_host;
     let route = if is_refused_by_host { None } else { route };
-    let route_snippet = route
-        .and_then(|route| route.policy.snippet.as_ref())
-        .filter(|snippet| !snippet.error_rules.is_empty());
-
-    let (snippet, owner_variables) = match (route_snippet, &scripted.host) {
-        (Some(snippet), _) => (snippet, None),
-        (None, Some(snippet)) => (snippet, scripted.of_owner.as_ref().map(|(owner, _)| owner)),
-        (None, None) => return Vec::new(),
+    let replies_of = |snippet: &Snippet, variables: Option<&OwnerVariables>| -> Vec<_> {
+        let rules = snippet.error_rules.iter();
+        rules
+            .filter_map(|rule| render(request, route, scripted, snippet, rule, variables))
+            .collect()
     };
 
-    snippet
-        .error_rules
-        .iter()
-        .filter_map(|rule| render(request, route, scripted, snippet, rule, owner_variables))
-        .collect()
+    // As in nginx, one `error_page` of a route replaces all of those around it.
+    if scripted.is_in_route()
+        && let Some(snippet) = route.and_then(|route| route.policy.snippet.as_ref())
+        && !snippet.error_rules.is_empty()
+    {
+        return replies_of(snippet, None);
+    }
+
+    let mut replies = match &scripted.guest_server {
+        Some(server) if !is_refused_by_host => replies_of(server, None),
+        _ => Vec::new(),
+    };
+    if let Some(host) = &scripted.host {
+        let owner_variables = scripted.of_owner.as_ref().map(|(owner, _)| owner);
+        replies.extend(replies_of(host, owner_variables));
+    }
+    replies
 }
 
 /// Runs the page of `rule`. `owner_variables` is set if `snippet` is the host's and the route is a
@@ -58,10 +67,16 @@ fn render(
     rule: &ErrorRule,
     owner_variables: Option<&OwnerVariables>,
 ) -> Option<ErrorReply> {
+    // A guest has no part in a page that sees the variables of the owner.
+    let guest_server = match owner_variables {
+        Some(_) => None,
+        None => scripted.guest_server.as_ref(),
+    };
     let page = match &rule.page {
         Page::Redirect(page) => page,
         Page::Named(name) => snippet
             .page(name)
+            .or_else(|| guest_server?.page(name))
             .or_else(|| scripted.host.as_ref()?.page(name))?,
     };
 
@@ -70,6 +85,8 @@ fn render(
     let mut in_page = Scripted {
         assigned: assigned.clone(),
         host: scripted.host.clone(),
+        guest_server: guest_server.cloned(),
+        is_outside_route: true,
         ..Scripted::default()
     };
     let reply = match statements::run(request, route, page, page.script(), &mut in_page) {

@@ -20,6 +20,8 @@ pub enum Outcome<'a> {
     Rewritten,
     /// A location forwards the request on this route, whose snippet has run.
     Forwarded(&'a Arc<Route>),
+    /// The setting `location-snippet` responds in place of a location, with the rules of this route.
+    AnsweredBySetting(&'a Arc<Route>, Box<Refusal>),
 }
 
 /// Runs the server block around `route`, if it has one.
@@ -34,8 +36,8 @@ pub fn run<'a>(
         return Ok(Outcome::Passed);
     };
 
-    if !scripted.has_run_guest_server {
-        scripted.has_run_guest_server = true;
+    if scripted.guest_server.is_none() {
+        scripted.guest_server = Some(server.clone());
         statements::run(request, Some(route), server, server.script(), scripted)?;
 
         // In a server, `break` only ends the statements, and each rewrite selects the route again.
@@ -73,7 +75,10 @@ fn enter_location<'a>(
 
     // The snippet of that route is the setting `location-snippet`. It sees the request before the
     // guest's location can answer or rewrite it, and its own locations take precedence.
-    let mut step = locations::run_route(request, forwarding, scripted)?;
+    let mut step = match locations::run_route(request, forwarding, scripted) {
+        Ok(step) => step,
+        Err(response) => return Ok(Outcome::AnsweredBySetting(forwarding, response)),
+    };
     if step == Step::Stays && scripted.locations.is_empty() {
         step = locations::enter(request, Some(route), location, scripted)?;
     }

@@ -71,7 +71,7 @@ pub fn run(
         ScriptOutcome::Continue { stays } => stays,
         ScriptOutcome::Reply { status, text } => {
             scripted.has_own_body = text.is_some();
-            let media_type = media_type(request, route, block, scripted, inherited);
+            let media_type = media_type(request, block, scripted, inherited);
             return Err(reply(request, status, text, media_type));
         }
     };
@@ -96,7 +96,6 @@ pub fn run(
 #[inline]
 fn media_type<'a>(
     request: &'a ClientRequest<'_>,
-    route: Option<&'a Route>,
     block: &'a Snippet,
     scripted: &'a Scripted,
     inherited: Option<&'a Inherited>,
@@ -104,7 +103,7 @@ fn media_type<'a>(
     inherited
         .and_then(|inherited| inherited.sent.get(CONTENT_TYPE)?.to_str().ok())
         .or(block.media_type.as_deref())
-        .or_else(|| route?.guest_server()?.media_type.as_deref())
+        .or_else(|| scripted.guest_server.as_ref()?.media_type.as_deref())
         .or_else(|| scripted.host.as_ref()?.media_type.as_deref())
         .or(request.visitor().settings.settings.default_type.as_deref())
 }
