@@ -142,10 +142,24 @@ fn a_guest_can_leave_the_global_login_by_a_location_as_by_an_annotation() {
 }
 
 #[test]
-fn a_guest_guards_no_reading_of_a_path_of_the_owner() {
+fn a_guest_gets_no_path_for_which_the_owner_has_a_rule() {
+    let routes = open_gateway() + &GUEST.routes(HOST, YOUNGER);
+    let only_post = routes.replace(r#""/oauth2"}"#, r#""/oauth2"},"method":"POST""#);
+    let rewrite = "server-snippet: 'rewrite ^/oauth2 /free last;'";
+
+    for setup in [
+        Setup::new().manifest(only_post),
+        Setup::new().manifest(routes).setting(rewrite),
+    ] {
+        assert_eq!(statuses(setup, ["/oauth2", "/free"]), [404, 200]);
+    }
+}
+
+/// A guest with `annotations` in both APIs, beside an owner whose path has readings without a rule.
+fn beside_an_expression(annotations: &'static [(&'static str, &'static str)]) -> [Setup; 2] {
     const PATTERN: &str = "/p/[^/]+/raw";
     let guest = Site {
-        annotations: &[(SNIPPET, "return 403;")],
+        annotations,
         ..GUEST
     };
     let owner = Ingress::new("raw", HOST)
@@ -157,23 +171,66 @@ fn a_guest_guards_no_reading_of_a_path_of_the_owner() {
         r#""/oauth2""#,
         &format!(r#""{PATTERN}","type":"RegularExpression""#),
     );
+    [ingresses, open_gateway() + &routes].map(|manifests| Setup::new().manifest(manifests))
+}
 
-    for manifests in [ingresses, open_gateway() + &routes] {
-        let setup = Setup::new().manifest(manifests);
-        assert_eq!(statuses(setup, ["/p/a%2Fb/raw", "/free"]), [200, 403]);
+#[test]
+fn a_guest_guards_no_reading_of_a_path_of_the_owner() {
+    for (setting, path) in [
+        ("location-snippet: ''", "/p/a%2Fb/raw"),
+        ("location-snippet: 'deny 192.0.2.1;'", "/p/a%2Fb/raw"),
+        (
+            "server-snippet: 'rewrite ^/p/old/raw /p/a%2Fb/raw last;'",
+            "/p/old/raw",
+        ),
+    ] {
+        for setup in beside_an_expression(&[(SNIPPET, "return 403;")]) {
+            assert_eq!(
+                statuses(setup.setting(setting), [path, "/free"]),
+                [200, 403],
+                "{setting}"
+            );
+        }
     }
 }
 
 #[test]
-fn a_guest_gets_no_path_for_which_the_owner_has_a_rule() {
-    let routes = open_gateway() + &GUEST.routes(HOST, YOUNGER);
-    let only_post = routes.replace(r#""/oauth2"}"#, r#""/oauth2"},"method":"POST""#);
-    let rewrite = "server-snippet: 'rewrite ^/oauth2 /free last;'";
+fn the_setting_location_snippet_guards_a_reading_without_a_rule() {
+    let setting = "location-snippet: 'if ($uri ~ /if/) { return 403; } \
+                   rewrite /moved/ /none last; location ~ /denied/ { deny all; }'";
+    let paths = [
+        "/p/a%5Cb/raw",
+        "/p/a%5Cif/raw",
+        "/p/a%5Cmoved/raw",
+        "/p/a%5Cdenied/raw",
+    ];
 
-    for setup in [
-        Setup::new().manifest(only_post),
-        Setup::new().manifest(routes).setting(rewrite),
-    ] {
-        assert_eq!(statuses(setup, ["/oauth2", "/free"]), [404, 200]);
+    let with_cover = beside_an_expression(&[(SNIPPET, "return 403;")]);
+    for setup in with_cover.into_iter().chain(beside_an_expression(&[])) {
+        assert_eq!(
+            statuses(setup.setting(setting), paths),
+            [200, 400, 400, 400]
+        );
+    }
+}
+
+#[test]
+fn the_readings_of_a_free_path_follow_the_rewrite_of_a_guest() {
+    let setting = "location-snippet: 'if ($uri = /oauth2/secret) { return 403; } \
+                   if ($arg_role = admin) { return 403; }'";
+    for setup in in_both_apis(&Site {
+        annotations: &[(SNIPPET, "rewrite ^/en/(.*) /oauth2/$1 last;")],
+        ..GUEST
+    }) {
+        let paths = [
+            "/en/open;x",
+            "/en/secret",
+            "/en/secret;x",
+            "/en/open?role=a&role=admin",
+        ];
+        assert_eq!(
+            statuses(setup.setting(setting), paths),
+            [200, 403, 400, 400]
+        );
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey};
-use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
 use super::view::RouteView;
@@ -103,7 +102,7 @@ pub fn rewritten<'a>(
 
 /// The route for the paths of `host` without a rule: that of an Ingress, or on a listener that of
 /// a guest's `server-snippet`. A rule for `/` would keep them from the routes of a wider host.
-fn covering<'a>(view: &RouteView<'_>, host: &'a Host) -> Option<&'a Arc<Route>> {
+pub fn covering<'a>(view: &RouteView<'_>, host: &'a Host) -> Option<&'a Arc<Route>> {
     let route = match view.listener {
         Some(_) => host
             .guest_location_routes
@@ -126,19 +125,6 @@ pub fn covering_beside<'a>(
 ) -> Option<&'a Arc<Route>> {
     covering(view, host)
         .filter(|other| !host.is_guest(other) || other.owner.namespace == route.owner.namespace)
-}
-
-/// Whether `route` is the `/` that only brings the paths without a rule to the `server-snippet` of
-/// a guest's Ingress, and has no restrictions from `location-snippet`.
-pub fn only_covers_for_guest(view: &RouteView<'_>, route: &Route) -> bool {
-    let snippet = route.policy.snippet.as_ref();
-    if &*route.path != "/" || !snippet.is_some_and(|snippet| snippet.only_inherits) {
-        return false;
-    }
-    match (&route.action, &view.settings().default_backend_service) {
-        (RouteAction::Forward(key), Some(service)) => **key == ClusterKey::default_of(service),
-        (action, _) => matches!(action, RouteAction::NotFound),
-    }
 }
 
 /// Whether a rule has the requested path, whatever its other conditions are.

@@ -8,6 +8,7 @@
 //! other branches of a snippet (`docs/adr/0091-readings-of-the-whole-request.md`).
 
 mod combined;
+mod free_paths;
 mod rules;
 
 use std::mem::take;
@@ -77,6 +78,7 @@ fn check_all(
         snapshot,
         host,
         rule,
+        scripted,
     };
     if with_choices.is_some_and(|scripted| served.hides_branch(scripted)) {
         return Err(hidden_value());
@@ -158,6 +160,7 @@ pub fn check_rewritten(
         snapshot,
         host,
         rule: route,
+        scripted: None,
     };
 
     let path =
@@ -204,6 +207,7 @@ pub fn is_root_open(
         snapshot,
         host,
         rule: route,
+        scripted: None,
     };
     let root = served.rehearse("/");
 
@@ -242,11 +246,15 @@ struct Served<'a> {
     snapshot: &'a Snapshot,
     host: &'a Host,
     rule: &'a Route,
+    /// What snippets have done with the request, while its own readings are checked.
+    scripted: Option<&'a Scripted>,
 }
 
 /// What the stage `route` does with a path.
 enum Rehearsal<'a> {
     Unrouted,
+    /// No rule has the path, but the setting `location-snippet` guards it.
+    GuardedBySetting,
     /// A snippet responds. If it redirects within the host, this is the path of the location.
     Answered(Option<String>),
     Routed(&'a Host, Arc<Route>, Requirement),
@@ -272,7 +280,9 @@ impl<'a> Served<'a> {
                         requirement,
                     });
                 }
-                Rehearsal::Routed(..) | Rehearsal::Answered(_) => return Err(hidden_path()),
+                Rehearsal::Routed(..) | Rehearsal::Answered(_) | Rehearsal::GuardedBySetting => {
+                    return Err(hidden_path());
+                }
             }
         }
         Ok(readings)
@@ -297,7 +307,9 @@ impl<'a> Served<'a> {
                         requirement,
                     });
                 }
-                Rehearsal::Routed(..) | Rehearsal::Answered(_) => return Err(hidden_value()),
+                Rehearsal::Routed(..) | Rehearsal::Answered(_) | Rehearsal::GuardedBySetting => {
+                    return Err(hidden_value());
+                }
             }
         }
         Ok(())
@@ -379,13 +391,15 @@ impl<'a> Served<'a> {
         route: Option<&'a Arc<Route>>,
         path: &str,
     ) -> Rehearsal<'a> {
-        let expected = route.or_else(|| matching::covering_beside(view, view.rules?, self.rule));
+        let route = route.filter(|route| !self.is_foreign_cover(route));
+        let expected = route.or_else(|| self.covering(view));
         let has_snippet = view.rules.is_some_and(|host| host.snippet.is_some())
+            || view.settings().location_snippet.snippet().is_some()
             || expected.is_some_and(|route| route.policy.snippet.is_some());
         let run = |choices: &mut Choices| {
             let mut scripted =
                 has_snippet.then(|| Scripted::for_reading(self.request, path, take(choices)));
-            let outcome = run_once(view, route, self.rule, &mut scripted);
+            let outcome = self.run_once(view, route, &mut scripted);
             if let Some(scripted) = scripted {
                 *choices = scripted.choices;
             }
@@ -412,6 +426,38 @@ impl<'a> Served<'a> {
             }
         }
         first
+    }
+
+    /// Runs the snippets of the host and of `route` for one reading. The response of one is the
+    /// error.
+    fn run_once(
+        &self,
+        view: &RouteView<'a>,
+        route: Option<&'a Arc<Route>>,
+        scripted: &mut Option<Box<Scripted>>,
+    ) -> Result<Rehearsal<'a>, Box<Refusal>> {
+        let Some(host) = view.rules else {
+            return Ok(self.run_setting(view, scripted.as_deref_mut()));
+        };
+        let route = match snippets::run_for_host(view, route, scripted) {
+            (_, Some(answer)) => return Err(answer),
+            (Some(route), None) if !self.is_foreign_cover(route) => route,
+            _ => match self.covering(view) {
+                Some(route) => route,
+                None => return Ok(self.run_setting(view, scripted.as_deref_mut())),
+            },
+        };
+
+        if let Some(scripted) = scripted {
+            guests::enter(view, host, route, scripted);
+        }
+        let mut unlogged_route = None;
+        let route =
+            snippets::run_for_route(view, host, route, scripted, &mut unlogged_route, |_, _| {
+                Ok(())
+            })?;
+        let requirement = addresses::requirement(view.request, &route, scripted.as_deref());
+        Ok(Rehearsal::Routed(host, Arc::clone(&route), requirement))
     }
 
     fn answered(&self, answer: Refusal) -> Rehearsal<'a> {
@@ -442,10 +488,15 @@ impl<'a> Served<'a> {
                 .or_else(of_guest)
                 .map(ptr::from_ref)
         };
-        let route = self.host.route_for(reading, self.request.head());
+        let route_for = |path: &str| {
+            let route = self.host.route_for(path, self.request.head());
+            route.filter(|route| !self.is_foreign_cover(route))
+        };
+
+        let route = route_for(reading);
         match location(reading, route) {
             None => route.is_some_and(|route| route.guard_missing_from(self.rule).is_some()),
-            other => other != location(path, self.host.route_for(path, self.request.head())),
+            other => other != location(path, route_for(path)),
         }
     }
 
@@ -533,49 +584,6 @@ impl<'a> Served<'a> {
     }
 }
 
-/// Runs the snippets of the host and of `route`, for a reading of a request that `serving` has
-/// received. The response of one is the error.
-fn run_once<'a>(
-    view: &RouteView<'a>,
-    route: Option<&'a Arc<Route>>,
-    serving: &Route,
-    scripted: &mut Option<Box<Scripted>>,
-) -> Result<Rehearsal<'a>, Box<Refusal>> {
-    let Some(host) = view.rules else {
-        return Ok(Rehearsal::Unrouted);
-    };
-    let route = match snippets::run_for_host(view, route, scripted) {
-        (_, Some(answer)) => return Err(answer),
-        // Only its locations can forward or guard a path without a rule.
-        (None, None) => match matching::covering_beside(view, host, serving) {
-            Some(route) if has_locations(route) => route,
-            _ => return Ok(Rehearsal::Unrouted),
-        },
-        (Some(route), None) => route,
-    };
-    if route.owner.namespace != serving.owner.namespace
-        && matching::only_covers_for_guest(view, route)
-    {
-        return Ok(Rehearsal::Unrouted);
-    }
-
-    if let Some(scripted) = scripted {
-        guests::enter(view, host, route, scripted);
-    }
-    let mut unlogged_route = None;
-    let route =
-        snippets::run_for_route(view, host, route, scripted, &mut unlogged_route, |_, _| {
-            Ok(())
-        })?;
-    let requirement = addresses::requirement(view.request, &route, scripted.as_deref());
-    Ok(Rehearsal::Routed(host, Arc::clone(&route), requirement))
-}
-
-fn has_locations(route: &Route) -> bool {
-    let snippet = route.policy.snippet.as_ref();
-    snippet.is_some_and(|snippet| !snippet.locations.is_empty() || snippet.server.is_some())
-}
-
 impl Rehearsal<'_> {
     fn is_stricter_than(&self, first: &Self) -> bool {
         match (self, first) {
@@ -583,6 +591,7 @@ impl Rehearsal<'_> {
             (Self::Routed(_, route, requirement), Self::Routed(_, own, own_requirement)) => {
                 requirement > own_requirement || route.guard_missing_from(own).is_some()
             }
+            (Self::GuardedBySetting, Self::Unrouted) => true,
             (_, first) => matches!(first, Self::Routed(..)),
         }
     }

@@ -15,7 +15,8 @@ use portcullis_telemetry::reasons::Reason;
 
 use self::guest_server::Outcome;
 use self::locations::check_addresses;
-use self::statements::Step;
+pub use self::locations::run_block;
+pub use self::statements::Step;
 use super::guests;
 use super::matching::{self, is_for_ingresses};
 use super::view::RouteView;

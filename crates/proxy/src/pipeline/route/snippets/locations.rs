@@ -19,10 +19,19 @@ pub fn run_route(
     route: &Route,
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
-    let Some(snippet) = route.policy.snippet.as_deref() else {
-        return Ok(Step::Stays);
-    };
+    match route.policy.snippet.as_deref() {
+        Some(snippet) => run_block(request, route, snippet, scripted),
+        None => Ok(Step::Stays),
+    }
+}
 
+/// Like [`run_route`], with `snippet` as that of `route`.
+pub fn run_block(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    snippet: &Snippet,
+    scripted: &mut Scripted,
+) -> Result<Step, Box<Refusal>> {
     let pattern = route
         .rewrite
         .as_ref()

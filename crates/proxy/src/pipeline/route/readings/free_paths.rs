@@ -1,0 +1,80 @@
+//! Readings that no rule matches. The request still goes to the backend of its own rule, so the
+//! settings can guard such a reading, but a guest that only gets the free paths cannot.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+
+use super::{Rehearsal, Served};
+use crate::pipeline::route::matching;
+use crate::pipeline::route::snippets::{self, Step};
+use crate::pipeline::route::view::RouteView;
+use crate::pipeline::scripted::Scripted;
+
+impl<'a> Served<'a> {
+    /// Whether `route` is the `/` that only brings the free paths to the `server-snippet` of a
+    /// guest's Ingress, and that guest has no part in the request.
+    pub(super) fn is_foreign_cover(&self, route: &Route) -> bool {
+        let is_root_of_guest = &*route.path == "/" && route.guest_server().is_some();
+        if !is_root_of_guest
+            || route.owner.namespace == self.rule.owner.namespace
+            || self.is_handed_over()
+        {
+            return false;
+        }
+
+        match (
+            &route.action,
+            &self.snapshot.settings.default_backend_service,
+        ) {
+            (RouteAction::Forward(key), Some(service)) => **key == ClusterKey::default_of(service),
+            (action, _) => matches!(action, RouteAction::NotFound),
+        }
+    }
+
+    /// The route for free paths, if it has a say in the request. Only its locations and a guest's
+    /// server block can forward or guard such a path.
+    pub(super) fn covering(&self, view: &RouteView<'a>) -> Option<&'a Arc<Route>> {
+        let route = if self.is_handed_over() {
+            matching::covering(view, view.rules?)?
+        } else {
+            matching::covering_beside(view, view.rules?, self.rule)?
+        };
+        let snippet = route.policy.snippet.as_ref()?;
+        (!snippet.locations.is_empty() || snippet.server.is_some()).then_some(route)
+    }
+
+    /// Whether a guest has rewritten the request to another namespace. Its readings must take the
+    /// same way to meet the guards there.
+    fn is_handed_over(&self) -> bool {
+        self.scripted.is_some_and(|own| own.handed_over.is_some())
+    }
+
+    /// Runs `location-snippet` for a `reading` without a route, as the serving rule would.
+    pub(super) fn run_setting(
+        &self,
+        view: &RouteView<'_>,
+        reading: Option<&mut Scripted>,
+    ) -> Rehearsal<'a> {
+        let setting = view.settings().location_snippet.snippet();
+        let (Some(setting), Some(own), Some(reading)) = (setting, self.scripted, reading) else {
+            return Rehearsal::Unrouted;
+        };
+
+        let is_guarded = match snippets::run_block(self.request, self.rule, &setting, reading) {
+            Err(_) => true,
+            // If the request has moved too, the readings of its new path are checked.
+            Ok(Step::Moves) => own.selected_by.is_none(),
+            Ok(Step::Stays) => reading
+                .locations
+                .iter()
+                .any(|block| !own.locations.contains(block)),
+        };
+        if is_guarded {
+            Rehearsal::GuardedBySetting
+        } else {
+            Rehearsal::Unrouted
+        }
+    }
+}
