@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 
+mod owners;
 mod requests;
 mod side_by_side;
 mod text_report;

@@ -11,16 +11,16 @@ use crate::gateway::Setup;
 use crate::launcher::portcullis;
 use crate::properties::objects::{Namespace, Route, gateway_class, ingress_backend, yaml};
 
-const HOST: &str = "app.shop.example";
+pub(super) const HOST: &str = "app.shop.example";
 
-fn team(name: &str, year: u16) -> Namespace {
+pub(super) fn team(name: &str, year: u16) -> Namespace {
     Namespace {
         name: name.into(),
         year,
     }
 }
 
-fn ingress(team: &Namespace, path: &'static str) -> Route {
+pub(super) fn ingress(team: &Namespace, path: &'static str) -> Route {
     let mut route = team.route(&team.name, None, Some(HOST));
     route.path("Prefix", path, "web");
     route

@@ -12,12 +12,13 @@ mod hosts;
 mod requests;
 mod rules;
 mod self_check;
+mod shared_hosts;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use documents::Documents;
+use documents::{Documents, Origins};
 use hosts::Converter;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::kind::Kind;
@@ -99,6 +100,7 @@ impl ConvertArgs {
         let mut documents = Documents::new(&examined, self.gateway, &self.gateway_class);
         let mut code = ExitCode::SUCCESS;
         let mut converted_hosts = HashMap::new();
+        let mut origins = Origins::new();
         for host in hosts {
             let converted = match converter.convert(host) {
                 Ok(converted) => converted,
@@ -123,7 +125,7 @@ impl ConvertArgs {
                 code = ExitCode::FAILURE;
             }
             converted_hosts.insert(&host.pattern, missing.is_some());
-            documents.add(&host.pattern, converted)?;
+            origins.extend(documents.add(&host.pattern, converted)?);
         }
         warn_about_skipped(&examined);
 
@@ -165,7 +167,7 @@ impl ConvertArgs {
                 example.url()
             );
         }
-        for change in examples.changes(&output)? {
+        for change in examples.changes(&output, &origins)? {
             errln!("error: in the output: {change}: correct its routes, or keep its Ingresses");
             code = ExitCode::FAILURE;
         }

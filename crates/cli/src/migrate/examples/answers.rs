@@ -6,6 +6,7 @@ use std::{fmt, io};
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderValue, Request, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use portcullis_base::work;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_proxy::dry_run::{Arrival, DryRun, Simulator};
 use portcullis_snapshot::Snapshot;
@@ -126,6 +127,15 @@ impl Gateway {
             },
             request,
         )
+    }
+
+    /// The Ingress or route with the rule for the path. That depends on no Service, Secret or guard.
+    pub fn object_for(&self, example: &Example) -> Option<&ObjectName> {
+        let name = example.server_name();
+        let host = self.snapshot.hosts_for(SiteKey::Http, Some(&name)).next()?;
+        let path = utf8_percent_encode(&example.path, ESCAPED).to_string();
+        let route = work::bounded(|| host.routes.find(&path)).flatten()?;
+        Some(&route.owner)
     }
 
     fn send(&mut self, example: &Example, request: Request<()>) -> Option<Answer> {

@@ -3,6 +3,7 @@
 //! It knows no owners of hosts: the oldest Ingress wins each conflict, whatever its namespace.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
@@ -145,6 +146,12 @@ impl<'a> Servers<'a> {
         visits
     }
 
+    /// A stranger, and the addresses that the rules for `location` name.
+    pub fn visitors(&self, server: &Server<'_>, location: Location<'_>) -> BTreeSet<IpAddr> {
+        let named = self.visitors.allowed(location.set, server.with_snippet);
+        named.into_iter().chain([STRANGER]).collect()
+    }
+
     /// Gives `example` the first visitor that is not denied, and returns the answer.
     fn send_as_allowed(
         &self,
@@ -260,6 +267,14 @@ impl<'a> Server<'a> {
         server.add_contested_paths();
         server.paths.retain(|path| paths::is_normal(path));
         Some(server)
+    }
+
+    /// Whether its Ingresses are in several namespaces.
+    pub fn is_shared(&self) -> bool {
+        let root = &self.root.set.owner;
+        self.sets
+            .iter()
+            .any(|set| !set.owner.shares_namespace_with(root))
     }
 
     /// Adds paths that an expression of one namespace matches below a rule of another one.

@@ -1,6 +1,6 @@
 //! Names the converted objects and prints them as YAML.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -16,6 +16,9 @@ use crate::examine::Examined;
 
 /// Limit of the API for one ListenerSet.
 const MAX_LISTENERS: usize = 64;
+
+/// The Ingress of each HTTPRoute in the output.
+pub(super) type Origins = HashMap<ObjectName, ObjectName>;
 
 /// The output: one Gateway, and the objects of all converted hosts.
 pub(super) struct Documents<'a> {
@@ -47,7 +50,7 @@ impl<'a> Documents<'a> {
     }
 
     /// Adds the listener, routes and policies of one host to the output.
-    pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<()> {
+    pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<Origins> {
         let ConvertedHost {
             listener,
             mut routes,
@@ -56,6 +59,7 @@ impl<'a> Documents<'a> {
             ..
         } = converted;
 
+        let ingresses: Vec<_> = routes.iter().map(|route| route.ingress.clone()).collect();
         if let Some(namespace) = common_namespace {
             for route in &mut routes {
                 self.move_route(route, &namespace);
@@ -76,7 +80,8 @@ impl<'a> Documents<'a> {
             parents.push((kind, self.add_listener(host, &listener, is_shared)));
         }
 
-        for route in routes {
+        let mut origins = Origins::new();
+        for (route, ingress) in routes.into_iter().zip(ingresses) {
             let parent_refs: Vec<_> = parents
                 .iter()
                 .filter(|(kind, _)| *kind == route.kind)
@@ -91,13 +96,16 @@ impl<'a> Documents<'a> {
             let name = self.free_name(route.kind, &route.ingress, |_| false);
             let mut object = self.object(route.kind, &name, &route.annotations).take();
             object["spec"] = spec;
+            if route.kind == Kind::HttpRoute {
+                origins.insert(name.clone(), ingress);
+            }
             self.routes.insert((route.kind, name), document(&object)?);
         }
 
         for (service, validation) in &tls_policies {
             self.add_tls_policy(service, validation);
         }
-        Ok(())
+        Ok(origins)
     }
 
     /// Moves `route` to `namespace`, with a ReferenceGrant for each of its Services.

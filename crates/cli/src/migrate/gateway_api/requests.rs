@@ -8,6 +8,8 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_telemetry::reasons::Reason;
 
+use super::documents::Origins;
+use super::shared_hosts::SharedExample;
 use crate::examine::Examined;
 use crate::migrate::controller::Controller;
 use crate::migrate::examples::Example;
@@ -19,6 +21,7 @@ pub(super) struct ServedExamples {
     served: Vec<(Example, Answer)>,
     /// These are redirected to HTTPS, where they are not served.
     dead_ends: Vec<Example>,
+    shared: Vec<SharedExample>,
 }
 
 impl ServedExamples {
@@ -34,17 +37,24 @@ impl ServedExamples {
 
         let mut served = Vec::new();
         let mut dead_ends = Vec::new();
+        let mut shared = Vec::new();
         for server in &servers.all {
+            let is_shared = server.is_shared();
             for Visit {
                 example,
                 answer,
                 name,
-                ..
+                location,
             } in servers.visit(server, &mut gateway)
             {
                 let Some(&lacks_secret) = converted.get(&example.host) else {
                     continue;
                 };
+                if is_shared {
+                    let visitors = servers.visitors(server, location);
+                    shared.push(SharedExample::new(&example, visitors, &mut gateway));
+                }
+
                 // The redirect of a name with or without `www.` depends on its certificate.
                 let needs_secret = example.is_https || matches!(name, Name::Redirected(_));
                 // The Gateway API rejects references to objects that the input lacks, which the
@@ -70,7 +80,11 @@ impl ServedExamples {
                 }
             }
         }
-        Ok(Self { served, dead_ends })
+        Ok(Self {
+            served,
+            dead_ends,
+            shared,
+        })
     }
 
     /// The first example that gets 404 from `converted`, instead of a redirect to an error.
@@ -83,7 +97,7 @@ impl ServedExamples {
     }
 
     /// Describes the first example of each host that `converted` answers differently.
-    pub fn changes(&self, converted: &Snapshot) -> io::Result<Vec<String>> {
+    pub fn changes(&self, converted: &Snapshot, origins: &Origins) -> io::Result<Vec<String>> {
         let mut gateway = Gateway::new(converted)?;
         let mut reported = HashSet::new();
         let mut changes = Vec::new();
@@ -93,6 +107,13 @@ impl ServedExamples {
                 && reported.insert(&example.host)
             {
                 changes.push(format!("{} {change}", example.url()));
+            }
+        }
+        for shared in &self.shared {
+            if let Some(change) = shared.change(&mut gateway, origins)
+                && reported.insert(&shared.example.host)
+            {
+                changes.push(format!("{} {change}", shared.example.url()));
             }
         }
         Ok(changes)

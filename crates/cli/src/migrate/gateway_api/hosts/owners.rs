@@ -8,7 +8,9 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_compile::is_served;
+use portcullis_snapshot::access::reserved_fields::FieldNames;
 use portcullis_snapshot::routing::hosts::Host;
+use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::ClientCertificates;
 
@@ -47,6 +49,10 @@ impl Converter<'_> {
             .as_ref()
             .is_some_and(|owner| owner.namespace != *namespace);
         for set in self.claimants(&host.pattern) {
+            // The suites of a guest would start to steer the handshakes of the owner's clients.
+            if is_guest && set.host_effects.ciphers.is_some() {
+                return None;
+            }
             // The report refuses a guest whose snippet would take or change requests of the owner.
             if is_guest && self.refusals.contains_key(&set.name().to_string()) {
                 return None;
@@ -95,15 +101,87 @@ impl Converter<'_> {
                 ));
             }
 
-            let needs_path = verifies || set.host_effects.snippet.is_some();
+            let needs_path = verifies
+                || set.host_effects.snippet.is_some()
+                || set.host_effects.ciphers.is_some() && !self.has_route_with_ciphers(host, set);
             if needs_path && host.routes.iter().all(|route| route.owner != *name) {
                 return Err(format!(
                     "Ingress {name} has no path: move its annotations to an Ingress that has one"
                 ));
             }
         }
-        Ok(())
+        self.check_new_owner(host, converted)
     }
+
+    /// Whether a path of `host` carries the same cipher suites as `set`.
+    fn has_route_with_ciphers(&self, host: &Host, set: &RouteSet) -> bool {
+        let mut sets = host
+            .routes
+            .iter()
+            .filter_map(|route| self.store.routes_of(&route.owner));
+        sets.any(|other| other.host_effects.ciphers == set.host_effects.ciphers)
+    }
+
+    /// Refuses a change of the owner that affects what no example request shows.
+    fn check_new_owner(&self, host: &Host, converted: &ConvertedHost) -> Result<(), String> {
+        let new = converted
+            .common_namespace
+            .as_ref()
+            .or(first_namespace(host));
+        let (Some(owner), Some(new)) = (&host.owner, new) else {
+            return Ok(());
+        };
+        let old = &owner.namespace;
+        if old == new {
+            return Ok(());
+        }
+
+        let change = if self.identity_fields(host, old) != self.identity_fields(host, new) {
+            "the paths on which the identity headers of clients are removed"
+        } else if self.verifies_as_owner(host, old) && !self.verifies_as_owner(host, new) {
+            "the effect of auth-tls-*"
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "namespace {new} would own it instead of {old}, which changes {change}: write the \
+             routes by hand, and create those of {old} first"
+        ))
+    }
+
+    /// The fields that no client can send to any path of `host`, if `namespace` owns it.
+    fn identity_fields(&self, host: &Host, namespace: &str) -> FieldNames {
+        let of_host = self
+            .snapshot
+            .reserved_fields
+            .of_ingresses
+            .get(&host.pattern);
+        let own = of_host.and_then(|all| all.iter().find(|one| *one.namespace == *namespace));
+        own.map(|own| own.identity.clone()).unwrap_or_default()
+    }
+
+    /// Whether `namespace` has options for client certificates that only an owner can apply to
+    /// `host`. A plain requirement with a CA covers the host in either role.
+    fn verifies_as_owner(&self, host: &Host, namespace: &str) -> bool {
+        self.claimants(&host.pattern).iter().any(|set| {
+            let required = &set.host_effects.client_certificates;
+            let lacks_ca = required.secret.is_none() && required.protection().is_some();
+            *set.name().namespace == *namespace && (required.error_page.is_some() || lacks_ca)
+        })
+    }
+}
+
+/// The owner of `host` if its routes keep their namespaces and have the same age.
+fn first_namespace(host: &Host) -> Option<&Arc<str>> {
+    // The path of an ACME challenge claims no host, unless it is converted to an expression.
+    let has_expressions = host
+        .routes
+        .entries()
+        .any(|(kind, ..)| matches!(kind, PathMatch::Text | PathMatch::Pattern));
+    let claiming = host.routes.entries().filter(|(kind, _, route)| {
+        !route.policy.is_challenge || has_expressions && *kind != PathMatch::Exact
+    });
+    claiming.map(|(.., route)| &route.owner.namespace).min()
 }
 
 fn check_owner(host: &Host, set: &RouteSet, converted: &mut ConvertedHost) -> Result<(), String> {
@@ -142,8 +220,7 @@ fn keeps_effect(host: &Host, set: &RouteSet) -> bool {
     let Some(owner) = &host.owner else {
         return false;
     };
-    let first = host.routes.iter().map(|route| &route.owner.namespace).min();
-    if first != Some(&owner.namespace) {
+    if first_namespace(host) != Some(&owner.namespace) {
         return false;
     }
 
