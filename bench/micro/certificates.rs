@@ -139,6 +139,7 @@ fn secret(number: usize, pair: &Arc<KeyPair>) -> Object {
         fields: Default::default(),
         ticket_keys: None,
         account: None,
+        file: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

@@ -163,6 +163,7 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
         client_ca: None,
         ticket_keys: None,
         account: None,
+        file: None,
         completion: None,
     })));
     store.apply(Event::Apply(Object::Ingress(Ingress {

@@ -204,7 +204,7 @@ fn a_ca_file_verifies_backends() {
         .ingress(&ingress(
             "a",
             "web",
-            &[("verify", "on"), ("secret", "backends")],
+            &[("verify", "on"), ("secret", "backends.crt")],
         ))
         .start();
     assert_eq!(get(&gateway, "a").0, 200);

@@ -199,7 +199,7 @@ fn a_host_keeps_its_certificate_if_the_file_is_overwritten_for_another_name() {
 }
 
 #[test]
-fn a_held_file_is_repaired_as_a_file() {
+fn a_served_file_is_named_and_repaired_as_a_file() {
     let backend = Backend::echo();
     let pem = |pair: PemPair| pair.certificates_pem() + &pair.key_pem;
     let gateway = Setup::new()
@@ -212,6 +212,22 @@ fn a_held_file_is_repaired_as_a_file() {
         .service("web", &[backend.address()])
         .start();
 
+    let expect_file = |arguments: &[&str], file: &str| {
+        eventually(&format!("{file} in {arguments:?}"), || {
+            let admin = ["--admin", &gateway.admin.to_string()];
+            let output = portcullis().args(arguments).args(admin).output().unwrap();
+            let text = String::from_utf8_lossy(&output.stdout);
+            text.contains(file) && !text.contains("default/shop")
+        });
+    };
+    expect_file(&["certs"], "shop.pem");
+    expect_file(&["explain", "https://a.example/"], "shop.pem");
+    assert!(
+        gateway
+            .admin("/api/v1/certificates")
+            .contains(r#""default/shop""#)
+    );
+
     let staging = Authority::new("(STAGING) root")
         .leaf(&["a.example"])
         .issue();
@@ -222,4 +238,23 @@ fn a_held_file_is_repaired_as_a_file() {
         repair()["text"],
         "Replace the certificate and key files of shop"
     );
+    for command in ["certs", "problems", "changes"] {
+        expect_file(&[command], "shop.pem");
+    }
+    expect_file(&["explain", "https://a.example/"], "shop.pem");
+    eventually("the log", || {
+        gateway.log().contains("shop.pem is from a staging CA")
+    });
+
+    let folder = gateway.folder.path("manifests");
+    fs::rename(folder.join("shop.pem"), folder.join("shop.crt")).unwrap();
+    expect_file(&["certs"], "shop.crt");
+
+    gateway.write("shop.crt", &pem(pair("a.example")));
+    eventually("the renewal in the log", || {
+        gateway
+            .log()
+            .lines()
+            .any(|line| line.contains("certificate replaced") && line.contains("shop.crt"))
+    });
 }

@@ -415,3 +415,29 @@ fn shows_the_certificates_that_the_gate_would_hold() {
     );
     assert_eq!(answer.code(), Some(0));
 }
+
+#[test]
+fn unchanged_certificate_files_have_no_new_problems() {
+    let authority = Authority::new("root");
+    let pair = authority.leaf(&["other.example"]).issue();
+    let site = manifests::Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("shop")
+        .annotation("auth-tls-secret", "clients.crt");
+    let versions = || {
+        Versions::new()
+            .both("a.yaml", &site.yaml())
+            .both("shop.pem", &(pair.certificates_pem() + &pair.key_pem))
+    };
+    let output = |versions: Versions| {
+        String::from_utf8_lossy(&versions.diff_folders().0.stdout).into_owned()
+    };
+
+    let same = output(versions().both("clients.crt", &authority.pem()));
+    assert!(!same.contains("Certificates after the change"), "{same}");
+    let lost = output(versions().old("clients.crt", &authority.pem()));
+    assert!(
+        lost.contains("nor does such a CA file") && !lost.contains("shop.pem"),
+        "{lost}"
+    );
+}

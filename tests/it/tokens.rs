@@ -305,6 +305,23 @@ fn keys_come_only_from_a_verified_server() {
     eventually("the cause is logged", || {
         is_logged("provider_unavailable") && is_logged("unknown authority")
     });
+    eventually("the repair", || {
+        gateway.admin("/api/v1/problems").contains("trust store")
+    });
+
+    let with_file = issuer
+        .ingress("file")
+        .own_annotation("jwt-ca-secret", "login.crt");
+    gateway.write("login.crt", &authority.pem());
+    gateway.write("file.yaml", &with_file.yaml());
+    eventually("the CA file", || status("file", json!({})) == 200);
+    gateway.write(
+        "twin.json",
+        &ca.to_string().replace(r#""ca""#, r#""login.crt""#),
+    );
+    eventually("the conflict with a Secret", || {
+        is_logged("rename one of them") && status("file", json!({})) == 503
+    });
 }
 
 #[test]

@@ -16,6 +16,7 @@ use portcullis_store::grants::Grants;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use serde::Serialize;
 
+use super::monitor::inventory::CertificateFiles;
 use super::rfc3339::Time;
 
 /// The state of the control loop at one time.
@@ -53,6 +54,7 @@ pub struct View {
     pub sources: Vec<SourceStatus>,
     pub fallbacks: Arc<FallbacksInUse>,
     pub grants: Arc<Grants>,
+    pub certificate_files: CertificateFiles,
 }
 
 /// The served certificates that today's objects do not provide, by Secret and chain.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
-use super::fields::{list, number, string};
+use super::fields::{file_or, list, number, string};
 use super::output::{Text, colors};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::Table;
@@ -58,7 +58,7 @@ fn table(answer: &Value, limit: usize) -> Text {
         table.add([
             string(change, "at").into(),
             string(change, "text").into(),
-            string(change, "object").into(),
+            file_or(change, "object").into(),
             hosts(change).into(),
             string(change, "detail").into(),
         ]);

@@ -17,6 +17,8 @@ use portcullis_daemon::app::GeoFiles;
 use portcullis_issuers::acme;
 use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
+use portcullis_store::manifest::has_manifest_extension;
+use portcullis_store::objects::Kind;
 use portcullis_store::routes::Class;
 use serde::Serialize;
 
@@ -241,6 +243,16 @@ fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: Colors) {
 const MAX_SUBJECT_WIDTH: usize = 60;
 
 fn subject(diagnostic: &Diagnostic) -> String {
+    // The heading names a certificate file. The user wrote neither its Secret nor the fields.
+    // Standard input has no extension, and is a manifest.
+    if let (Some(object), Some(file)) = (&diagnostic.object, &diagnostic.file)
+        && object.kind == Kind::Secret
+        && file.extension().is_some()
+        && !has_manifest_extension(file)
+    {
+        return String::new();
+    }
+
     let object = diagnostic
         .object
         .as_ref()

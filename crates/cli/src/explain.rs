@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
-use super::fields::{list, repair, state, string};
+use super::fields::{file_or, list, repair, state, string};
 use super::output::{Text, colors};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::Table;
@@ -63,7 +63,7 @@ fn table(answer: &Value) -> Text {
     let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
     for step in list(answer, "steps") {
         let text = string(step, "text");
-        let object = string(step, "object");
+        let object = file_or(step, "object");
         let text = if text.contains(object) {
             text.to_owned()
         } else {

@@ -10,6 +10,11 @@ pub fn string<'a>(value: &'a Value, key: &str) -> &'a str {
     value[key].as_str().unwrap_or_default()
 }
 
+/// The certificate file that the Secret in `key` stands for, or else that field.
+pub fn file_or<'a>(value: &'a Value, key: &str) -> &'a str {
+    value["file"].as_str().unwrap_or_else(|| string(value, key))
+}
+
 pub fn number(value: &Value, key: &str) -> u64 {
     value[key].as_u64().unwrap_or_default()
 }

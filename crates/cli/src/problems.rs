@@ -8,7 +8,7 @@ use portcullis_store::manifest::has_manifest_extension;
 use serde_json::Value;
 
 use super::cluster::comparison::Aspect;
-use super::fields::{list, number, repair, state, string};
+use super::fields::{file_or, list, number, repair, state, string};
 use super::output::{Text, Tone, colors};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
@@ -118,9 +118,11 @@ fn effect(problem: &Value) -> String {
 fn preceding_change(problem: &Value) -> Option<String> {
     let change = &problem["preceded_by"];
     let at = change["at"].as_str()?;
-    let mut parts = ["text", "object", "detail"]
-        .map(|key| string(change, key))
-        .to_vec();
+    let mut parts = vec![
+        string(change, "text"),
+        file_or(change, "object"),
+        string(change, "detail"),
+    ];
     parts.retain(|part| !part.is_empty());
     Some(format!("After the change at {at}: {}", parts.join(": ")))
 }

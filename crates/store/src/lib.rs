@@ -174,6 +174,8 @@ pub struct Store {
     secrets: Table<Secret>,
     intermediates: intermediates::Intermediates,
     trust_files: trust_files::TrustFiles,
+    /// The namespace of CA files. `None` in a cluster.
+    pem_namespace: Option<String>,
     downloads: list_downloads::Downloads,
     unreadable: Unreadable,
     grants: Arc<grants::Grants>,

@@ -13,6 +13,14 @@ use crate::objects::{Kind, ObjectName, Secret};
 use crate::references::{pem_hosts, staplable_leaf};
 
 impl Store {
+    /// Names the source of a certificate in a message: `Secret shop/tls` or `file site/shop.crt`.
+    pub fn source_of(&self, name: &ObjectName) -> String {
+        match self.secret(name).and_then(|secret| secret.file.as_ref()) {
+            Some(file) => format!("file {}", file.display()),
+            None => name.as_source(),
+        }
+    }
+
     /// Stores a new version of a Secret, with any known intermediates that its chain lacks.
     pub(super) fn put_secret(&mut self, name: &ObjectName, new: Secret) {
         // The previous chain can complete the new one, but the pool may have evicted it by now.

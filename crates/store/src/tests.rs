@@ -55,6 +55,7 @@ fn secret(name: &str) -> Object {
         fields: Default::default(),
         ticket_keys: None,
         account: None,
+        file: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

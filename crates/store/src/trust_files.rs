@@ -1,5 +1,8 @@
 //! Certificate files without a key, which a reference to a CA can name like a Secret.
 //!
+//! The reference includes the extension: `clients.crt` is the file, and `clients` only ever a
+//! Secret. So a file that lies beside a Secret is not trusted when that Secret is deleted.
+//!
 //! They are kept apart from the Secrets. Such a file can also be the first half of a key pair, and
 //! must then neither replace a Secret nor end the wait for one.
 
@@ -7,12 +10,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use portcullis_settings::Settings;
+
 use crate::Store;
 use crate::near_misses::words::nearest;
 use crate::objects::{Metadata, ObjectName, Secret};
 
 /// The files that one message suggests.
 const MAX_LISTED: usize = 5;
+const EXTENSIONS: [&str; 2] = ["crt", "pem"];
 
 /// What a file means for references to a CA with its name.
 #[derive(Debug, Hash)]
@@ -21,9 +27,24 @@ pub enum TrustFile {
     /// The reason, as the words after its path.
     Invalid(&'static str),
     InSubfolder,
-    /// A manifest whose Secret was deleted or is invalid. A file that happens to have its name may
-    /// accept other peers, so it never takes over.
-    LostSecret,
+}
+
+impl TrustFile {
+    /// Whether a CA file can have this lower-case name. The excluded ones hold the issuers of
+    /// served certificates, often public CAs.
+    pub fn allows_name(name: &str) -> bool {
+        match name.rsplit_once('.') {
+            Some(("cert" | "chain" | "fullchain" | "tls", _)) | None => false,
+            Some((_, extension)) => EXTENSIONS.contains(&extension),
+        }
+    }
+}
+
+fn without_extension(name: &str) -> &str {
+    match name.rsplit_once('.') {
+        Some((stem, extension)) if EXTENSIONS.contains(&extension) => stem,
+        _ => name,
+    }
 }
 
 pub(crate) type TrustFiles = HashMap<ObjectName, Candidates>;
@@ -34,12 +55,11 @@ pub(crate) struct Candidates {
     at_top: BTreeMap<PathBuf, Result<Arc<Secret>, &'static str>>,
     /// The last one seen, for messages.
     in_subfolder: Option<PathBuf>,
-    has_lost_secret: bool,
 }
 
 impl Candidates {
     fn usable(&self) -> Option<(&Path, &Arc<Secret>)> {
-        if self.has_lost_secret || self.at_top.len() > 1 {
+        if self.at_top.len() > 1 {
             return None;
         }
         let (path, content) = self.at_top.first_key_value()?;
@@ -57,12 +77,6 @@ impl Candidates {
         };
 
         let path = path.display();
-        if self.has_lost_secret {
-            return Some(format!(
-                "was deleted or is invalid, and {path} does not take its place: restore the \
-                 Secret, or rename the file and refer to its new name"
-            ));
-        }
         if let Err(why) = content {
             return Some(format!("cannot be read from {path}, which {why}"));
         }
@@ -79,6 +93,15 @@ impl Candidates {
 }
 
 impl Store {
+    /// Lets messages suggest a CA file, if the source of objects can have one.
+    #[must_use]
+    pub fn with_ca_files(mut self, settings: &Settings) -> Self {
+        if !settings.source.capabilities().api_server {
+            self.pem_namespace = Some(settings.pem_namespace.clone());
+        }
+        self
+    }
+
     pub(crate) fn set_trust_file(
         &mut self,
         name: &ObjectName,
@@ -97,18 +120,24 @@ impl Store {
                 files.at_top.insert(path, Err(why));
             }
             Some(TrustFile::InSubfolder) => files.in_subfolder = Some(path),
-            Some(TrustFile::LostSecret) => files.has_lost_secret = true,
             None => {}
         }
 
-        if files.at_top.is_empty() && files.in_subfolder.is_none() && !files.has_lost_secret {
+        if files.at_top.is_empty() && files.in_subfolder.is_none() {
             self.trust_files.remove(name);
         }
         self.touch_secret(name);
+
+        // The error of a reference that lacks the extension suggests this file.
+        let stem = without_extension(&name.name);
+        self.touch_secret(&ObjectName::new(name.namespace.clone(), stem));
     }
 
-    /// The target of a reference to a CA: the Secret `name`, or else the only file with that name.
+    /// The target of a reference to a CA: the only Secret or file with that name.
     pub fn ca_secret(&self, name: &ObjectName) -> Option<&Arc<Secret>> {
+        if self.conflicting_file(name).is_some() {
+            return None;
+        }
         match self.trust_file(name) {
             Some((_, secret)) => Some(secret),
             None => self.secret(name),
@@ -120,51 +149,82 @@ impl Store {
         Some(self.trust_file(name)?.0)
     }
 
-    /// A CA file that is not used, because a Secret has its name.
-    pub fn hidden_ca_file(&self, name: &ObjectName) -> Option<&Path> {
-        let (path, _) = self.trust_files.get(name)?.at_top.first_key_value()?;
-        self.hides_files(name).then_some(path.as_path())
-    }
-
     fn trust_file(&self, name: &ObjectName) -> Option<(&Path, &Arc<Secret>)> {
-        let usable = self.trust_files.get(name)?.usable();
-        usable.filter(|_| !self.hides_files(name))
+        if self.conflicting_file(name).is_some() {
+            return None;
+        }
+        self.trust_files.get(name)?.usable()
     }
 
-    /// A key pair from files does not: it names no CA, and stays after its key was removed.
-    fn hides_files(&self, name: &ObjectName) -> bool {
-        self.secret(name).is_some_and(|secret| !secret.is_file())
+    /// A CA file whose whole name a Secret has too. Neither applies: if one did, its deletion
+    /// would silently change the accepted peers.
+    fn conflicting_file(&self, name: &ObjectName) -> Option<&Path> {
+        let (path, _) = self.trust_files.get(name)?.at_top.first_key_value()?;
+        // A key pair from files names no CA.
+        (!self.secret(name)?.is_file()).then_some(path.as_path())
     }
 
     /// Why [`Self::ca_secret`] finds nothing, as the words after "Secret NAME".
     pub fn absence_of_ca(&self, name: &ObjectName) -> String {
+        if let Some(path) = self.conflicting_file(name) {
+            return format!(
+                "has the name of the file {}: rename one of them",
+                path.display()
+            );
+        }
         if let Some(obstacle) = self.trust_files.get(name).and_then(Candidates::obstacle) {
             return obstacle;
         }
 
         let absence = self.absence_of(name);
+        match self.pem_namespace.as_deref() {
+            None => absence.to_string(),
+            Some(namespace) if *namespace != *name.namespace => format!(
+                "{absence}: add it with ca.crt, because CA files belong to the namespace \
+                 {namespace} (pem-namespace)"
+            ),
+            Some(_) => format!("{absence}{}", self.advice_for_folder(&name.name)),
+        }
+    }
+
+    /// Names the file that the reference `given` may mean, or else the one to add.
+    fn advice_for_folder(&self, given: &str) -> String {
         let mut known: Vec<&str> = self
             .trust_files
             .keys()
-            .filter(|other| other.namespace == name.namespace && self.trust_file(other).is_some())
-            .map(|other| &*other.name)
+            .filter(|name| self.trust_file(name).is_some())
+            .map(|name| &*name.name)
             .collect();
-        if known.is_empty() {
-            return absence.to_string();
+        known.sort_unstable();
+
+        let stem = without_extension(given);
+        if let Some(file) = known.iter().find(|file| without_extension(file) == stem) {
+            return format!(": add it, or to trust the CA file instead, write {file}");
         }
 
-        let given = &*name.name;
-        if let Some((stem, "crt" | "pem")) = given.rsplit_once('.') {
-            return format!("{absence}: for the file {given}, write {stem}");
-        }
-        let advice = if let Some(meant) = nearest(given, known.iter().copied()) {
-            format!("did you mean {meant}?")
+        let mut file = if stem == given {
+            format!("{given}.crt")
         } else {
-            known.sort_unstable();
-            known.truncate(MAX_LISTED);
-            format!("its CA files include {}", known.join(", "))
+            given.to_owned()
         };
-        format!("{absence}, and the folder has no CA file {given}.crt or {given}.pem ({advice})")
+        if !TrustFile::allows_name(&file) {
+            file = format!("{stem}-ca.crt");
+        }
+        let place = "at the top of the folder, without its key";
+        let advice = if file == given {
+            format!(", nor does such a CA file: save the CA certificate as {file} {place}")
+        } else {
+            format!(": add it, or save the CA certificate as {file} {place}, and write {file}")
+        };
+
+        if known.is_empty() {
+            return advice;
+        }
+        if let Some(meant) = nearest(&file, known.iter().copied()) {
+            return format!("{advice} (did you mean {meant}?)");
+        }
+        known.truncate(MAX_LISTED);
+        format!("{advice} (its CA files include {})", known.join(", "))
     }
 
     /// Where an operator edits the certificates of [`Self::ca_secret`].

@@ -21,7 +21,7 @@ kind: Gateway
 metadata: {name: edge}
 spec:
   gatewayClassName: portcullis
-  tls: {frontend: {default: {validation: {caCertificateRefs: [{group: '', kind: ConfigMap, name: firm}]}}}}
+  tls: {frontend: {default: {validation: {caCertificateRefs: [{group: '', kind: ConfigMap, name: firm.crt}]}}}}
   listeners: [{name: https, port: 443, protocol: HTTPS, tls: {certificateRefs: [{name: edge}]}}]
 ";
 
@@ -31,7 +31,7 @@ fn a_file_verifies_clients_until_it_is_broken_or_deleted() {
     let [first, second] = ["first", "second"].map(Authority::new);
     let clients = [&first, &second].map(|authority| client(authority, "client"));
     let edge = Edge::before(&backend)
-        .host(A, &[("secret", "clients")])
+        .host(A, &[("secret", "clients.crt")])
         .start();
     let gateway = &edge.gateway;
     let remove = |name: &str| fs::remove_file(gateway.folder.path("manifests").join(name)).unwrap();
@@ -62,15 +62,51 @@ fn a_file_verifies_clients_until_it_is_broken_or_deleted() {
     expect("the deletion", [403, 403]);
 
     gateway.write("clients.crt", &second.pem());
-    gateway.write("secret.yaml", &ca("clients", &first.pem(), None));
-    expect("the Secret", [200, 400]);
-    eventually("the warning", || {
+    expect("the new file", [400, 200]);
+    gateway.write("secret.yaml", &ca("clients.crt", &first.pem(), None));
+    expect("the conflict", [403, 403]);
+    remove("secret.yaml");
+    expect("the end of the conflict", [400, 200]);
+}
+
+#[test]
+fn a_file_does_not_replace_a_missing_or_deleted_secret() {
+    let backend = Backend::echo();
+    let [of_secret, of_file] = ["secret", "file"].map(Authority::new);
+    let clients = [&of_secret, &of_file].map(|authority| client(authority, "client"));
+    let edge = Edge::before(&backend)
+        .host(A, &[("secret", "clients")])
+        .start();
+    let gateway = &edge.gateway;
+    let statuses = || {
+        clients
+            .each_ref()
+            .map(|pair| edge.show(A, pair).get(A, "/").status)
+    };
+
+    gateway.write("clients.crt", &of_file.pem());
+    eventually("the advice", || {
         gateway
             .admin("/api/v1/diagnostics")
-            .contains("rename one of them")
+            .contains("instead, write clients.crt")
     });
-    remove("secret.yaml");
-    expect("no file in place of the Secret", [403, 403]);
+    assert_eq!(statuses(), [403, 403]);
+
+    gateway.write("secret.yaml", &ca("clients", &of_secret.pem(), None));
+    eventually("the Secret", || statuses() == [200, 400]);
+    fs::remove_file(gateway.folder.path("manifests").join("secret.yaml")).unwrap();
+    eventually("the deletion", || statuses() == [403, 403]);
+}
+
+#[test]
+fn check_can_allow_the_missing_ca_of_a_gateway() {
+    let gateway = GATEWAY.replace("ConfigMap", "Secret");
+    let text = check(
+        &[("a.yaml", &gateway)],
+        &[".", "--allow-missing", "secrets"],
+    );
+    let line = text.lines().find(|line| line.contains("as firm.crt"));
+    assert!(line.unwrap().starts_with("  info"), "{text}");
 }
 
 #[test]
@@ -86,42 +122,40 @@ fn check_says_why_a_file_is_no_ca() {
         check(&[files, &[("a.yaml", &ingress)]].concat(), &["."])
     };
 
-    for name in ["ca", "clients"] {
-        let text = output(name, &[(&format!("{name}.crt"), &pem)]);
+    for name in ["ca.crt", "clients.pem"] {
+        let text = output(name, &[(name, &pem)]);
         assert!(!text.contains(&format!("Secret default/{name}")), "{text}");
     }
     let firm = ("firm.crt", pem.as_str());
-    let beside = |manifest: &str| output("firm", &[firm, ("b.yaml", manifest)]);
-    let unparsable = |name: &str| ca(name, &pem, None).replace('}', "");
-    assert!(!beside(&unparsable("other")).contains("403"));
+    let beside = |manifest: &str| output("firm.crt", &[firm, ("b.yaml", manifest)]);
 
     for (text, expected) in [
-        (output("firm.crt", &[firm]), "write firm;"),
-        (output("frim", &[firm]), "frim.pem (did you mean firm?)"),
-        (output("other", &[firm]), "CA files include firm"),
-        (output("firm", &[("firm.crt", "x")]), "is empty or damaged"),
+        (output("firm", &[]), "save the CA certificate as firm.crt"),
         (
-            output("firm", &[firm, ("firm.pem", "x")]),
+            output("firm.pem", &[]),
+            "save the CA certificate as firm.pem",
+        ),
+        (output("firm", &[firm]), "instead, write firm.crt;"),
+        (output("firm.pem", &[firm]), "instead, write firm.crt;"),
+        (output("frim.crt", &[firm]), "(did you mean firm.crt?)"),
+        (output("partners", &[firm]), "CA files include firm.crt"),
+        (
+            output("firm.crt", &[("firm.crt", "x")]),
+            "is empty or damaged",
+        ),
+        (
+            output("a-b.crt", &[("a-b.crt", &pem), ("a_b.crt", &pem)]),
             "keep only one of",
         ),
         (
-            output("firm", &[("ca/firm.crt", &pem)]),
+            output("firm.crt", &[("ca/firm.crt", &pem)]),
             "ca/firm.crt, which is in a subfolder",
         ),
-        (beside(&unparsable("firm")), "does not take its place"),
-        (beside(&ca("firm", "x", None)), "403"),
-        (
-            beside(&ca("firm", &pem, None).replace("Secret", "Secert")),
-            "does not take its place",
-        ),
+        (beside(&ca("firm.crt", &pem, None)), "rename one of them"),
         (beside(GATEWAY), "write kind: Secret"),
         (
-            output("chain", &[("chain.pem", &pem)]),
-            "Secret default/chain",
-        ),
-        (
-            output("x", &[("x.crt", &pem), ("x.pem", &pem)]),
-            "keep only one of",
+            output("chain.pem", &[("chain.pem", &pem)]),
+            "write chain-ca.crt",
         ),
         (output("x", &[("x.crt", &both)]), "keep its key outside"),
     ] {
@@ -134,7 +168,7 @@ fn a_file_verifies_clients_once_its_key_is_removed() {
     let (backend, authority) = (Backend::echo(), Authority::new("firm"));
     let pair = client(&authority, "client");
     let edge = Edge::before(&backend)
-        .host(A, &[("secret", "firm")])
+        .host(A, &[("secret", "firm.crt")])
         .start();
     let gateway = &edge.gateway;
     let prints = |command: &str, text: &str| {
@@ -145,7 +179,18 @@ fn a_file_verifies_clients_once_its_key_is_removed() {
 
     gateway.write("firm.key", &authority.key().serialize_pem());
     gateway.write("firm.crt", &authority.pem());
-    eventually("the advice", || prints("problems", "keep its key outside"));
+    // Without the extension, the name is that of the key pair.
+    gateway.write(
+        "z.yaml",
+        &web("z", "z.example")
+            .path("Prefix", "/", "web")
+            .annotation("auth-tls-secret", "firm")
+            .yaml(),
+    );
+    eventually("the advice", || {
+        prints("problems", "firm.crt has a private key")
+    });
+    assert!(prints("problems", "without its key"));
     assert_eq!(edge.show(A, &pair).get(A, "/").status, 403);
 
     fs::remove_file(gateway.folder.path("manifests").join("firm.key")).unwrap();

@@ -269,6 +269,9 @@ pub struct CertificateJson<'a> {
     names: &'a [HostPattern],
     /// Namespace and name; null for the generated certificate.
     secret: Option<String>,
+    /// The certificate file that `secret` stands for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
     serial: &'a str,
     algorithm: &'static str,
     not_before: Time,
@@ -311,6 +314,10 @@ impl<'a> CertificateJson<'a> {
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,
             secret: certificate.secret.as_ref().map(ObjectName::to_string),
+            file: certificate
+                .secret
+                .as_ref()
+                .and_then(|secret| view.certificate_files.path_of(secret)),
             serial: &pair.serial,
             algorithm: algorithm_name(pair.algorithm),
             not_before: Time(pair.not_before),

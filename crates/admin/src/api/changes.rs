@@ -16,6 +16,8 @@ pub struct ChangeJson<'a> {
     kind: ChangeKind,
     text: &'a str,
     object: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<&'a str>,
     detail: &'a str,
     hosts: &'a [String],
     more_hosts: usize,
@@ -29,6 +31,7 @@ impl<'a> ChangeJson<'a> {
             kind: change.kind,
             text: &change.text,
             object: &change.object,
+            file: change.file.as_deref(),
             detail: &change.detail,
             hosts: &change.hosts,
             more_hosts: change.more_hosts,
@@ -71,7 +74,8 @@ fn parse_kind(text: &str) -> Result<ChangeKind, Rejection> {
 }
 
 fn matches(change: &Change, search: &Search) -> bool {
-    [&change.text, &change.object, &change.detail]
+    let file = change.file.clone().unwrap_or_default();
+    [&change.text, &change.object, &file, &change.detail]
         .into_iter()
         .chain(&change.hosts)
         .any(|text| search.finds(text))

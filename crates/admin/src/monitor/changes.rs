@@ -44,6 +44,9 @@ pub struct Change {
     pub text: String,
     /// Such as `Secret shop/tls`, or the key of a setting.
     pub object: String,
+    /// The certificate file that `object` stands for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
     pub detail: String,
     /// The first affected hosts.
     pub hosts: Vec<String>,

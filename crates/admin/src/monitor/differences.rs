@@ -129,6 +129,10 @@ impl<'a> Differences<'a> {
             .entry(key)
             .or_insert_with_key(|(kind, text, object)| {
                 let at = self.after.at;
+                let file = [self.after, self.before].iter().find_map(|survey| {
+                    let files = &survey.configuration.inventory.files;
+                    files.path_of_object(object.as_ref()?)
+                });
                 let object = object.as_ref().map(ToString::to_string).unwrap_or_default();
                 (
                     Change {
@@ -136,6 +140,7 @@ impl<'a> Differences<'a> {
                         kind: *kind,
                         text: (*text).into(),
                         object,
+                        file,
                         detail,
                         ..Change::default()
                     },

@@ -2,6 +2,7 @@
 //! an update depends on the size of the change.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::ObjectRef;
@@ -23,11 +24,27 @@ pub struct Inventory {
     secrets: SharedMap<HostPattern, ObjectName>,
     /// The Certificate of cert-manager that owns a Secret, by that Secret.
     certificates: SharedMap<ObjectName, Arc<str>>,
-    /// The Secrets that stand for certificate files in a folder of manifests.
-    files: SharedMap<ObjectName, ()>,
+    pub files: CertificateFiles,
     /// The listeners of each Gateway and ListenerSet, sorted by name. The key is the start of
     /// their IDs.
     listeners: SharedMap<Arc<str>, Arc<[ListenerSource]>>,
+}
+
+/// The certificate files in a folder of manifests, by the Secret that each stands for.
+#[derive(Clone, Debug, Default)]
+pub struct CertificateFiles(SharedMap<ObjectName, Arc<PathBuf>>);
+
+impl CertificateFiles {
+    pub fn path_of(&self, secret: &ObjectName) -> Option<String> {
+        Some(self.0.get(secret)?.display().to_string())
+    }
+
+    pub fn path_of_object(&self, object: &ObjectRef) -> Option<String> {
+        if object.kind != Kind::Secret {
+            return None;
+        }
+        self.path_of(&object.id)
+    }
 }
 
 /// Where a listener of the Gateway API is defined.
@@ -77,11 +94,11 @@ impl Inventory {
 
         for name in &changes.secrets {
             let secret = store.secret(name);
-            if !name.namespace.is_empty() && secret.is_some_and(|secret| secret.is_file()) {
-                self.files.insert(name.clone(), ());
-            } else {
-                self.files.remove(name);
-            }
+            match secret.and_then(|secret| secret.file.clone()) {
+                // A mounted file is already named by its path.
+                Some(file) if !name.is_path() => self.files.0.insert(name.clone(), file),
+                _ => self.files.0.remove(name),
+            };
             match secret.and_then(|secret| secret.cert_manager_certificate()) {
                 Some(certificate) => self.certificates.insert(name.clone(), certificate.into()),
                 None => self.certificates.remove(name),
@@ -158,9 +175,12 @@ impl Inventory {
         self.certificates.get(secret).map(Arc::as_ref)
     }
 
-    /// Whether `secret` stands for certificate files in a folder of manifests.
-    pub fn is_file(&self, secret: &ObjectName) -> bool {
-        self.files.contains_key(secret)
+    /// Like [`Store::source_of`], for the threads that have no store.
+    pub fn source_of(&self, secret: &ObjectName) -> String {
+        match self.files.path_of(secret) {
+            Some(file) => format!("file {file}"),
+            None => secret.as_source(),
+        }
     }
 
     /// `id` has the form `OWNER/NAME`.

@@ -15,10 +15,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_proxy::exchange::providers::OutageCause;
 use portcullis_settings::{Settings, schema};
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::backends::connect_history::ConnectFault;
-use portcullis_tls::client::ClientTlsError;
 
 pub use self::mode::Mode;
 use super::configuration::Configuration;
@@ -220,9 +220,9 @@ impl<'a> Repairs<'a> {
         }
     }
 
-    /// An identity provider fails with `error`. `prefix` starts the names of its annotations.
-    pub fn provider(self, owner: &ObjectRef, prefix: &str, error: &str) -> Repair {
-        if error.contains(&ClientTlsError::UnknownCa.to_string()) {
+    /// An identity provider fails. `prefix` starts the names of its annotations.
+    pub fn provider(self, owner: &ObjectRef, prefix: &str, cause: OutageCause) -> Repair {
+        if matches!(cause, OutageCause::UnknownCa) {
             let action = format!(
                 "Add the CA of the provider to the trust store of the system and restart, or name \
                  it with {prefix}-ca-secret"

@@ -129,6 +129,7 @@ interface Change {
   at: Time;
   text: string;
   object: string;
+  file?: string;
   detail: string;
   hosts: string[];
   more_hosts: number;
@@ -191,6 +192,7 @@ interface Certificate {
   names: string[];
   hosts: string[];
   secret: string | null;
+  file?: string;
   default: boolean;
   state: "valid" | "fake" | "expired" | "not_yet_valid" | "revoked";
   not_before: Time;
@@ -213,7 +215,7 @@ interface Certificate {
 interface Explanation {
   url: string;
   host: string | null;
-  steps: { stage: string; state: State; text: string; object: string | null; repair: Repair | null }[];
+  steps: { stage: string; state: State; text: string; object: string | null; file?: string; repair: Repair | null }[];
 }
 
 interface Status {

@@ -33,7 +33,7 @@ impl MissingKind {
 
         // The Gateway API prescribes one reason for a missing and for an unusable object, so only
         // the message distinguishes them.
-        let object = diagnostic.message.strip_suffix(" does not exist.")?;
+        let (object, _advice) = diagnostic.message.split_once(" does not exist")?;
         match object.split(' ').collect::<Vec<_>>()[..] {
             ["Secret", _name] => Some(Self::Secrets),
             ["Service", _name] => Some(Self::Services),

@@ -10,7 +10,7 @@ use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::Event;
-use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::objects::{Kind, Object, ObjectName};
 
 use crate::examine::{Examined, examine_batch, read};
 
@@ -21,18 +21,29 @@ pub(super) fn problems(
     new: &Path,
     new_settings: Settings,
 ) -> anyhow::Result<Vec<Diagnostic>> {
-    let before = read(vec![old.into()], &old_settings);
+    let mut before = read(vec![old.into()], &old_settings);
+    relocate(&mut before, old, new);
     let after = read(vec![new.into()], &new_settings);
     let deleted: Vec<_> = objects(&before)
         .difference(&objects(&after))
         .cloned()
         .collect();
 
+    let mut old_ca_files = Vec::new();
+    for event in &before.events {
+        if let Event::TrustFile(name, path, _) = event {
+            old_ca_files.push((name.clone(), path.clone()));
+        }
+    }
+
     let Examined {
         mut store,
         compiled,
         ..
     } = examine_batch(before, old_settings)?;
+    for (name, path) in old_ca_files {
+        store.apply(Event::TrustFile(name, path, None));
+    }
     for event in after.events {
         store.apply(event);
     }
@@ -48,6 +59,22 @@ pub(super) fn problems(
         &compiled,
         now(),
     ))
+}
+
+/// Messages name files. With the path of the old folder, an unchanged problem would count as new.
+fn relocate(batch: &mut Batch, old: &Path, new: &Path) {
+    for event in &mut batch.events {
+        let path = match event {
+            Event::Apply(Object::Secret(secret)) => secret.file.as_mut().map(Arc::make_mut),
+            Event::TrustFile(_, path, _) => Some(path),
+            _ => None,
+        };
+        if let Some(path) = path
+            && let Ok(relative) = path.strip_prefix(old)
+        {
+            *path = new.iter().chain(relative).collect();
+        }
+    }
 }
 
 fn objects(batch: &Batch) -> BTreeSet<(Kind, ObjectName)> {

@@ -16,6 +16,7 @@ use portcullis_tls::policy::TlsPolicyError;
 use portcullis_tokens::discovery;
 
 use crate::backends::external_names::{ExternalNameError, guarded_endpoint};
+use crate::tls::bundles::why_key_pair_is_no_ca;
 
 /// Limit for the certificates between that of a server and the CA in the Secret.
 const MAX_INTERMEDIATES: usize = 4;
@@ -32,6 +33,8 @@ pub(crate) enum ProviderError {
     CaNotFound(ObjectName, String, Reason),
     #[error("Secret {0} has no ca.crt to verify the issuer with")]
     CaMissing(ObjectName),
+    #[error("{0}")]
+    CaIsKeyPair(String),
     #[error("Secret {0} cannot be used to verify the issuer with: {1}")]
     Ca(ObjectName, AuthoritiesError),
     #[error(transparent)]
@@ -45,7 +48,7 @@ impl ProviderError {
             Self::Server(_) => Reason::ExternalNameRefused,
             Self::CaName(_) => Reason::InvalidSecretName,
             Self::CaNotFound(.., reason) => *reason,
-            Self::CaMissing(_) => Reason::BackendCaMissing,
+            Self::CaMissing(_) | Self::CaIsKeyPair(_) => Reason::BackendCaMissing,
             Self::Ca(..) => Reason::InvalidBackendCa,
         }
     }
@@ -105,6 +108,12 @@ fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> 
             store.absence_of(name).reason(),
         )
     })?;
+    if secret.is_file() {
+        return Err(ProviderError::CaIsKeyPair(why_key_pair_is_no_ca(
+            store, name,
+        )));
+    }
+
     let ca = secret
         .client_ca
         .as_ref()

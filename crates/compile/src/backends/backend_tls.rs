@@ -15,7 +15,7 @@ use portcullis_store::routes::effects::{BackendEffects, Effects, StatedTls};
 use portcullis_tls::client::{self, BackendTrust, ClientTls};
 
 use crate::problem::Problem;
-use crate::tls::bundles::IS_KEY_PAIR;
+use crate::tls::bundles::why_key_pair_is_no_ca;
 
 const PROXY_SSL_SECRET: &str = "proxy-ssl-secret";
 
@@ -78,10 +78,8 @@ pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         }
     };
 
-    // A CA file has no key, but a key pair can have the same name.
-    let with_key = secret.and_then(|(name, _)| Some((name, &**store.secret(name)?)));
     let tls = ClientTls::to_backends(&client::BackendTlsOptions {
-        own: with_key.map(own_certificate).transpose()?.flatten(),
+        own: secret.map(own_certificate).transpose()?.flatten(),
         accepted: backend_trust(store, stated, secret)?,
         versions: &stated.versions,
         ciphers: &stated.ciphers,
@@ -127,11 +125,11 @@ fn backend_trust(
 
     let authorities = store.authorities_of(secret).ok_or_else(|| {
         let why = if secret.is_file() {
-            IS_KEY_PAIR
+            why_key_pair_is_no_ca(store, name)
         } else {
-            "has no ca.crt to verify backends with"
+            format!("Secret {name} has no ca.crt to verify backends with")
         };
-        unusable(name, Reason::BackendCaMissing, why)
+        Problem::closing(PROXY_SSL_SECRET, Reason::BackendCaMissing, why)
     })?;
     let authorities = authorities.map_err(|error| {
         let why = format!("cannot be used to verify backends with: {error}");

@@ -366,6 +366,7 @@ fn basic_authentication_uses_the_secret_of_the_ingress() {
             fields,
             ticket_keys,
             account: None,
+            file: None,
             authorities,
             client_ca,
             users,

@@ -31,6 +31,7 @@ fn secret(ticket_keys: Option<SharedKeys>) -> Object {
         fields: Default::default(),
         ticket_keys,
         account: None,
+        file: None,
         authorities: None,
         users: Default::default(),
         client_ca: None,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::lifetime::Dated;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::tls::expiries::{Role, Source};
@@ -19,10 +20,14 @@ use portcullis_tls::path::{BundleWarning, ChainError, Purpose};
 /// The revocation lists to download, by the CA bundle that names them.
 pub type CrlDownloadsByBundle = OrdMap<Source, Arc<CrlDownloads>>;
 
-/// Why a certificate file with a key verifies no peers, as the words after "Secret NAME".
-pub(crate) const IS_KEY_PAIR: &str = "is a certificate file with a private key: save the CA \
-                                      certificate under another name, and keep its key outside \
-                                      the folder";
+/// Why the certificate file `name`, which has a key, verifies no peers.
+pub(crate) fn why_key_pair_is_no_ca(store: &Store, name: &ObjectName) -> String {
+    format!(
+        "The {} has a private key: to trust it as a CA, keep its key outside the folder, and write \
+         its name with the extension",
+        store.source_of(name)
+    )
+}
 
 /// The revocation lists to download for one CA bundle.
 pub struct CrlDownloads {
@@ -99,9 +104,6 @@ fn examine_with_downloads(
         examined.diagnostics = diagnose_all(source, complete.trust().findings(purpose, now));
     }
 
-    examined
-        .diagnostics
-        .extend(diagnose_hidden_file(store, source));
     for key in &keys {
         examined
             .diagnostics
@@ -114,26 +116,6 @@ fn examine_with_downloads(
         }
     }
     examined
-}
-
-/// Warns about a CA file with the name of a Secret. A new generation cannot know of a Secret that
-/// was deleted before it started.
-fn diagnose_hidden_file(store: &Store, Source { object, .. }: &Source) -> Option<Diagnostic> {
-    if object.kind != Kind::Secret {
-        return None;
-    }
-    let message = format!(
-        "The file {} has the name of this Secret, and would be trusted after a restart without the \
-         Secret: rename one of them.",
-        store.hidden_ca_file(&object.id)?.display()
-    );
-    Some(Diagnostic::new(
-        Severity::Warning,
-        object.clone(),
-        "",
-        Reason::UnusedFile,
-        message,
-    ))
 }
 
 /// An unchanged entry keeps its `Arc`.

@@ -40,6 +40,7 @@ use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_settings::certificate_folders::allows_all;
+use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 pub(crate) use predecessors::Predecessors;
@@ -137,7 +138,13 @@ fn select(
 
     let mut bindings = Vec::new();
     if let Some(winner) = winner {
-        report_duplicates(winner, host, now, &mut resolver.diagnostics);
+        report_duplicates(
+            resolver.gate.store,
+            winner,
+            host,
+            now,
+            &mut resolver.diagnostics,
+        );
         if !winner.wants_default {
             bindings.extend_from_slice(&winner.bindings);
             bindings.extend(for_older_clients(winner, host, entries, &mut resolver));
@@ -158,7 +165,12 @@ fn select(
     } else if let Some(winner) = winner {
         report_conflicts(&offers, winner, host, &mut resolver);
     }
-    report_unused_files(&bindings, host, &mut resolver.diagnostics);
+    report_unused_files(
+        resolver.gate.store,
+        &bindings,
+        host,
+        &mut resolver.diagnostics,
+    );
 
     // Nothing provides a certificate any more, but the host may still need its previous one.
     if bindings.is_empty() {
@@ -443,6 +455,7 @@ fn report_replaced(
 /// Reports entries of the winning Ingress that are not used: only the first certificate for each
 /// key algorithm is.
 fn report_duplicates(
+    store: &Store,
     winner: &Offer<'_>,
     host: &HostPattern,
     now: Timestamp,
@@ -465,8 +478,8 @@ fn report_duplicates(
 
         let field = format!("spec.tls[{}].secretName", entry.index);
         let message = format!(
-            "{host} uses the certificate of Secret {first}, which comes first and has the same \
-             key algorithm"
+            "{host} uses the certificate of {}, which comes first and has the same key algorithm",
+            store.source_of(first)
         );
         diagnostics.push(winner.set.warning(field, Reason::HostConflict, message));
     }
@@ -557,6 +570,7 @@ fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Bindin
 }
 
 fn report_unused_files(
+    store: &Store,
     bindings: &[Binding],
     host: &HostPattern,
     diagnostics: &mut Vec<Diagnostic>,
@@ -571,7 +585,10 @@ fn report_unused_files(
             ObjectRef::new(Kind::Secret, loser),
             "",
             Reason::HostConflict,
-            format!("{host} uses the certificate of {winner}, not this one"),
+            format!(
+                "{host} uses the certificate of {}, not this one",
+                store.source_of(winner)
+            ),
         ));
     }
 }

@@ -310,11 +310,11 @@ impl Builder<'_> {
 
         let Some(authorities) = store.authorities_of(secret) else {
             let why = if secret.is_file() {
-                super::bundles::IS_KEY_PAIR
+                super::bundles::why_key_pair_is_no_ca(store, name)
             } else {
-                "has no ca.crt, which is required to verify clients"
+                format!("Secret {name} has no ca.crt, which is required to verify clients")
             };
-            refuse(Reason::ClientCaMissing, format!("Secret {name} {why}"));
+            refuse(Reason::ClientCaMissing, why);
             return None;
         };
         let authorities = match authorities {

@@ -90,8 +90,10 @@ impl Config {
 
 /// A store without objects, which reads annotations as `settings` say.
 pub fn empty_store(settings: &Settings) -> Store {
-    Store::with_annotation_options(AnnotationOptions::new(settings)).with_services(
-        settings.tcp_services_configmap.clone(),
-        settings.udp_services_configmap.clone(),
-    )
+    Store::with_annotation_options(AnnotationOptions::new(settings))
+        .with_ca_files(settings)
+        .with_services(
+            settings.tcp_services_configmap.clone(),
+            settings.udp_services_configmap.clone(),
+        )
 }

@@ -235,7 +235,7 @@ impl Control {
             self.config.compiled.snapshot.revision += self.handover.revision;
         } else {
             let new = NewCertificates::find(&before.snapshot, &self.config.compiled, &recertified);
-            new.log();
+            new.log(&self.config.store);
             if let Some(cluster) = &self.cluster {
                 cluster.outbox.rotated(new.rotations(changes));
             }

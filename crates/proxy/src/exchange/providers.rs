@@ -61,14 +61,29 @@ impl Documents {
 /// The outcome of a fetch. One that fails in part has both.
 pub struct Fetched {
     pub documents: Option<Documents>,
-    pub error: Option<String>,
+    pub error: Option<FetchFailure>,
+}
+
+/// Why a fetch failed.
+#[derive(Clone)]
+pub struct FetchFailure {
+    pub cause: OutageCause,
+    pub message: String,
+}
+
+/// The causes of an outage that have different repairs.
+#[derive(Clone, Copy)]
+pub enum OutageCause {
+    /// The gateway does not trust the issuer of the provider's certificate.
+    UnknownCa,
+    Other,
 }
 
 /// Fetches from a provider that have failed in a row.
 #[derive(Clone)]
 pub struct ProviderOutage {
     /// The error of the last fetch.
-    pub error: String,
+    pub error: FetchFailure,
     pub since: Timestamp,
 }
 

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 pub use self::client::{ProviderError, send};
 use super::shared::Pipeline;
 pub use crate::exchange::providers::Verified;
-use crate::exchange::providers::{Documents, Fetch, Fetched, Lookup};
+use crate::exchange::providers::{Documents, Fetch, FetchFailure, Fetched, Lookup};
 
 /// How long a request waits for a fetch. After that, it uses the known keys.
 const MAX_WAIT: Duration = Duration::from_secs(5);
@@ -174,7 +174,10 @@ async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) 
         }
     }
 
-    let error = failure.map(|(document, error)| format!("{error} (document: {document})"));
+    let error = failure.map(|(document, error)| FetchFailure {
+        cause: error.outage_cause(),
+        message: format!("{error} (document: {document})"),
+    });
     pipeline
         .providers
         .finish(&provider, fetch, Fetched { documents, error }, clock::now());

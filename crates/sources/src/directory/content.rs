@@ -39,8 +39,6 @@ pub struct Content {
     pub stand_ins: Vec<Defined>,
     /// Stand-ins whose name is unreadable, each with the digest of its document.
     pub(crate) unnamed: Vec<(Unnamed, u64)>,
-    /// Names that a Secret in an invalid manifest may have.
-    pub possible_secrets: Vec<String>,
     /// Size of a manifest.
     pub bytes: usize,
     /// The file has only white space, as after a writer truncated it.
@@ -104,37 +102,7 @@ pub fn decode(
         let text = String::from_utf8_lossy(bytes).into_owned();
         content.text = Some(Arc::new(text.into()));
     }
-
-    let has_misspelled_kind = content
-        .diagnostics
-        .iter()
-        .any(|diagnostic| diagnostic.reason == Reason::UnknownKind);
-    if content.broken || has_misspelled_kind {
-        content.possible_secrets = possible_secrets(bytes);
-    }
     content
-}
-
-/// The word after each `name` in documents that look like a Secret. They may have any syntax error.
-fn possible_secrets(bytes: &[u8]) -> Vec<String> {
-    let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    let mut names = Vec::new();
-    for document in text.split("\n---") {
-        let has_kind = document
-            .lines()
-            .any(|line| line.trim_end() == "kind: Secret");
-        if !has_kind && !document.contains("ca.crt:") && !document.contains("ca.crt\":") {
-            continue;
-        }
-
-        let mut words = document
-            .split(|sign: char| !sign.is_ascii_alphanumeric() && !"-.".contains(sign))
-            .filter(|word| !word.is_empty());
-        while words.any(|word| word == "name") {
-            names.extend(words.next().map(str::to_owned));
-        }
-    }
-    names
 }
 
 pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
@@ -172,8 +140,12 @@ fn decode_pair(
         }
     };
 
-    let secret = Secret::from_pem(Metadata::named(name), certificates, key);
-    let digest = digest(contents, hasher);
+    let secret = Secret {
+        file: Some(unit.path.clone()),
+        ..Secret::from_pem(Metadata::named(name), certificates, key)
+    };
+    // Messages name the file, so a move is a change.
+    let digest = hasher.hash_one((digest(contents, hasher), unit));
     Content {
         broken: matches!(secret.pair, Some(Err(_))),
         diagnostics: secret.diagnostics(),

@@ -175,6 +175,12 @@ impl Unit {
         }
     }
 
+    /// The name by which a reference to a CA finds the file. It includes the extension.
+    pub fn ca_name(&self) -> String {
+        let extension = self.path.extension().unwrap_or_default().to_string_lossy();
+        format!("{}.{}", self.secret_name(), extension.to_ascii_lowercase())
+    }
+
     /// The file for a field of the Secret.
     pub fn file_of(&self, field: &str) -> &Path {
         match &self.key {

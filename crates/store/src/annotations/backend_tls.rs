@@ -70,7 +70,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// and `tls.key` contain the client certificate of the gateway, `ca.crt` the CA for
     /// `proxy-ssl-verify`. Each part is optional. Changes apply to new connections. If the Secret
     /// is missing or invalid, requests get 503. In a folder of manifests, the name can also be that
-    /// of a CA file: `backends` for `backends.crt`.
+    /// of a CA file, such as `backends.crt`.
     "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
         Ignored, "no client certificate", "shop/backend-tls";
     /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of

@@ -44,7 +44,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// has no usable CA, every request to the host gets 403. Plain HTTP is redirected to HTTPS, or
     /// gets 403 if `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md),
     /// and [shared-hosts.md](shared-hosts.md) for a host of another namespace. In a folder of
-    /// manifests, the name can also be that of a CA file: `clients` for `clients.crt`.
+    /// manifests, the name can also be that of a CA file, such as `clients.crt`.
     "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
         Ignored, "no client certificate is requested", "shop/client-ca", Guard;
     /// `on` requires a valid certificate. `optional` also allows clients without a certificate.

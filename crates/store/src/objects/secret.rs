@@ -4,6 +4,7 @@ mod oidc;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -47,6 +48,8 @@ pub struct Secret {
     /// a Secret.
     pub kind: Arc<str>,
     pub origin: SecretOrigin,
+    /// The certificate file that it stands for, for messages.
+    pub file: Option<Arc<PathBuf>>,
     /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must
     /// exist unless the Secret has the matching type.
     pub pair: Option<Result<Arc<KeyPair>, KeyPairError>>,
@@ -203,6 +206,7 @@ impl Secret {
             metadata,
             kind: shared_name(kind),
             origin: SecretOrigin::Object,
+            file: None,
             pair: None,
             completion: None,
             fields: PairFields::default(),
@@ -309,6 +313,7 @@ impl Decode for Secret {
             metadata,
             kind: shared_name(&kind),
             origin: SecretOrigin::Object,
+            file: None,
             pair,
             completion: None,
             fields,

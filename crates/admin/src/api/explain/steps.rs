@@ -2,6 +2,7 @@
 
 mod backend;
 mod handshake;
+mod list;
 
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ use crate::api::access::describe_rule;
 use crate::api::routes::condition_names;
 use crate::monitor::checks::Checks;
 use crate::monitor::hosts::{ServedRoute, Share};
-use crate::monitor::problem::{Problem, Repair, State, plural, sentence};
+use crate::monitor::problem::{Repair, State, plural, sentence};
 use crate::monitor::survey::{HostVerdict, Survey};
 
 const NAMED_PATHS: usize = 10;
@@ -40,6 +41,9 @@ pub struct Step {
     pub state: State,
     text: String,
     object: Option<String>,
+    /// The certificate file that `object` stands for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
     repair: Option<Repair>,
 }
 
@@ -117,6 +121,7 @@ impl<'a> Steps<'a> {
                 state: State::Fails,
                 text: sentence(&diagnostic.message),
                 object: diagnostic.object.as_ref().map(ToString::to_string),
+                file: None,
                 repair: None,
             });
         }
@@ -636,40 +641,6 @@ impl<'a> Steps<'a> {
             }
         }
         None
-    }
-
-    fn add(&mut self, stage: Stage, state: State, text: impl Into<String>) {
-        self.list.push(Step {
-            stage,
-            state,
-            text: text.into(),
-            object: None,
-            repair: None,
-        });
-    }
-
-    fn add_rule(&mut self, text: impl Into<String>) {
-        self.add(Stage::Access, State::Works, text);
-    }
-
-    fn add_about(&mut self, stage: Stage, text: String, object: Option<String>) {
-        self.list.push(Step {
-            stage,
-            state: State::Works,
-            text,
-            object,
-            repair: None,
-        });
-    }
-
-    fn add_problem(&mut self, stage: Stage, problem: Option<Problem>) {
-        self.list.extend(problem.map(|problem| Step {
-            stage,
-            state: problem.state,
-            text: problem.message,
-            object: problem.object.as_ref().map(ToString::to_string),
-            repair: Some(problem.repair),
-        }));
     }
 }
 

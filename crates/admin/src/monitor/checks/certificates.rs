@@ -336,7 +336,7 @@ impl Checks<'_> {
             object: Some(ObjectRef::new(Kind::Secret, secret)),
             message: format!(
                 "{subject} in {secret} {fault}.",
-                secret = secret.as_source()
+                secret = self.configuration.inventory.source_of(secret)
             ),
             repair: self.repairs.certificate(secret),
             since,
@@ -412,7 +412,10 @@ impl Checks<'_> {
             .revocation(&certificate.pair)?
             .ari_answer()?;
 
-        let subject = format!("the certificate in {secret}", secret = secret.as_source());
+        let subject = format!(
+            "the certificate in {secret}",
+            secret = self.configuration.inventory.source_of(secret)
+        );
         let (reason, symptom, message) = match answer.verdict {
             Verdict::RevocationAnnounced => {
                 let see = answer
@@ -474,7 +477,7 @@ impl Checks<'_> {
                 Reason::HostMismatch,
                 format!(
                     "The certificate in {secret} does not cover the host.",
-                    secret = secret.as_source()
+                    secret = self.configuration.inventory.source_of(secret)
                 ),
             ),
             (None, None) if self.configuration.snapshot.settings.issues_certificates() => {

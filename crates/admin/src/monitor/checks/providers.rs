@@ -59,10 +59,10 @@ impl Checks<'_> {
             reason: Reason::ProviderUnavailable,
             symptom,
             message: format!(
-                "The last request to the issuer {} failed: {error}. {consequence}",
-                provider.issuer
+                "The last request to the issuer {} failed: {}. {consequence}",
+                provider.issuer, error.message
             ),
-            repair: self.repairs.provider(&served.owner(), prefix, &error),
+            repair: self.repairs.provider(&served.owner(), prefix, error.cause),
             object: Some(served.owner()),
             since,
         })

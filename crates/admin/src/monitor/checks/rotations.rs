@@ -83,7 +83,7 @@ impl Checks<'_> {
             replacement(rotation, &secret.to_string(), &certificate.pair.serial),
             u64::from(completed) + u64::from(failed),
             alerts(host, history, rotation.at.max(self.now - 60)),
-            secret = secret.as_source()
+            secret = self.configuration.inventory.source_of(secret)
         );
         Some(Problem {
             // Any client can send alerts, so they never make a host fail.
@@ -105,7 +105,7 @@ fn replacement(rotation: &Rotation, secret: &str, serial: &str) -> String {
         ..
     } = rotation;
     if old_secret != secret {
-        format!("serial {serial} replaced serial {old_serial} of Secret {old_secret}")
+        format!("serial {serial} replaced serial {old_serial} of {old_secret}")
     } else if old_serial == serial {
         format!("serial {serial} stayed, but the chain or the key changed")
     } else {

@@ -30,13 +30,10 @@ impl Repairs<'_> {
         }
 
         let object = ObjectRef::new(Kind::Secret, secret);
-        if self.0.inventory.is_file(secret) {
+        if let Some(file) = self.0.inventory.files.path_of(secret) {
             return Repair {
                 text: format!("Replace the certificate and key files of {}", secret.name),
-                code: match self.file_of(&object) {
-                    Some(file) => format!("ls -l {}", quote(&file)),
-                    None => format!("ls -lR {}", self.folders()),
-                },
+                code: format!("ls -l {}", quote(&file)),
             };
         }
 
@@ -248,11 +245,7 @@ impl Repairs<'_> {
             return self.certificate(secret);
         }
 
-        let place = if self.0.inventory.is_file(secret) {
-            format!("the certificate file of {}", secret.name)
-        } else {
-            secret.as_source().to_string()
-        };
+        let place = self.0.inventory.source_of(secret);
         let text = format!(
             "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
              that clients trust into {place}. To see the chain"

@@ -185,10 +185,9 @@ fn only_a_short_name_may_be_a_stopped_container() {
 #[test]
 fn an_untrusted_provider_needs_its_ca() {
     let owner = ObjectRef::new(Kind::Ingress, &object("shop/web"));
-    let error = format!("TLS failed: {}", ClientTlsError::UnknownCa);
     for path in [FOLDER, PROXY] {
         let text = texts(folder(path), "a.test", |repairs, _| {
-            vec![repairs.provider(&owner, "oidc", &error)]
+            vec![repairs.provider(&owner, "oidc", OutageCause::UnknownCa)]
         });
         assert!(
             text.contains("trust store") && text.contains("oidc-ca-secret"),

@@ -77,7 +77,7 @@ function certificateRow(certificate) {
       names.length > 1 && small(` and ${names.length - 1} more`),
       certificate.fallback && h("div", {}, fallbackNote(certificate)),
     ),
-    h("td", { class: "wide faint secret" }, secret ?? GENERATED),
+    h("td", { class: "wide faint secret" }, certificate.file ?? secret ?? GENERATED),
     h("td", { class: "wide" }, chain[0]?.issuer),
     h("td", { class: "wide" }, revocation(certificate)),
     h("td", { class: "wide number" }, certificate.default ? "all other names" : whole(hosts.length)),
@@ -148,7 +148,7 @@ export function certificateDetails(certificate) {
     facts({
       Names: certificate.names.join(", "),
       Issuer: certificate.chain[0]?.issuer,
-      Secret: certificate.secret ?? GENERATED,
+      [certificate.file ? "File" : "Secret"]: certificate.file ?? certificate.secret ?? GENERATED,
       Fallback: fallbackNote(certificate),
       Revocation: revocation(certificate),
       "Renew by": ari?.window_end && isoDate(ari.window_end),

@@ -17,7 +17,7 @@ export function changeList(changes, { full, withoutHosts } = {}) {
       {},
       full ? h("time", { datetime: change.at, title: change.at }, exactClock(change.at)) : when(change.at),
       h("div", {}, h("strong", {}, change.text), change.effect && mark(change.effect)),
-      faint([change.object, change.detail].filter(Boolean).join(": ")),
+      faint([change.file ?? change.object, change.detail].filter(Boolean).join(": ")),
       !withoutHosts && affectedHosts(change),
     ),
   );

@@ -48,7 +48,7 @@ export function problemArticle({
 /** @param {Change | null} change */
 export function precedingChange(change) {
   if (!change) return false;
-  const text = [change.text, change.object, change.detail].filter(Boolean).join(": ");
+  const text = [change.text, change.file ?? change.object, change.detail].filter(Boolean).join(": ");
   return faint("After the change at ", when(change.at), `: ${text}`);
 }
 
@@ -65,9 +65,10 @@ export function diagnosticArticle({ severity, message, file, object, field, reas
  */
 export function explainedSteps(explanation, shown = []) {
   if (explanation instanceof Rejection) return empty(explanation.message);
-  const steps = explanation.steps.map(({ state, stage, text, object, repair }) => {
+  const steps = explanation.steps.map(({ state, stage, text, object, file, repair }) => {
+    const source = file ?? object;
     const isNew = repair && shown.every((problem) => problem.repair.code !== repair.code);
-    const details = h("div", {}, text, object && !text.includes(object) && faint(object), isNew && repairBox(repair));
+    const details = h("div", {}, text, source && !text.includes(source) && faint(source), isNew && repairBox(repair));
     return h("li", {}, mark(state), h("span", { class: "faint" }, stage), details);
   });
   return h("ol", { class: "explained", "aria-label": `What happens to ${explanation.url}` }, steps);

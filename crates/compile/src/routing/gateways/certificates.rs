@@ -160,7 +160,7 @@ pub(super) fn key_pair(
     let name = &secret.name;
     let message = match store.secret(name).map(|secret| &secret.pair) {
         Some(Some(Ok(pair))) => return Ok(pair.clone()),
-        Some(Some(Err(error))) => format!("Secret {name} is invalid: {error}."),
+        Some(Some(Err(error))) => format!("{} is invalid: {error}.", store.source_of(name)),
         Some(None) => format!("Secret {name} has no certificate: tls.crt and tls.key are missing."),
         None => return Err(absent_secret(store, secret, reason)),
     };

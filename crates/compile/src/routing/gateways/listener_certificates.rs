@@ -16,6 +16,7 @@ use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_settings::certificate_folders::allows;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::Store;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 
@@ -110,7 +111,7 @@ impl<'a> ListenerCertificates<'a> {
         });
 
         let bindings = result.served.iter().map(|served| served.first());
-        let other_name = report_other_name(id, &spec.host, &result.served);
+        let other_name = report_other_name(self.gate.store, id, &spec.host, &result.served);
         let no_suite = cipher_suites::diagnose(&self.snapshot.tls, &spec.host, bindings);
         result.diagnostics.extend(other_name);
         result.diagnostics.extend(no_suite);
@@ -464,7 +465,7 @@ impl<'a> ListenerCertificates<'a> {
             "The certificate of {secret} does not cover {name}: the previous certificate \
              stays in use for that name until {until}; {}.",
             self.gate.advice_for_lost_name(secret),
-            secret = secret.as_source()
+            secret = self.gate.store.source_of(secret)
         );
         Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
     }
@@ -562,6 +563,7 @@ fn report_awaiting(id: &ListenerId, name: &HostPattern, until: Timestamp) -> Dia
 /// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
 /// condition.
 fn report_other_name(
+    store: &Store,
     id: &ListenerId,
     host: &HostPattern,
     served: &[Arc<HostCertificates>],
@@ -573,9 +575,9 @@ fn report_other_name(
         return None;
     }
 
-    let secret = secret_of(served.first()?)?;
+    let source = store.source_of(secret_of(served.first()?)?);
     let message = format!(
-        "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: \
+        "the certificate of {source} does not cover {host}, the hostname of listener {}: \
          correct the hostname, or get a certificate for it",
         id.name
     );

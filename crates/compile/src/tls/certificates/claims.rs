@@ -6,7 +6,6 @@
 
 mod unusable;
 
-use std::fmt;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
@@ -16,6 +15,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{Choice, Flaw};
 use portcullis_certs::keys::{Algorithm, KeyPair};
 use portcullis_certs::map::{Awaited, Binding, Hold, HostCertificates, ServedCertificate};
+use portcullis_store::Store;
 use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
@@ -85,13 +85,12 @@ impl Claim<'_> {
             Claimant::Default => Some(secret) != self.secret.as_ref(),
         }
     }
-}
 
-impl fmt::Display for Claim<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// The Secret or file, for messages.
+    fn source(&self, store: &Store) -> String {
         match &self.secret {
-            Some(secret) => f.write_str(&secret.as_source()),
-            None => f.write_str("Secret with this name"),
+            Some(secret) => store.source_of(secret),
+            None => "Secret with this name".into(),
         }
     }
 }
@@ -249,8 +248,9 @@ impl<'a> ClaimResolver<'a> {
 
     /// Reports a file that not all namespaces may use, and returns the previous certificates.
     pub fn refuse_as_default(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
+        let source = claim.source(self.gate.store);
         let message = format!(
-            "the {claim} can only be the default certificate if certificate-folders lists its \
+            "the {source} can only be the default certificate if certificate-folders lists its \
              folder with *"
         );
         self.fall_back(
@@ -309,7 +309,8 @@ impl<'a> ClaimResolver<'a> {
         }
         self.recheck(until + 1);
 
-        let what = describe(flaw, claim, &candidate.certificate.pair);
+        let source = claim.source(self.gate.store);
+        let what = describe(flaw, &source, &candidate.certificate.pair);
         let advice = self.gate.advice_for_flaw(secret, flaw);
         let message = format!(
             "{what}: the previous certificate stays in use until {}; {advice}",
@@ -332,8 +333,9 @@ impl<'a> ClaimResolver<'a> {
         // All other waits end within seconds.
         if candidate.certificate.pair.must_staple {
             let until = date(until);
+            let source = claim.source(self.gate.store);
             let message = format!(
-                "the certificate of {claim} requires an OCSP staple (must-staple) and waits for \
+                "the certificate of {source} requires an OCSP staple (must-staple) and waits for \
                  it: the previous certificate stays in use until {until} at the latest"
             );
             self.report(claim, Severity::Info, Reason::AwaitingStaple, message);
@@ -433,12 +435,14 @@ impl<'a> ClaimResolver<'a> {
         let pair = match &secret.pair {
             Some(Ok(pair)) => pair,
             Some(Err(error)) => {
-                let message = format!("{claim} is invalid: {error}");
+                let source = claim.source(store);
+                let message = format!("{source} is invalid: {error}");
                 return Err(LookupError::unusable(error.reason(), message));
             }
             None => {
+                let source = claim.source(store);
                 let message =
-                    format!("{claim} has no certificate: tls.crt and tls.key are missing");
+                    format!("{source} has no certificate: tls.crt and tls.key are missing");
                 return Err(LookupError::unusable(Reason::KeyPairMissing, message));
             }
         };
@@ -446,7 +450,7 @@ impl<'a> ClaimResolver<'a> {
         if let Some(host) = self.host
             && !covers(claim, pair, host)
         {
-            return Err(LookupError::other_host(claim, pair, host));
+            return Err(LookupError::other_host(&claim.source(store), pair, host));
         }
         Ok((&secret.metadata.name, pair))
     }
@@ -654,24 +658,24 @@ fn covers(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     }
 }
 
-fn describe(flaw: Flaw, claim: &Claim<'_>, pair: &KeyPair) -> String {
+fn describe(flaw: Flaw, source: &str, pair: &KeyPair) -> String {
     let from = pair.accepted_from;
     let until = pair.accepted_until;
     match flaw {
         Flaw::Expired => {
             format!(
-                "{} of {claim} expired on {}",
+                "{} of {source} expired on {}",
                 limiting_certificate(until < pair.not_after),
                 date(until)
             )
         }
         Flaw::NotYetValid => {
             format!(
-                "{} of {claim} is not valid before {}",
+                "{} of {source} is not valid before {}",
                 limiting_certificate(from > pair.not_before),
                 date(from)
             )
         }
-        _ => format!("the certificate of {claim} {}", flaw.predicate()),
+        _ => format!("the certificate of {source} {}", flaw.predicate()),
     }
 }

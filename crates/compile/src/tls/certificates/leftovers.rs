@@ -88,7 +88,7 @@ fn keep_for_lost_name(
         "the certificate of {source} does not cover {host}: the previous certificate stays \
          in use for that name until {until}; {}",
         gate.advice_for_lost_name(source),
-        source = source.as_source()
+        source = gate.store.source_of(source)
     );
     let object = ObjectRef::new(Kind::Secret, source);
     resolver

@@ -64,8 +64,8 @@ impl RenewalGate<'_> {
                 "the certificate of {secret} {}, so {host} uses that of {used}: {}",
                 flaw.predicate(),
                 self.advice_for_flaw(secret, flaw),
-                secret = secret.as_source(),
-                used = used.as_source()
+                secret = self.store.source_of(secret),
+                used = self.store.source_of(used)
             );
             let object = ObjectRef::new(Kind::Secret, secret);
             diagnostics.push(Finding::error(flaw.reason(), message).at(object, ""));

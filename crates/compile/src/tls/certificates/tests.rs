@@ -169,6 +169,7 @@ impl World {
             fields: Default::default(),
             ticket_keys: None,
             account: None,
+            file: None,
             authorities: None,
             users: Default::default(),
             client_ca: None,

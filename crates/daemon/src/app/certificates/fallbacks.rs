@@ -154,7 +154,7 @@ impl Fallbacks {
 
         self.request_secrets(gate, settings);
 
-        let (in_use, diagnostics) = self.report(gate, config, settings).finish();
+        let (in_use, diagnostics) = self.report(gate, config, settings).finish(&config.store);
         self.in_use = Arc::new(in_use);
         self.diagnostics = diagnostics;
 
@@ -171,7 +171,7 @@ impl Fallbacks {
         for (place, binding) in gate.places() {
             let is_for_backends = matches!(&place, Place::Listener(id) if id.is_empty());
             if binding.missing_since.is_some() && !is_for_backends {
-                let keeping = Keeping::Off("its Secret was deleted".into());
+                let keeping = Keeping::Off("its Secret or file was deleted".into());
                 report.add(&binding.certificate, FallbackKind::Deleted, keeping);
             } else if binding.hold.is_some() {
                 let entry = entries::of_hold(&config.store, place, binding);

@@ -12,8 +12,8 @@ use portcullis_compile::Compiled;
 use portcullis_controller::status::Rotation;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
-use portcullis_store::Changes;
 use portcullis_store::objects::ObjectName;
+use portcullis_store::{Changes, Store};
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
 /// The certificates that a compile has put into service, by their Secret and digest.
@@ -107,7 +107,7 @@ impl<'a> NewCertificates<'a> {
         entry.users.extend(user);
     }
 
-    pub fn log(&self) {
+    pub fn log(&self, store: &Store) {
         let replaced = self.0.values().filter(|new| new.previous.is_some());
         for New {
             certificate,
@@ -117,9 +117,13 @@ impl<'a> NewCertificates<'a> {
         } in replaced.clone().take(MAX_IN_BULK)
         {
             let secret = certificate.secret.as_ref().map(tracing::field::display);
+            let file = certificate
+                .secret
+                .as_ref()
+                .and_then(|name| store.secret(name)?.file.as_ref()?.to_str());
             let serial = &*certificate.pair.serial;
             let not_after = not_after(certificate);
-            tracing::info!(target: IN_BULK, secret, %host, hosts, serial, not_after, "certificate replaced");
+            tracing::info!(target: IN_BULK, secret, %host, hosts, serial, not_after, file, "certificate replaced");
         }
 
         let more = replaced.count().saturating_sub(MAX_IN_BULK);

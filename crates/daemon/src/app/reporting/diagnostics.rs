@@ -172,9 +172,11 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
 
     for diagnostic in first_in_turns(resolved.copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
+        let file = diagnostic.file.as_ref().map(|file| file.to_string_lossy());
+        let file = file.as_deref();
         let reason = diagnostic.reason.as_str();
         let message = in_one_line(&diagnostic.message);
-        tracing::info!(target: IN_BULK, object, reason, "resolved: {message}");
+        tracing::info!(target: IN_BULK, object, file, reason, "resolved: {message}");
     }
 }
 

@@ -118,6 +118,7 @@ impl Control {
             is_stalled: false,
             pending_restart: handover.pending_restart.iter().map(Into::into).collect(),
             changes: handover.changes,
+            certificate_files: self.reporting.admin.inventory.files.clone(),
             last_restart_error: handover.status.last_restart_error.clone(),
             last_crash: handover.status.last_crash.clone(),
             supervisor: handover.status.supervisor,

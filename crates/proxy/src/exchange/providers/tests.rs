@@ -38,7 +38,10 @@ fn fetched(documents: Documents) -> Fetched {
 fn failed() -> Fetched {
     Fetched {
         documents: None,
-        error: Some("no response".into()),
+        error: Some(FetchFailure {
+            cause: OutageCause::Other,
+            message: "no response".into(),
+        }),
     }
 }
 

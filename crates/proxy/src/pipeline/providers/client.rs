@@ -10,11 +10,12 @@ use http::{Request, Response};
 use portcullis_base::outgoing::Reach;
 use portcullis_certs::fetch::{Call, Deadline, Fetch, FetchError};
 use portcullis_snapshot::access::providers::Provider;
-use portcullis_tls::client::ClientTls;
+use portcullis_tls::client::{ClientTls, ClientTlsError};
 use portcullis_tokens::discovery::MetadataError;
 use portcullis_tokens::keys::KeySetError;
 use tokio::time::{Instant, timeout};
 
+use crate::exchange::providers::OutageCause;
 use crate::upstream::Upstream;
 use crate::upstream::error::{FailureReason, UpstreamError};
 
@@ -41,6 +42,17 @@ pub enum ProviderError {
     Metadata(#[from] MetadataError),
     #[error(transparent)]
     Keys(#[from] KeySetError),
+}
+
+impl ProviderError {
+    pub(super) fn outage_cause(&self) -> OutageCause {
+        if let Self::Fetch(FetchError::Tls(error)) = self
+            && let Some(ClientTlsError::UnknownCa) = error.downcast_ref()
+        {
+            return OutageCause::UnknownCa;
+        }
+        OutageCause::Other
+    }
 }
 
 /// Sends `request`, which has an absolute URL, and returns the response whatever its status is.

@@ -178,7 +178,7 @@ impl Tree {
             };
             let message = match place.unit.key {
                 Some(_) => format!(
-                    "{} has the same name as a Secret and comes first: rename one",
+                    "{} uses the same name and comes first: rename one",
                     first.unit.path.display()
                 ),
                 None => format!(

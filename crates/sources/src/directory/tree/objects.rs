@@ -62,9 +62,6 @@ impl Tree {
             return;
         }
 
-        for name in take(&mut content.possible_secrets) {
-            self.note_lost_secret(place, ObjectName::new(self.namespace.clone(), name));
-        }
         let objects = self.replace_objects(place, &mut content, &before);
         self.note_unknown(place, &content.unknown);
         if content.broken {
@@ -209,10 +206,6 @@ impl Tree {
 
     /// Records that `place` no longer defines an object. The next file with it takes over, if any.
     fn withdraw(&mut self, place: &Arc<Place>, id: &ObjectId) {
-        if id.0 == Kind::Secret {
-            self.note_lost_secret(place, id.1.clone());
-        }
-
         let was_served = self.objects.first(id).is_some();
         match self.objects.withdraw(id, place).cloned() {
             Some(other) => {

@@ -150,7 +150,7 @@ impl Tree {
                 if only_completes_chains || is_part_of_full_chain(file) {
                     Ok(Read::NoSecret(None))
                 } else if can_verify && (is_of_cas || !expects_pair) {
-                    Ok(only_verifies(&place.unit.secret_name()))
+                    Ok(only_verifies(&place.unit.ca_name()))
                 } else if can_verify && had_pair {
                     // The last good pair stays: many self-signed server certificates are CAs too.
                     failed(FileProblem::CaKeyRemoved)

@@ -20,15 +20,11 @@ impl Tree {
         file: &Path,
         certificates: Option<&[u8]>,
     ) -> Option<TrustFile> {
-        // Subfolders and these names hold the issuers of served certificates, often public CAs.
+        // Subfolders hold the issuers of served certificates, often public CAs.
         let root = self.roots.path(place.root);
         let is_at_top = file == root || file.parent() == Some(root);
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let has_own_name = match name.to_ascii_lowercase().rsplit_once('.') {
-            Some(("cert" | "chain" | "fullchain" | "tls", _)) | None => false,
-            Some((_, extension)) => matches!(extension, "crt" | "pem"),
-        };
-        if self.is_mounted() || !has_own_name {
+        if self.is_mounted() || !TrustFile::allows_name(&name.to_ascii_lowercase()) {
             return None;
         }
 
@@ -43,15 +39,6 @@ impl Tree {
         })
     }
 
-    /// Keeps CA files from taking the place of a Secret that is deleted or invalid.
-    pub(super) fn note_lost_secret(&mut self, place: &Place, name: ObjectName) {
-        if place.unit.is_manifest() && *name.namespace == *self.namespace {
-            let path = place.unit.path.to_path_buf();
-            self.events
-                .push(Event::TrustFile(name, path, Some(TrustFile::LostSecret)));
-        }
-    }
-
     /// Sends the state of `place`, or its removal, if that is a change.
     pub(super) fn set_trust_file(&mut self, place: &Arc<Place>, file: Option<TrustFile>) {
         let digest = file.as_ref().map(|file| self.hasher.hash_one(file));
@@ -61,7 +48,7 @@ impl Tree {
         };
         if before != digest {
             self.events.push(Event::TrustFile(
-                place.unit.secret_in(&self.namespace),
+                ObjectName::new(self.namespace.clone(), place.unit.ca_name()),
                 place.unit.path.to_path_buf(),
                 file,
             ));

@@ -7,7 +7,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_tls::accept::HandshakeError;
 
-use super::{Stage, Steps};
+use super::{Stage, Step, Steps};
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::problem::{Problem, State, date};
 
@@ -109,11 +109,17 @@ impl Steps<'_> {
                     text += " The chain is only the leaf: unless clients trust its issuer itself, \
                              append that.";
                 }
-                self.add_about(
-                    Stage::Tls,
+
+                let secret = certificate.secret.as_ref();
+                let files = &self.survey.configuration.inventory.files;
+                self.list.push(Step {
+                    stage: Stage::Tls,
+                    state: State::Works,
                     text,
-                    certificate.secret.as_ref().map(|secret| secret.as_source()),
-                );
+                    object: secret.map(|secret| secret.as_source()),
+                    file: secret.and_then(|secret| files.path_of(secret)),
+                    repair: None,
+                });
             }
         }
         self.explain_issuance(&name);

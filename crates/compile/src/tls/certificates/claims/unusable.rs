@@ -40,10 +40,13 @@ impl LookupError {
         };
         let message = if claim.secret.as_ref().is_some_and(is_issued) {
             "the host no longer needs an issued certificate".into()
-        } else if claim.is_pem_pair() && !claim.is_mounted() {
-            format!("the PEM pair of {claim} does not exist")
+        } else if let Some(name) = &claim.secret
+            && claim.is_pem_pair()
+            && !claim.is_mounted()
+        {
+            format!("the certificate file of {} does not exist", name.name)
         } else {
-            format!("the {claim} {absence}")
+            format!("the {} {absence}", claim.source(store))
         };
         Self {
             cause: Cause::Missing,
@@ -60,12 +63,12 @@ impl LookupError {
         }
     }
 
-    pub fn other_host(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> Self {
+    pub fn other_host(source: &str, pair: &KeyPair, host: &HostPattern) -> Self {
         let names = names_of(pair);
         Self {
             cause: Cause::OtherHost,
             reason: Reason::HostMismatch,
-            message: format!("the certificate of {claim} does not cover {host}: {names}"),
+            message: format!("the certificate of {source} does not cover {host}: {names}"),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use portcullis_admin::view::{Fallback, FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_certs::map::ServedCertificate;
+use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
 use super::Keeping;
@@ -48,14 +49,14 @@ impl ReportBuilder {
         }
     }
 
-    pub fn finish(self) -> (FallbacksInUse, Vec<Diagnostic>) {
-        let mut diagnostics = Vec::from_iter(lost_holds(&self.lost_holds));
+    pub fn finish(self, store: &Store) -> (FallbacksInUse, Vec<Diagnostic>) {
+        let mut diagnostics = Vec::from_iter(lost_holds(&self.lost_holds, store));
 
         for (secret, cause) in self.lost_chains.iter().take(MAX_REPORTED_CHAINS) {
             let message = format!(
                 "a new replica would serve the chain of {secret} without its intermediate \
                  certificate ({cause}): provide the whole chain before the next rollout or start",
-                secret = secret.as_source()
+                secret = store.source_of(secret)
             );
             let object = ObjectRef::new(Kind::Secret, secret);
             diagnostics.push(Diagnostic::new(
@@ -79,7 +80,7 @@ pub(super) fn failed_removal(cause: String) -> Diagnostic {
 }
 
 /// One error for all, because they mostly have one cause, such as a missing permission.
-fn lost_holds(all: &BTreeMap<ObjectName, String>) -> Option<Diagnostic> {
+fn lost_holds(all: &BTreeMap<ObjectName, String>, store: &Store) -> Option<Diagnostic> {
     let (secret, cause) = all.first_key_value()?;
     let others = match all.len() - 1 {
         0 => String::new(),
@@ -89,7 +90,7 @@ fn lost_holds(all: &BTreeMap<ObjectName, String>) -> Option<Diagnostic> {
     let message = format!(
         "A new replica would not serve the previous certificate of {secret}{others}: \
          {cause}. Repair the held renewals before the next rollout or start.",
-        secret = secret.as_source()
+        secret = store.source_of(secret)
     );
     Some(Diagnostic::general(
         Severity::Error,
