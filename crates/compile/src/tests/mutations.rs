@@ -517,6 +517,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "only used if an annotation names the Secret; tested with client certificates",
     ),
     ("Secret.origin", "set by the source, not by the manifest"),
+    ("Secret.file", "set by the source, not by the manifest"),
     (
         "ServicePort.app_protocol",
         "an annotation sets the backend protocol",
@@ -588,7 +589,7 @@ fn fields() -> BTreeSet<&'static str> {
         TlsHost { index, host }
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
-        Secret { metadata, kind, origin, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
+        Secret { metadata, kind, origin, file, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
         Service { metadata, kind, addresses, external, ports }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
