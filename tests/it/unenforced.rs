@@ -174,3 +174,42 @@ fn warns_of_policies_of_other_implementations() {
         [""; 0]
     );
 }
+
+#[test]
+fn warns_of_a_guard_on_a_service_that_only_a_setting_uses() {
+    let manifests =
+        "{apiVersion: v1, kind: ConfigMap, metadata: {name: dns}, data: {'5353': 'default/dns:53'}}
+---
+{apiVersion: v1, kind: Service, metadata: {name: dns, annotations: {portcullis.dev/limit-rps: '1'}},
+  spec: {ports: [{name: tcp, port: 53}, {name: udp, port: 53, protocol: UDP}]}}";
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("objects.yaml"), manifests).unwrap();
+
+    for setting in [
+        "tcp-services-configmap",
+        "udp-services-configmap",
+        "default-backend-service",
+    ] {
+        fs::write(
+            folder.path().join("settings.yaml"),
+            format!("{setting}: default/dns"),
+        )
+        .unwrap();
+        let output = portcullis()
+            .args([
+                "check",
+                "--output=json",
+                "--settings=settings.yaml",
+                "objects.yaml",
+            ])
+            .current_dir(&folder)
+            .output()
+            .unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(
+            text.matches("instead of the Service").count(),
+            1,
+            "{setting}: {output:?}"
+        );
+    }
+}

@@ -10,4 +10,5 @@ pub(crate) mod oidc;
 pub(crate) mod outranked;
 pub(crate) mod providers;
 pub(crate) mod reserved_fields;
+pub(crate) mod service_annotations;
 pub(crate) mod tokens;

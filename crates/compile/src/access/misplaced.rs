@@ -5,6 +5,7 @@ use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
+use super::service_annotations::add_advice_for_waypoints;
 use crate::phase::{Input, Output};
 use crate::report::Subject;
 
@@ -28,6 +29,7 @@ pub(crate) fn report(input: Input<'_>, out: &mut Output<'_>) {
         if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
             found.retain(|diagnostic| !diagnostic.field.starts_with("metadata"));
         }
+        add_advice_for_waypoints(&mut found, settings);
         out.report
             .set(Subject::Misplaced(ObjectRef::new(*kind, name)), found);
     }

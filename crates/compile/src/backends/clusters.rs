@@ -25,6 +25,7 @@ use portcullis_store::routes::streams::{StreamService, StreamServices};
 use portcullis_store::routes::{Role, RouteSet, RuleField, ServiceBackend};
 use portcullis_store::{Store, annotations};
 
+use crate::access::service_annotations;
 use crate::routing::classes::Classes;
 
 /// Limit for the Ingresses with a diagnostic about the same backend. The last one mentions the
@@ -84,6 +85,11 @@ pub(crate) fn compile_cluster(
     }
 
     let (check, mut diagnostics) = health_check(store, settings, key, users.peek().copied());
+    diagnostics.extend(service_annotations::misplaced(
+        store,
+        settings,
+        &key.service,
+    ));
     if let Some(service) = store.service(&key.service) {
         let (_, found) = annotations::balancing(
             &service.metadata.name,
@@ -220,12 +226,6 @@ fn health_check(
     };
     let (check, mut diagnostics) =
         annotations::health_check(&key.service, &service.metadata.annotations, settings);
-    let metadata = &service.metadata;
-    diagnostics.extend(annotations::misplaced::on_service(
-        &key.service,
-        &metadata.annotations,
-        &metadata.labels,
-    ));
 
     let port = find_port(service, &key.port, PortProtocol::Tcp);
     let (Some((path, interval)), Some(port)) = (check, port) else {

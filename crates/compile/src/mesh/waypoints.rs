@@ -22,6 +22,7 @@ use tokens::Authentications;
 use unenforced::TargetedObjects;
 
 use super::policies::{Policies, Target, TargetedPolicy};
+use crate::access::service_annotations;
 use crate::phase::{Input, Output};
 use crate::report::Subject;
 use crate::routing::gateways::assessments::Assessments;
@@ -187,6 +188,11 @@ impl WaypointState {
                         found.extend_from_slice(&policy.diagnostics);
                     }
                     found.extend(tokens.diagnose(service));
+                    found.extend(service_annotations::misplaced(
+                        input.store,
+                        input.settings,
+                        service,
+                    ));
 
                     let names = (Vec::from_iter(applicable.keys().copied()), tokens.names());
                     let waypoint = shared.entry(names).or_insert_with(|| {

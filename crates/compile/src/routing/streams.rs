@@ -14,6 +14,7 @@ use portcullis_store::objects::{Kind, PortProtocol};
 use portcullis_store::routes::streams::StreamServices;
 
 use super::hosts::routes::shared_key;
+use crate::access::service_annotations;
 use crate::backends::clusters::compile_datagram_cluster;
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -107,6 +108,7 @@ fn udp_services(
 ) -> (BTreeMap<u16, Arc<Cluster>>, Vec<Diagnostic>) {
     let mut services = BTreeMap::new();
     let mut found = Vec::new();
+    let mut checked = BTreeSet::new();
     for service in &listed.services {
         if settings.use_http3 && service.port == settings.https_port {
             let message = format!(
@@ -125,6 +127,13 @@ fn udp_services(
             .filter(|cluster| *cluster.key == key);
         let (cluster, problem) = compile_datagram_cluster(store, settings, &key, previous);
         found.extend(problem.map(|problem| problem.of_service(listed, service)));
+        if checked.insert(key.service.clone()) {
+            found.extend(service_annotations::misplaced(
+                store,
+                settings,
+                &key.service,
+            ));
+        }
         services.insert(service.port, cluster);
     }
     (services, found)

@@ -157,3 +157,22 @@ fn a_near_miss_closes_a_route_of_the_gateway_api() {
         );
     }
 }
+
+#[test]
+fn a_guard_on_a_service_is_reported_once_for_each_kind_of_route() {
+    let plain = document(Kind::Service, "a", 0, json!({ "ports": [{ "port": 80 }] }));
+    let guarded = marked(plain.clone(), "metadata/annotations", ALLOWLIST);
+    let spec = json!({
+        "parentRefs": [{ "name": "web" }], "rules": [{ "backendRefs": [{ "name": "web", "port": 80 }] }],
+    });
+
+    for kind in Kind::routes() {
+        let mut world = world([gateway("a", 1, None), document(kind, "a", 1, spec.clone())]);
+        world.apply([decode(&guarded)]);
+        assert_eq!(misplaced(&world), [Kind::Service], "{kind}");
+        world.apply([decode(&route("a", 1, "a", "/"))]);
+        assert_eq!(misplaced(&world), [Kind::Service], "{kind}");
+        world.apply([decode(&plain)]);
+        assert_eq!(misplaced(&world), [], "{kind}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::gateway_owners::{document, with};
+use super::gateway_owners::{document, route, with};
 use super::workloads::decode;
 use super::*;
 
@@ -134,4 +134,29 @@ fn ingress_use_waypoint_closes_a_service_whose_waypoint_could_deny() {
             "{policy}"
         );
     }
+}
+
+#[test]
+fn a_guard_on_the_service_of_a_waypoint_is_reported_once() {
+    let advised = |world: &World| {
+        let all = messages(world, "MisplacedAnnotation");
+        (
+            all.matches("is not read").count(),
+            all.contains("with an AuthorizationPolicy"),
+        )
+    };
+    let labels = json!({ "istio.io/use-waypoint": "web" });
+    let mut guarded = document(Kind::Service, "a", 0, json!({ "ports": [{ "port": 80 }] }));
+    guarded["metadata"]["labels"] = labels.clone();
+    guarded["metadata"]["annotations"] = json!({ "portcullis.dev/auth-secret": "users" });
+
+    let mut world = world();
+    world.apply([decode(&guarded)]);
+    assert_eq!(advised(&world), (0, false));
+    world.apply([waypoint()]);
+    assert_eq!(advised(&world), (1, true));
+    world.apply([decode(&route("a", 1, "edge", "/"))]);
+    assert_eq!(advised(&world), (1, true));
+    world.apply([service(labels)]);
+    assert_eq!(advised(&world), (0, false));
 }

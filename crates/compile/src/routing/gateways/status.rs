@@ -20,6 +20,7 @@ use super::backend_tls;
 use super::listeners::CheckedListener;
 use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
+use crate::access::service_annotations;
 use crate::backends::backend_tls::without_client_auth;
 use crate::report::{Finding, Subject};
 use crate::routing::contents;
@@ -176,6 +177,21 @@ impl GatewayCompiler<'_> {
             diagnostics.extend(self.about_annotations(store, route));
             diagnostics.extend(self.about_guards_of_gateway(&object, route));
             diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
+
+            // The Services of other routes are checked with their clusters.
+            if route.owner.kind == Kind::UdpRoute {
+                let settings = &self.snapshot.settings;
+                for cluster in route
+                    .backends()
+                    .filter_map(|backend| route.cluster(backend))
+                {
+                    diagnostics.extend(service_annotations::misplaced(
+                        store,
+                        settings,
+                        &cluster.service,
+                    ));
+                }
+            }
         } else if let Some(route) = route {
             diagnostics = self.about_unserved_route(store, &object, route);
         }
