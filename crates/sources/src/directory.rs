@@ -32,7 +32,7 @@ use portcullis_base::document::Element;
 use portcullis_store::manifest::documents_if;
 use tokio::sync::mpsc::Sender;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::{Batch, LastGood};
 use tree::Tree;
@@ -44,6 +44,8 @@ const RESCAN: Duration = Duration::from_secs(30);
 /// After a batch, further changes are collected for this long. The pause doubles during a burst.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
+/// A slow disk delays a batch by at most this time.
+const MAX_CACHE_WAIT: Duration = Duration::from_secs(1);
 
 /// Folders of manifests and PEM pairs. A root may also be one file.
 pub struct Directory {
@@ -146,6 +148,13 @@ async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Bat
     let mut gather_until = Instant::now();
     loop {
         if let Some(batch) = tree.take_batch() {
+            // Once a manifest is reported as invalid, its last good version must survive a kill.
+            if batch.outdated.as_ref().is_some_and(|list| !list.is_empty())
+                && let Some(written) = tree.confirm_expedited()
+            {
+                let _ = timeout(MAX_CACHE_WAIT, written).await;
+            }
+
             if batches.send(batch).await.is_err() {
                 return;
             }

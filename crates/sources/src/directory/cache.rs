@@ -4,15 +4,17 @@
 //! The name of an entry has digests of the manifest's path and of its text, so a start only reads
 //! the entries of manifests that have changed. An entry has the path in its first line, a
 //! checksum as a YAML comment in its second, and then the objects as JSON, without Secrets, kinds
-//! that are not read, and comments. A thread writes the entries, so a change never waits for the
-//! disk.
+//! that are not read, and comments. A thread writes the entries, so a change does not wait for
+//! the disk, except as [`ManifestCache::confirm_expedited`] describes.
 
+mod backlog_lock;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::{fs, io, mem};
@@ -22,6 +24,7 @@ use portcullis_base::state_files::{self, Loaded, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_store::manifest::documents;
 use portcullis_store::objects::{Element, Kind, ReadyPolicy};
+use tokio::sync::oneshot;
 
 use self::writer::{Message, Writer};
 use super::roots::Roots;
@@ -49,16 +52,21 @@ pub struct ManifestCache {
     folder: PathBuf,
     /// Entries of earlier runs whose manifests have not been read yet.
     unclaimed: Index,
+    is_backlog_done: Arc<AtomicBool>,
     writer: Option<(mpsc::Sender<Message>, JoinHandle<()>)>,
 }
 
 impl ManifestCache {
     /// Lists the entries of earlier runs, and starts the writer. If that fails, they are only read.
+    /// Blocks while another process writes its backlog.
     pub fn open(folder: PathBuf) -> Self {
+        backlog_lock::wait_for_release(&folder, backlog_lock::MAX_STALL);
+
         state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".staged-"));
         let unclaimed = read_index(&folder);
         let (sender, messages) = mpsc::channel();
         let writer = Writer::new(folder.clone(), unclaimed.clone());
+        let is_backlog_done = writer.is_backlog_done.clone();
 
         let thread = thread::Builder::new()
             .name("manifest-cache".into())
@@ -73,6 +81,7 @@ impl ManifestCache {
         Self {
             folder,
             unclaimed,
+            is_backlog_done,
             writer,
         }
     }
@@ -168,6 +177,17 @@ impl ManifestCache {
     /// Has the entry of `path` written at once, if it was put off.
     pub fn expedite(&self, path: &Path) {
         self.send(Message::Expedite(key_of(path)));
+    }
+
+    /// Returns a receiver that is notified when the expedited entries are written. `None` after
+    /// the backlog, when there is nothing to wait for.
+    pub fn confirm_expedited(&self) -> Option<oneshot::Receiver<()>> {
+        if self.is_backlog_done.load(Ordering::Acquire) {
+            return None;
+        }
+        let (sender, written) = oneshot::channel();
+        self.send(Message::Confirm(sender));
+        Some(written)
     }
 
     fn send(&self, message: Message) {

@@ -6,7 +6,9 @@ use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 use tempfile::TempDir;
 
+use super::super::follow_changes;
 use super::super::tree::Tree;
+use super::super::watch::Inbox;
 use super::writer::WRITTEN_AT_START;
 use super::*;
 
@@ -312,8 +314,8 @@ async fn the_backlog_is_written_after_the_start() {
     written.await.unwrap();
 }
 
-#[test]
-fn invalid_manifests_do_not_wait_in_the_backlog() {
+#[tokio::test(start_paused = true)]
+async fn an_invalid_manifest_is_reported_only_after_its_entry_is_written() {
     let fixture = Fixture::with_backlog();
     let mut tree = fixture.start();
     fixture.wait_for_entries(WRITTEN_AT_START);
@@ -322,6 +324,41 @@ fn invalid_manifests_do_not_wait_in_the_backlog() {
         fixture.write(&format!("{number}.yaml"), BROKEN);
     }
     tree.scan(Instant::now());
-    tree.take_batch();
-    fixture.wait_for_entries(MANY);
+
+    // The paused clock stands still during a blocking task, so a slow disk causes no timeout.
+    let (sender, mut batches) = tokio::sync::mpsc::channel(1);
+    let cache = fixture.path("cache");
+    let stored_at_report = tokio::task::spawn_blocking(move || {
+        batches.blocking_recv().unwrap();
+        read_index(&cache).len()
+    });
+    let inbox = Arc::new(Inbox::new(tree.roots()));
+    follow_changes(tree, &inbox, &sender).await;
+    assert_eq!(stored_at_report.await.unwrap(), MANY);
+}
+
+#[test]
+fn a_start_waits_for_the_backlog_of_its_predecessor() {
+    let fixture = Fixture::with_backlog();
+    let predecessor = fixture.start();
+    fixture.wait_for_entries(WRITTEN_AT_START);
+
+    predecessor.finish_start();
+    let successor = ManifestCache::open(fixture.path("cache"));
+    assert_eq!(successor.unclaimed.len(), MANY);
+
+    // Later starts do not wait.
+    let folder = fs::File::open(fixture.path("cache")).unwrap();
+    folder.try_lock().unwrap();
+}
+
+#[test]
+fn a_frozen_predecessor_does_not_block_a_start() {
+    let fixture = Fixture::with_backlog();
+    let _frozen = fixture.start();
+    fixture.wait_for_entries(WRITTEN_AT_START);
+
+    backlog_lock::wait_for_release(&fixture.path("cache"), Duration::from_millis(20));
+    let folder = fs::File::open(fixture.path("cache")).unwrap();
+    assert!(folder.try_lock().is_err());
 }

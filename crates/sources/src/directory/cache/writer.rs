@@ -5,14 +5,18 @@
 //! an entry that stays outdated could bring back an object that was removed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::File;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
 use portcullis_base::state_files::REPAIR_INTERVAL;
+use tokio::sync::oneshot;
 
-use super::{Digest, Index, Manifest, encode, entry, read_entry};
+use super::{Digest, Index, Manifest, backlog_lock, encode, entry, read_entry};
 
 /// The entries that one repair reads. A larger cache takes several repairs.
 const CHECKED_AT_ONCE: usize = 256;
@@ -28,6 +32,8 @@ pub(super) enum Message {
     Set(Digest, Option<Manifest>),
     /// The file has become unusable, so its entry must not wait in the backlog.
     Expedite(Digest),
+    /// Requests a reply when all earlier messages are handled.
+    Confirm(oneshot::Sender<()>),
     /// The backlog can be written, and takes no more entries.
     Started,
 }
@@ -41,6 +47,9 @@ pub(super) struct Writer {
     manifests: BTreeMap<Digest, Manifest>,
     /// Manifests whose first entry is put off.
     backlog: BTreeSet<Digest>,
+    /// This is held from the first new entry of the start until the backlog is written.
+    backlog_lock: Option<File>,
+    pub is_backlog_done: Arc<AtomicBool>,
     is_starting: bool,
     /// Manifests whose entry could not be written, or is lost.
     unwritten: BTreeSet<Digest>,
@@ -55,6 +64,8 @@ impl Writer {
             earlier,
             manifests: BTreeMap::new(),
             backlog: BTreeSet::new(),
+            backlog_lock: None,
+            is_backlog_done: Arc::default(),
             is_starting: true,
             unwritten: BTreeSet::new(),
             next_checked: 0,
@@ -94,10 +105,12 @@ impl Writer {
         // Of the versions that wait for one manifest, only the newest is written.
         let mut newest = HashMap::new();
         let mut expedited = Vec::new();
+        let mut confirmations = Vec::new();
         for message in messages {
             match message {
                 Message::Set(key, manifest) => _ = newest.insert(key, manifest),
                 Message::Expedite(key) => expedited.push(key),
+                Message::Confirm(sender) => confirmations.push(sender),
                 Message::Started => {
                     self.apply_all(newest.drain());
                     self.is_starting = false;
@@ -111,6 +124,9 @@ impl Writer {
             if self.backlog.contains(&key) {
                 self.write(key);
             }
+        }
+        for sender in confirmations {
+            let _ = sender.send(());
         }
     }
 
@@ -134,10 +150,15 @@ impl Writer {
                 return;
             }
 
-            if self.is_starting && previous.is_none() && self.manifests.len() > WRITTEN_AT_START {
+            let is_new_at_start = self.is_starting && previous.is_none();
+            if is_new_at_start && self.manifests.len() > WRITTEN_AT_START {
                 self.backlog.insert(key);
             } else {
                 self.write(key);
+            }
+            // This follows the write, which creates the folder.
+            if is_new_at_start && self.backlog_lock.is_none() {
+                self.backlog_lock = backlog_lock::acquire(&self.folder);
             }
         } else {
             self.backlog.remove(&key);
@@ -154,9 +175,14 @@ impl Writer {
     fn write_backlog(&mut self, at_most: usize) {
         for _ in 0..at_most {
             let Some(&key) = self.backlog.first() else {
-                return;
+                break;
             };
             self.write(key);
+        }
+
+        if self.backlog.is_empty() {
+            self.backlog_lock = None;
+            self.is_backlog_done.store(true, Ordering::Release);
         }
     }
 

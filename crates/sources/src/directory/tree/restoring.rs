@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
 use super::super::cache::ManifestCache;
@@ -24,6 +25,11 @@ impl Tree {
         if let Some(cache) = &self.cache {
             cache.finish_start();
         }
+    }
+
+    /// See [`ManifestCache::confirm_expedited`].
+    pub fn confirm_expedited(&self) -> Option<oneshot::Receiver<()>> {
+        self.cache.as_ref()?.confirm_expedited()
     }
 
     /// Restores last good manifests. Those of the previous generation must come before the first
