@@ -48,7 +48,7 @@ fn a_gateway_that_is_not_served_names_the_next_step() {
         let mut conditions = assessment
             .conditions
             .iter()
-            .chain(&assessment.listeners[0].conditions);
+            .chain(&*assessment.listeners[0].conditions);
         assert!(
             conditions.any(|it| !it.holds && it.message.contains(advice)),
             "{assessment:#?}"

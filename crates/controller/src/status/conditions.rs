@@ -104,18 +104,87 @@ impl StatusCondition {
     }
 }
 
+/// A condition with its type. A large cluster has about 100,000, so the usual one has a short form.
+#[derive(Clone, Debug)]
+enum PackedCondition {
+    /// It is `True`, has no message, and its reason repeats its type.
+    Usual {
+        /// The position in [`TYPES`].
+        type_index: u8,
+        observed_generation: i64,
+        /// Unix time, in two parts, because a `Timestamp` would add its padding.
+        since_second: i64,
+        since_nanosecond: i32,
+    },
+    Other(Box<(&'static str, StatusCondition)>),
+}
+
+impl PackedCondition {
+    fn new(name: &'static str, condition: StatusCondition) -> Self {
+        if condition.holds == Some(true)
+            && condition.reason == name
+            && condition.message.is_empty()
+            && let Some(since) = condition.since
+            && let Some((type_index, _)) = (0..).zip(TYPES).find(|(_, known)| *known == name)
+        {
+            return Self::Usual {
+                type_index,
+                observed_generation: condition.observed_generation,
+                since_second: since.as_second(),
+                since_nanosecond: since.subsec_nanosecond(),
+            };
+        }
+        Self::Other(Box::new((name, condition)))
+    }
+
+    fn unpack(&self) -> (&'static str, Cow<'_, StatusCondition>) {
+        match self {
+            Self::Usual {
+                type_index,
+                observed_generation,
+                since_second,
+                since_nanosecond,
+            } => {
+                let name = TYPES[usize::from(*type_index)];
+                let condition = StatusCondition {
+                    holds: Some(true),
+                    reason: name.into(),
+                    message: Box::default(),
+                    observed_generation: *observed_generation,
+                    since: Timestamp::new(*since_second, *since_nanosecond).ok(),
+                };
+                (name, Cow::Owned(condition))
+            }
+            Self::Other(named) => (named.0, Cow::Borrowed(&named.1)),
+        }
+    }
+}
+
+impl PartialEq for PackedCondition {
+    fn eq(&self, other: &Self) -> bool {
+        self.unpack() == other.unpack()
+    }
+}
+
+impl Hash for PackedCondition {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.unpack().hash(state);
+    }
+}
+
 /// The entries of one list that have one of [`TYPES`], in that order.
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
-pub(super) struct StatusConditions(Box<[(&'static str, StatusCondition)]>);
+pub(super) struct StatusConditions(Box<[PackedCondition]>);
 
 impl StatusConditions {
     pub fn read(list: &Value) -> Self {
-        Self(
-            TYPES
-                .into_iter()
-                .filter_map(|name| Some((name, StatusCondition::find(list, name)?)))
-                .collect(),
-        )
+        let condition = |name| {
+            Some(PackedCondition::new(
+                name,
+                StatusCondition::find(list, name)?,
+            ))
+        };
+        Self(TYPES.into_iter().filter_map(condition).collect())
     }
 
     pub fn new(conditions: &[assessments::Condition], observed_generation: i64) -> Self {
@@ -128,7 +197,7 @@ impl StatusConditions {
                 observed_generation,
                 since: None,
             };
-            Some((name, condition))
+            Some(PackedCondition::new(name, condition))
         };
         Self(TYPES.into_iter().filter_map(condition).collect())
     }
@@ -142,7 +211,8 @@ impl StatusConditions {
             observed_generation,
             since: None,
         };
-        Self([(ACCEPTED, condition.clone()), (PROGRAMMED, condition)].into())
+        let both = [ACCEPTED, PROGRAMMED].map(|name| PackedCondition::new(name, condition.clone()));
+        Self(both.into())
     }
 
     pub fn to_json(&self, before: &Self) -> Value {
@@ -150,12 +220,14 @@ impl StatusConditions {
             before
                 .0
                 .iter()
+                .map(PackedCondition::unpack)
                 .find(|(known, _)| *known == name)
                 .map(|(_, condition)| condition)
         };
         self.0
             .iter()
-            .map(|(name, condition)| condition.to_json(name, before(name)))
+            .map(PackedCondition::unpack)
+            .map(|(name, condition)| condition.to_json(name, before(name).as_deref()))
             .collect()
     }
 }
@@ -173,6 +245,7 @@ pub(super) fn items(list: &Value) -> &[Value] {
 
 #[cfg(test)]
 mod tests {
+    use super::super::records::hash_of;
     use super::*;
 
     fn condition(holds: Option<bool>, observed_generation: i64) -> StatusCondition {
@@ -183,6 +256,32 @@ mod tests {
             message,
             observed_generation,
             since: None,
+        }
+    }
+
+    #[test]
+    fn only_the_usual_condition_has_the_short_form_and_none_loses_a_field() {
+        let wanted = StatusConditions::new(&[assessments::Condition::holds(PROGRAMMED)], 7);
+        let usual = wanted.to_json(&StatusConditions::default());
+
+        let observed = StatusConditions::read(&usual);
+        assert!(matches!(observed.0[0], PackedCondition::Usual { .. }));
+        assert!(size_of_val(&*observed.0) <= 24);
+        assert_eq!(observed, wanted);
+        assert_eq!(hash_of(&observed), hash_of(&wanted));
+        assert_eq!(wanted.to_json(&observed), usual);
+
+        for (field, value) in [
+            ("status", "False"),
+            ("status", "Unknown"),
+            ("reason", "Pending"),
+            ("message", "attached"),
+            ("lastTransitionTime", "2026-01-02T03:04:05Z"),
+        ] {
+            let mut other = usual.clone();
+            other[0][field] = value.into();
+            let observed = StatusConditions::read(&other);
+            assert_eq!(observed.to_json(&observed), other);
         }
     }
 

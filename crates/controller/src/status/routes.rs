@@ -3,7 +3,9 @@
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
+use portcullis_base::names::shared_name;
 use portcullis_compile::routing::gateways::assessments::Assessments;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::gateway::{GROUP, ParentRef};
@@ -28,7 +30,7 @@ pub(super) struct RouteStatus {
 
 #[derive(Clone, Debug, Default)]
 struct Entry {
-    controller: Box<str>,
+    controller: Arc<str>,
     parent: ParentRef,
     conditions: StatusConditions,
     /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own
@@ -39,7 +41,7 @@ struct Entry {
 impl Entry {
     fn read(json: &Value, reference: &str) -> Self {
         let mut entry = Self {
-            controller: json["controllerName"].as_str().unwrap_or_default().into(),
+            controller: shared_name(json["controllerName"].as_str().unwrap_or_default()),
             parent: ParentRef::deserialize(&json[reference]).unwrap_or_default(),
             conditions: StatusConditions::read(&json["conditions"]),
             written: Box::default(),
@@ -60,7 +62,7 @@ impl Entry {
         let observed: Value = serde_json::from_str(&before.written).unwrap_or_default();
         let all = items(&own).iter().chain(foreign(&observed["conditions"]));
         let conditions: Value = all.take(MAX_CONDITIONS).cloned().collect();
-        json!({ "controllerName": self.controller, reference: self.parent, "conditions": conditions })
+        json!({ "controllerName": *self.controller, reference: self.parent, "conditions": conditions })
     }
 }
 

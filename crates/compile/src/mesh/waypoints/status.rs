@@ -125,7 +125,7 @@ fn listener_assessment(listener: &ListenerSpec, gateway: &Condition) -> Listener
         name: listener.name.clone(),
         kinds: Vec::new(),
         attached: 0,
-        conditions,
+        conditions: conditions.into(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Assessments of objects of the Gateway API, for their status and for diagnostics.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub struct Condition {
 }
 
 impl Condition {
-    pub fn holds(name: &'static str) -> Self {
+    pub const fn holds(name: &'static str) -> Self {
         Self {
             name,
             holds: true,
@@ -83,6 +84,27 @@ pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condit
             ..Condition::fails(name, problem.reason, &problem.message)
         },
     }
+}
+
+/// The conditions of a ListenerSet, a listener or a route, of which a cluster can have thousands.
+pub type ConditionList = Cow<'static, [Condition]>;
+
+/// Objects without a problem all have the same conditions, so they share one list.
+pub(super) fn condition_list(conditions: Vec<Condition>) -> ConditionList {
+    static OF_SET: [Condition; 2] = [Condition::holds(ACCEPTED), Condition::holds(PROGRAMMED)];
+    static OF_ROUTE: [Condition; 2] = [Condition::holds(ACCEPTED), Condition::holds(RESOLVED_REFS)];
+    static OF_LISTENER: [Condition; 3] = [
+        Condition::holds(ACCEPTED),
+        Condition::holds(RESOLVED_REFS),
+        Condition::holds(PROGRAMMED),
+    ];
+
+    for usual in [OF_SET.as_slice(), &OF_ROUTE, &OF_LISTENER] {
+        if conditions == usual {
+            return Cow::Borrowed(usual);
+        }
+    }
+    Cow::Owned(conditions)
 }
 
 /// Why a condition does not hold.
@@ -150,7 +172,7 @@ pub struct GatewayAssessment {
 pub struct SetAssessment {
     pub generation: i64,
     pub is_final: bool,
-    pub conditions: Vec<Condition>,
+    pub conditions: ConditionList,
     pub listeners: Vec<ListenerAssessment>,
 }
 
@@ -170,7 +192,7 @@ pub struct ListenerAssessment {
     pub kinds: Vec<Kind>,
     /// Number of attached routes.
     pub attached: usize,
-    pub conditions: Vec<Condition>,
+    pub conditions: ConditionList,
 }
 
 /// Assessment of a route of any kind.
@@ -187,5 +209,5 @@ pub struct ParentAssessment {
     /// Index in `spec.parentRefs`.
     pub index: usize,
     pub parent: Arc<ParentRef>,
-    pub conditions: Vec<Condition>,
+    pub conditions: ConditionList,
 }

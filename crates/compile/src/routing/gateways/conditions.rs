@@ -17,7 +17,7 @@ use super::addresses::Placement;
 use super::assessments::{
     ACCEPTED, CLOSED, Condition, ConditionResult, GatewayAssessment, GatewayProblem, HOST_CONFLICT,
     ListenerAssessment, PROGRAMMED, ParentAssessment, RESOLVED_REFS, RouteAssessment,
-    SetAssessment, condition,
+    SetAssessment, condition, condition_list,
 };
 use super::backends;
 use super::listeners::CheckedListener;
@@ -119,10 +119,10 @@ impl GatewayState {
         SetAssessment {
             generation: parent.generation,
             is_final: is_final(parent),
-            conditions: vec![
+            conditions: condition_list(vec![
                 condition(ACCEPTED, &outcome),
                 condition(PROGRAMMED, &outcome),
-            ],
+            ]),
             listeners: parent
                 .listeners
                 .iter()
@@ -187,7 +187,7 @@ impl GatewayState {
             name: listener.spec.name.clone(),
             kinds: listener.kinds.clone(),
             attached,
-            conditions,
+            conditions: condition_list(conditions),
         }
     }
 
@@ -218,7 +218,7 @@ impl GatewayState {
             parents.push(ParentAssessment {
                 index,
                 parent: parent.clone(),
-                conditions,
+                conditions: condition_list(conditions),
             });
         }
 
