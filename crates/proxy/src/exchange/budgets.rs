@@ -176,7 +176,9 @@ impl Budgets {
         let open = self.stats.connections.get() as usize + self.backends.total();
         buffers::set_short_queues(open > self.long_queues.get());
         // In steps, because each change costs the sockets of long transfers a few system calls.
-        let queue = self.queue.get() >> (self.backends.total() | 1).ilog2();
+        // The requests are rounded up: a queue that is already full does not shrink until its
+        // client has read it, so the first of a crowd must not get more than their part.
+        let queue = self.queue.get() >> self.backends.total().next_power_of_two().trailing_zeros();
         buffers::set_sizes(queue, self.pressure.get() >= Pressure::SmallBuffers);
         open
     }

@@ -229,8 +229,8 @@ fn buffers_shrink_with_the_number_of_requests() {
         buffers::read_size(MIB)
     };
     assert_eq!(
-        [20, 100, 500, 20].map(read_size_with),
-        [MIB, 64 << 10, 16 << 10, MIB]
+        [16, 20, 100, 500, 16].map(read_size_with),
+        [MIB, 128 << 10, 32 << 10, 16 << 10, MIB]
     );
 }
 
