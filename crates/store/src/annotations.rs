@@ -431,9 +431,11 @@ impl<'a> Given<'a> {
             row.refuse(&invalid, stated);
             let reason = match invalid {
                 Invalid::Snippet(_) => Reason::SnippetRefused,
-                Invalid::Value | Invalid::Unsupported | Invalid::Refused(_) | Invalid::Regex(_) => {
-                    Reason::InvalidAnnotation
-                }
+                Invalid::Value
+                | Invalid::Entry(_)
+                | Invalid::Unsupported
+                | Invalid::Refused(_)
+                | Invalid::Regex(_) => Reason::InvalidAnnotation,
             };
             return Some(Problem::error(reason, row.complaint(value, &invalid)));
         }

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use portcullis_base::names::object::{ObjectName, is_subdomain};
 
-use super::readers::{SWITCH, entries};
+use super::readers::{SWITCH, list_of};
 use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
 
 const SERVICE: Reader<ObjectName> = Reader {
@@ -18,8 +18,7 @@ const STATUSES: Reader<Box<[StatusCode]>> = Reader {
     expects: "status codes from 300 to 599, separated by commas",
     read: |value| {
         let status = |text: &str| text.parse().ok().filter(|status| is_replaceable(*status));
-        let statuses: Option<_> = entries(value.text)?.map(status).collect();
-        statuses.ok_or(Invalid::Value)
+        Ok(list_of(value.text, status)?.into())
     },
 };
 

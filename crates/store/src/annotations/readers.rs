@@ -191,24 +191,29 @@ pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invali
 }
 
 fn networks(value: &str) -> Result<Vec<IpNet>, Invalid> {
-    let networks: Option<_> = entries(value)?
-        .map(|entry| IpNet::read(entry, Unit::None))
-        .collect();
-    networks.ok_or(Invalid::Value)
+    list_of(value, |entry| IpNet::read(entry, Unit::None))
+}
+
+/// Parses each entry of a list. The error names the first invalid one.
+pub fn list_of<'a, T>(
+    value: &'a str,
+    parse: impl Fn(&'a str) -> Option<T>,
+) -> Result<Vec<T>, Invalid> {
+    entries(value)?
+        .map(|entry| parse(entry).ok_or_else(|| Invalid::Entry(entry.into())))
+        .collect()
 }
 
 pub fn origins(value: &str) -> Result<Origins, Invalid> {
-    let entries = entries(value)?;
-    if entries.clone().any(|entry| entry == "*") {
+    if entries(value)?.any(|entry| entry == "*") {
         return Ok(Origins::Any);
     }
-    let patterns: Option<Vec<_>> = entries.map(OriginPattern::parse).collect();
-    Ok(Origins::These(patterns.ok_or(Invalid::Value)?.into()))
+    Ok(Origins::These(list_of(value, OriginPattern::parse)?.into()))
 }
 
 /// Parses a list of methods or header names. `*` is a valid name.
 pub fn tokens(value: &str) -> Result<HeaderValue, Invalid> {
-    let names: Vec<_> = entries(value)?.map(token).collect::<Result<_, _>>()?;
+    let names = list_of(value, |entry| token(entry).ok())?;
     HeaderValue::from_str(&names.join(", ")).map_err(|_| Invalid::Value)
 }
 

@@ -84,6 +84,9 @@ pub(super) const CLOSES: &str = "Requests get 503 until this is corrected";
 pub enum Invalid {
     #[error("invalid")]
     Value,
+    /// An entry of a list. The message quotes it, because it has room only for the start of a list.
+    #[error("invalid")]
+    Entry(Box<str>),
     #[error("not supported")]
     Unsupported,
     /// No default can replace the value, so the routes respond with 503. Contains the alternative.
@@ -203,13 +206,16 @@ impl Annotation {
         }
 
         let name = self.name;
-        let text = value.text;
+        let text = match invalid {
+            Invalid::Entry(entry) => entry,
+            _ => value.text,
+        };
         let complaint = format!(
             "{name} must be {}; {} is {invalid}. {consequence}.",
             self.expects,
             quoted(text)
         );
-        if !matches!(invalid, Invalid::Value | Invalid::Unsupported) {
+        if matches!(invalid, Invalid::Refused(_) | Invalid::Regex(_)) {
             return complaint;
         }
 
