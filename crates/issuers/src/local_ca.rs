@@ -199,9 +199,11 @@ fn create(state_dir: &Path) -> anyhow::Result<()> {
     let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
 
     // If another process was faster, its CA is used.
-    let file = file(state_dir, AUTHORITY);
-    file.create(Zeroizing::new(pair.to_pem()).as_bytes())?;
-    tracing::info!(path = %file.path().display(), "created a local CA: run `portcullis trust` to trust its root");
+    file(state_dir, AUTHORITY).create(Zeroizing::new(pair.to_pem()).as_bytes())?;
+
+    // People pass on the file that the log names, so it must be the one without the key.
+    let root = file(state_dir, ROOT);
+    tracing::info!(path = %root.path().display(), "created a local CA: run `portcullis trust` to trust its root");
     Ok(())
 }
 

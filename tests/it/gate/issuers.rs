@@ -64,3 +64,13 @@ fn strictly_a_new_local_ca_is_held() {
     .unwrap();
     assert_held(gateway, &root, &old, "RootChanged");
 }
+
+#[test]
+fn the_log_names_the_root_of_a_new_local_ca_and_not_its_key() {
+    let gateway = start("local-ca: true");
+    let log = eventually("the line about the CA", || {
+        Some(gateway.log()).filter(|log| log.contains("created a local CA"))
+    });
+    assert!(log.contains("local-ca/ca.crt"), "{log}");
+    assert!(!log.contains("local-ca/ca.pem"), "{log}");
+}
