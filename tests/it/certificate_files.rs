@@ -220,7 +220,6 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
             text.contains(file) && !text.contains("default/shop")
         });
     };
-    expect_file(&["certs"], "shop.pem");
     expect_file(&["explain", "https://a.example/"], "shop.pem");
     assert!(
         gateway
@@ -238,7 +237,7 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
         repair()["text"],
         "Replace the certificate and key files of shop"
     );
-    for command in ["certs", "problems", "changes"] {
+    for command in ["problems", "changes"] {
         expect_file(&[command], "shop.pem");
     }
     expect_file(&["explain", "https://a.example/"], "shop.pem");
@@ -248,7 +247,7 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
 
     let folder = gateway.folder.path("manifests");
     fs::rename(folder.join("shop.pem"), folder.join("shop.crt")).unwrap();
-    expect_file(&["certs"], "shop.crt");
+    expect_file(&["explain", "https://a.example/"], "shop.crt");
 
     gateway.write("shop.crt", &pem(pair("a.example")));
     eventually("the renewal in the log", || {

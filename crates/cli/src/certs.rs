@@ -56,7 +56,6 @@ enum Command {
 struct CertificateRow {
     names: Vec<String>,
     secret: Option<String>,
-    file: Option<String>,
     serial: String,
     algorithm: String,
     not_before: Option<String>,
@@ -169,7 +168,7 @@ fn issuance(name: &str, answer: &Value) -> Text {
 fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
     let mut table = Table::new([
         "NAMES",
-        "SOURCE",
+        "SECRET",
         "SERIAL",
         "ALGORITHM",
         "EXPIRES",
@@ -185,7 +184,7 @@ fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
 fn staples(answer: &Value, colors: Colors) -> Text {
     let head = [
         "NAMES",
-        "SOURCE",
+        "SECRET",
         "OCSP",
         "THIS UPDATE",
         "NEXT UPDATE",
@@ -202,12 +201,11 @@ fn staples(answer: &Value, colors: Colors) -> Text {
 /// The table of `--revocation`: what OCSP, the CRL and ARI say about each certificate.
 fn verdicts(answer: &Value, colors: Colors) -> Text {
     let mut table = Table::new([
-        "NAMES", "SOURCE", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
+        "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
     ]);
     for CertificateRow {
         names,
         secret,
-        file,
         ocsp,
         revocation,
         ..
@@ -225,7 +223,7 @@ fn verdicts(answer: &Value, colors: Colors) -> Text {
 
         table.add([
             abbreviated(&names).into(),
-            source(file.as_deref(), secret.as_deref()),
+            secret.as_deref().unwrap_or("(generated)").into(),
             state(&revocation.verdict),
             state(&ocsp.state),
             state(&crl.verdict),
@@ -247,14 +245,13 @@ fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
     let CertificateRow {
         names,
         secret,
-        file,
         ocsp,
         ..
     } = certificate;
     let optional = |text: &Option<String>| Cell::from(text.as_deref().unwrap_or_default());
     [
         abbreviated(names).into(),
-        source(file.as_deref(), secret.as_deref()),
+        secret.as_deref().unwrap_or("(generated)").into(),
         state(&ocsp.state),
         optional(&ocsp.this_update),
         optional(&ocsp.next_update),
@@ -268,7 +265,6 @@ fn cells(certificate: &CertificateRow, now: Timestamp) -> [Cell; 7] {
     let CertificateRow {
         names,
         secret,
-        file,
         serial,
         algorithm,
         hosts,
@@ -284,17 +280,13 @@ fn cells(certificate: &CertificateRow, now: Timestamp) -> [Cell; 7] {
 
     [
         abbreviated(names).into(),
-        source(file.as_deref(), secret.as_deref()),
+        secret.as_deref().unwrap_or("(generated)").into(),
         shortened(serial).into(),
         algorithm.into(),
         expiry(certificate, now),
         state(&ocsp.state),
         hosts.into(),
     ]
-}
-
-fn source(file: Option<&str>, secret: Option<&str>) -> Cell {
-    file.or(secret).unwrap_or("(generated)").into()
 }
 
 fn abbreviated(names: &[String]) -> String {
@@ -385,7 +377,7 @@ mod tests {
         ] });
         let table = table(&answer, datetime!(2026-11-30 00:00 UTC).into(), Colors::Off);
         insta::assert_snapshot!(table, @r"
-        NAMES                    SOURCE       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
+        NAMES                    SECRET       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
         a.example, b.example +1  shop/tls     0123456789ab…  RSA          2026-12-03 (3d)       good          a.example
         old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
@@ -424,7 +416,7 @@ mod tests {
                               "ari": { "verdict": "unknown", "last_error": "timeout" } } },
         ] });
         insta::assert_snapshot!(verdicts(&answer, Colors::Off), @r"
-        NAMES      SOURCE    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
+        NAMES      SECRET    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
         a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
     }
@@ -438,7 +430,7 @@ mod tests {
             { "names": ["b.example"], "secret": "shop/other", "ocsp": { "state": "error", "last_error": "timeout" } },
         ] });
         insta::assert_snapshot!(staples(&answer, Colors::Off), @r"
-        NAMES      SOURCE      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
+        NAMES      SECRET      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
         a.example  shop/tls    good   2026-11-29T12:00:00Z  2026-12-06T12:00:00Z  2026-12-03T00:17:42Z
         b.example  shop/other  error                                                                    timeout
         ");

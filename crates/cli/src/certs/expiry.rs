@@ -43,10 +43,9 @@ pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<T
         Some(Other {
             kind: "server".into(),
             file: None,
-            object: match (certificate.file, certificate.secret?) {
-                (Some(file), _) => file,
-                (None, mounted) if mounted.starts_with('/') => mounted,
-                (None, secret) => format!("Secret {secret}"),
+            object: match certificate.secret? {
+                file if file.starts_with('/') => file,
+                secret => format!("Secret {secret}"),
             },
             subject: Some(abbreviated(&certificate.names)),
             issuer: certificate.issuer,
