@@ -125,3 +125,16 @@ fn cipher_suites_need_a_route_that_carries_them() {
     assert!(found.contains("shop/options has no path"), "{found}");
     assert_eq!(errors(&[options, annotated("shop", "/", &suites)]), "");
 }
+
+#[test]
+fn a_guest_whose_snippet_gets_the_free_paths_is_converted() {
+    for snippet in [
+        "error_page 502 https://help.example/;",
+        "deny 192.0.2.7;",
+        "location /status { return 204; }",
+    ] {
+        let guest = annotated("wiki", "/wiki", &[("server-snippet", snippet)]);
+        let found = errors(&[annotated("shop", "/login", &[]), guest]);
+        assert_eq!(found, "", "{snippet}");
+    }
+}

@@ -153,6 +153,10 @@ impl<'a> Converter<'a> {
 
         let siblings = rules::Siblings::of(host);
         for (kind, _, route) in host.routes.entries() {
+            // A listener gives the free paths to a guest's snippet without a rule.
+            if route.is_guest_cover(&self.snapshot.settings) {
+                continue;
+            }
             self.check_route(route)?;
             let rules = rules::convert(self.store, &siblings, kind, route)?;
             self.add_http_route(&mut converted, host, route, rules);

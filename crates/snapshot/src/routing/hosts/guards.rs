@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use portcullis_settings::Settings;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
 
@@ -14,6 +15,7 @@ use crate::access::auth_filter::AuthService;
 use crate::access::authentication::AuthRule;
 use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::Limits;
+use crate::backends::clusters::ClusterKey;
 use crate::routing::closure::Cause;
 use crate::routing::paths::PathMap;
 use crate::tls::client_auth::ClientAuth;
@@ -134,6 +136,18 @@ impl Route {
     /// The `server-snippet` around the route, if it belongs to a guest.
     pub fn guest_server(&self) -> Option<&Arc<Snippet>> {
         self.policy.snippet.as_ref()?.server.as_ref()
+    }
+
+    /// Whether this is the `/` that no rule states, and that only brings the free paths to the
+    /// `server-snippet` of a guest's Ingress.
+    pub fn is_guest_cover(&self, settings: &Settings) -> bool {
+        if &*self.path != "/" || self.guest_server().is_none() {
+            return false;
+        }
+        match (&self.action, &settings.default_backend_service) {
+            (RouteAction::Forward(key), Some(service)) => **key == ClusterKey::default_of(service),
+            (action, _) => matches!(action, RouteAction::NotFound),
+        }
     }
 
     /// Whether it has guards apart from [`Self::guest_server`].

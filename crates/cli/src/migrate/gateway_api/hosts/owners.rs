@@ -34,7 +34,12 @@ impl Converter<'_> {
     /// The namespace for all routes of `host`, if another owner would change what the
     /// `server-snippet` of the site at `/` covers. In ingress-nginx it covers all paths.
     pub(super) fn common_namespace(&self, host: &Host) -> Option<Arc<str>> {
-        let site = self.store.routes_of(&host.routes.find("/")?.owner)?;
+        let root = host.routes.find("/")?;
+        if root.is_guest_cover(&self.snapshot.settings) {
+            return None;
+        }
+
+        let site = self.store.routes_of(&root.owner)?;
         let namespace = &site.name().namespace;
         if !self.snapshot.settings.is_nginx()
             || site.host_effects.snippet.is_none()
@@ -104,13 +109,19 @@ impl Converter<'_> {
             let needs_path = verifies
                 || set.host_effects.snippet.is_some()
                 || set.host_effects.ciphers.is_some() && !self.has_route_with_ciphers(host, set);
-            if needs_path && host.routes.iter().all(|route| route.owner != *name) {
+            if needs_path && !self.has_path(host, name) {
                 return Err(format!(
                     "Ingress {name} has no path: move its annotations to an Ingress that has one"
                 ));
             }
         }
         self.check_new_owner(host, converted)
+    }
+
+    fn has_path(&self, host: &Host, ingress: &ObjectName) -> bool {
+        host.routes
+            .iter()
+            .any(|route| route.owner == *ingress && !route.is_guest_cover(&self.snapshot.settings))
     }
 
     /// Whether a path of `host` carries the same cipher suites as `set`.

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::backends::clusters::ClusterKey;
-use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::{Rehearsal, Served};
 use crate::pipeline::route::matching;
@@ -13,24 +12,11 @@ use crate::pipeline::route::view::RouteView;
 use crate::pipeline::scripted::Scripted;
 
 impl<'a> Served<'a> {
-    /// Whether `route` is the `/` that only brings the free paths to the `server-snippet` of a
-    /// guest's Ingress, and that guest has no part in the request.
+    /// Whether `route` only brings the free paths to a guest that has no part in the request.
     pub(super) fn is_foreign_cover(&self, route: &Route) -> bool {
-        let is_root_of_guest = &*route.path == "/" && route.guest_server().is_some();
-        if !is_root_of_guest
-            || route.owner.namespace == self.rule.owner.namespace
-            || self.is_handed_over()
-        {
-            return false;
-        }
-
-        match (
-            &route.action,
-            &self.snapshot.settings.default_backend_service,
-        ) {
-            (RouteAction::Forward(key), Some(service)) => **key == ClusterKey::default_of(service),
-            (action, _) => matches!(action, RouteAction::NotFound),
-        }
+        route.is_guest_cover(&self.snapshot.settings)
+            && route.owner.namespace != self.rule.owner.namespace
+            && !self.is_handed_over()
     }
 
     /// The route for free paths, if it has a say in the request. Only its locations and a guest's
