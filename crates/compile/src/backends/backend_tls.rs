@@ -125,7 +125,11 @@ fn backend_trust(
 
     let authorities = store.authorities_of(secret).ok_or_else(|| {
         let why = if secret.is_file() {
-            why_key_pair_is_no_ca(store, name)
+            format!(
+                "{}. To send it as a client certificate and also verify backends, write a Secret \
+                 with tls.crt, tls.key and ca.crt",
+                why_key_pair_is_no_ca(store, name)
+            )
         } else {
             format!("Secret {name} has no ca.crt to verify backends with")
         };

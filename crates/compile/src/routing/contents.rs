@@ -387,7 +387,8 @@ fn check_shared_limits(
         } else {
             "limit-shared"
         };
-        let remedy = "name a Valkey or Redis server in the setting rate-limit-server";
+        let remedy = "if you run several, name a Valkey or Redis server in the setting \
+                      rate-limit-server";
         let message = format!("Each replica counts alone, although {annotation} is set: {remedy}.");
         return warn(annotation, Reason::LimitNotShared, message);
     }

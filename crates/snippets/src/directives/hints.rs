@@ -81,6 +81,11 @@ const INSTEAD: &[(&str, &str)] = &[
         "ssl_verify_client",
         "use the annotation `auth-tls-verify-client`",
     ),
+    (
+        "ssl_protocols",
+        "use the setting `ssl-protocols`, which applies to all hosts, or refuse requests by \
+         `$ssl_protocol`",
+    ),
     ("ssl_*", "use the settings `ssl-*`"),
     ("sub_filter*", "use at most 255 in a block, outside of `if`"),
     ("*_by_lua*", "no code is run; use a backend that does it"),
