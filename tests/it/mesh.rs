@@ -177,17 +177,14 @@ fn policies_apply_to_external_names() {
     // The policy selects the pod at 127.0.0.1, not the external name.
     mesh.policy(&peer_authentication("STRICT"));
     mesh.waits_for("STRICT", 403, || mesh.plain());
-    let seen = backend.requests().len();
     for client in [&mut kept, &mut mesh.plain()] {
-        let refused = client.get("name.example", "/");
+        let refused = client.get("name.example", "/refused");
         assert_eq!(refused.status, 403, "{}", refused.text());
         assert!(refused.text().contains("policy_denied"));
     }
-    assert_eq!(
-        backend.requests().len(),
-        seen,
-        "nor does a connection that was made before"
-    );
+    // A request that the policy has ended in flight can reach the backend late, so only these count.
+    let requests = backend.requests();
+    assert!(requests.iter().all(|request| request.target != "/refused"));
     mesh.policy(NOTHING);
     mesh.waits_for("no policy", 200, || mesh.plain());
     assert_eq!(kept.get("name.example", "/").status, 200);
