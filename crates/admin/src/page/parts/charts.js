@@ -117,9 +117,7 @@ export function charts(traffic) {
 function moment(traffic) {
   const time = cursorTime(traffic);
   const near = traffic.marks.find((change) => Math.abs(Date.parse(change.at) - time) <= traffic.step * 1000);
-  return near && cursor !== null
-    ? `${exactClock(time)}: ${near.text}, ${near.file ?? near.object}`
-    : exactClock(time);
+  return near && cursor !== null ? `${exactClock(time)}: ${near.text}, ${near.file ?? near.object}` : exactClock(time);
 }
 
 /** @type {(chart: Chart, traffic: Traffic) => Element} */
