@@ -27,7 +27,7 @@ use self::statements::assign_groups;
 use super::access_rules::{MethodRule, parse_network};
 use super::error::{Cause, Causes};
 use super::locations::{LocationBlock, LocationPath};
-use super::places::{self, Place};
+use super::places::Place;
 use super::proxying::ServicePort;
 use super::rate_rules::{self, RateRule};
 use super::request_text::{RequestText, unknown_variables};
@@ -304,7 +304,7 @@ impl<'a> Reader<'a> {
         if self.lacks_variable {
             for value in arguments {
                 for unknown in unknown_variables(value, self.scope.variables) {
-                    self.findings.gaps.add_variable(unknown, places::UNKNOWN);
+                    self.findings.gaps.add_unknown_variable(unknown);
                 }
             }
         }
@@ -340,7 +340,7 @@ impl<'a> Reader<'a> {
         }
 
         for variable in unknown {
-            causes.add_variable(variable, places::UNKNOWN);
+            causes.add_unknown_variable(variable);
         }
     }
 

@@ -5,6 +5,8 @@ use std::fmt;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::regex::RegexError;
 
+use crate::typos::meant_variable;
+
 /// Limit for the length of a message.
 const MAX_CAUSES: usize = 100;
 
@@ -27,13 +29,18 @@ pub enum Cause {
         name: Box<str>,
         instead: &'static str,
     },
-    #[error("the variable {} is not supported: {instead}", quoted(.name))]
+    #[error("the variable {} is not supported{}: {instead}", quoted(.name), suggestion(*.meant))]
     Variable {
         name: Box<str>,
+        meant: Option<&'static str>,
         instead: &'static str,
     },
     #[error("the regular expression {} is not supported: {error}", quoted(.text))]
     Pattern { text: Box<str>, error: RegexError },
+}
+
+fn suggestion(meant: Option<&str>) -> String {
+    meant.map_or_else(String::new, |name| format!(" (did you mean {name}?)"))
 }
 
 /// All unsupported parts of a snippet, each once, in their order.
@@ -63,7 +70,18 @@ impl Causes {
     pub(super) fn add_variable(&mut self, name: &str, instead: &'static str) {
         self.add(Cause::Variable {
             name: format!("${name}").into(),
+            meant: None,
             instead,
+        });
+    }
+
+    /// `name` is without `$`.
+    pub(super) fn add_unknown_variable(&mut self, name: &str) {
+        let name = format!("${name}");
+        self.add(Cause::Variable {
+            meant: meant_variable(&name),
+            name: name.into(),
+            instead: "use one that docs/snippets.md lists, or assign it with `set`",
         });
     }
 

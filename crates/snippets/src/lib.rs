@@ -32,6 +32,7 @@ pub mod script;
 pub mod syntax;
 #[cfg(test)]
 mod tests;
+mod typos;
 pub mod variables;
 
 use std::net::IpAddr;

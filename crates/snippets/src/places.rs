@@ -9,8 +9,6 @@ use super::error::Causes;
 use super::request_text::{unknown_variables, variable_names};
 use crate::name_pattern;
 
-pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign it with `set`";
-
 /// Where a text with variables is used, which decides when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
@@ -162,7 +160,11 @@ impl Place {
 
 /// The variables in `text` that neither the gateway knows nor a snippet assigns.
 pub fn unknown(text: &str, own: &[Box<str>]) -> Causes {
-    named(unknown_variables(text, own), UNKNOWN)
+    let mut causes = Causes::default();
+    for name in unknown_variables(text, own) {
+        causes.add_unknown_variable(name);
+    }
+    causes
 }
 
 /// Names the variables for which `text`, the value of an annotation, was rejected.
