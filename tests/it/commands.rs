@@ -283,9 +283,9 @@ fn all_metrics_are_documented() {
         "{metrics}"
     );
     for (name, _) in families {
-        let total = format!("`{name}_total`");
+        let total = format!("### {name}_total\n");
         assert!(
-            documented.contains(&format!("`{name}`")) || documented.contains(&total),
+            documented.contains(&format!("### {name}\n")) || documented.contains(&total),
             "{name}"
         );
     }

@@ -27,10 +27,8 @@ const ADDED: &[&str] = &[
 fn metrics() -> BTreeMap<String, (String, BTreeSet<String>)> {
     let text = fs::read_to_string("docs/metrics.md").unwrap();
     let entry = |entry: &str| {
-        let (name, rest) = entry.split_once("`, ").unwrap();
-        let labels = rest
-            .split_once("- Labels: ")
-            .map_or("", |(_, labels)| labels);
+        let (name, rest) = entry.split_once("\n\n").unwrap();
+        let labels = rest.split_once("Labels:").map_or("", |(_, labels)| labels);
         let labels = labels
             .split('`')
             .skip(1)
@@ -39,13 +37,13 @@ fn metrics() -> BTreeMap<String, (String, BTreeSet<String>)> {
             .collect();
         (
             name.to_owned(),
-            (rest.split_once(':').unwrap().0.to_owned(), labels),
+            (rest.split_once('.').unwrap().0.to_lowercase(), labels),
         )
     };
     text.split_once("## All metrics")
         .unwrap()
         .1
-        .split("\n- `")
+        .split("\n### ")
         .skip(1)
         .map(entry)
         .collect()

@@ -697,27 +697,30 @@ fn handshake_causes() -> String {
 }
 
 /// Metrics that the sources for OCSP and revocation register themselves.
-const OF_SOURCES: &str = "\
-- `portcullis_ocsp_fetches_total`, counter: Requests for OCSP responses by result.
-  - Labels: `result`
-- `portcullis_ocsp_fetch_duration_seconds`, histogram: Time of a request for an OCSP response, including name resolution.
-- `portcullis_revocation_fetches_total`, counter: Requests for CRLs (source crl) and renewal information (ari) by result.
-  - Labels: `source`, `result`
+const OF_SOURCES: &str = "
+### portcullis_ocsp_fetches_total
+
+Counter. Requests for OCSP responses by result. Labels: `result`.
+
+### portcullis_ocsp_fetch_duration_seconds
+
+Histogram. Time of a request for an OCSP response, including name resolution.
+
+### portcullis_revocation_fetches_total
+
+Counter. Requests for CRLs (source crl) and renewal information (ari) by result. Labels: `source`, `result`.
 ";
 
+/// Each family has a heading, because one long section would match almost every search.
 fn markdown() -> String {
-    let mut page = format!("{INTRODUCTION}\n{}\n## All metrics\n\n", handshake_causes());
+    let mut page = format!("{INTRODUCTION}\n{}\n## All metrics\n", handshake_causes());
     for family in FAMILIES {
-        let kind = format!("{:?}", family.kind).to_lowercase();
-        let labels: Vec<_> = family
-            .labels
-            .iter()
-            .map(|label| format!("`{label}`"))
-            .collect();
-        writeln!(page, "- `{}`, {kind}: {}", family.name, family.help).unwrap();
-        if !labels.is_empty() {
-            writeln!(page, "  - Labels: {}", labels.join(", ")).unwrap();
+        writeln!(page, "\n### {}\n", family.name).unwrap();
+        write!(page, "{:?}. {}", family.kind, family.help).unwrap();
+        if !family.labels.is_empty() {
+            write!(page, " Labels: `{}`.", family.labels.join("`, `")).unwrap();
         }
+        page.push('\n');
     }
     portcullis_base::text::wrap_markdown(&(page + OF_SOURCES))
 }
