@@ -1,5 +1,6 @@
 //! Hung backends and stalled clients take only their share of open files and memory.
 
+use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
@@ -260,6 +261,17 @@ fn the_sockets_of_a_draining_generation_count() {
     eventually("the old generation to end", || {
         part("other_processes") < 50 << 20
     });
+}
+
+#[test]
+fn no_process_gets_transparent_huge_pages() {
+    let gateway = Setup::new().start();
+
+    for process in gateway.processes() {
+        let path = format!("/proc/{}/status", process.as_raw_nonzero());
+        let status = fs::read_to_string(path).unwrap();
+        assert!(status.contains("THP_enabled:\t0"), "{status}");
+    }
 }
 
 #[test]

@@ -110,6 +110,9 @@ fn parse() -> Result<Command, ExitCode> {
 
 /// The entry point of the program: runs one command, and prints its error.
 pub fn run() -> ExitCode {
+    // This comes first, because it does not split the pages that the heap already has.
+    portcullis_net::memory::disable_huge_pages();
+
     // The command still runs after a failure, because most of its work does not depend on this.
     if let Err(error) = portcullis_net::secure_execution::undo_side_effects() {
         print_error(&anyhow::Error::new(error).context(

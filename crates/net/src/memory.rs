@@ -135,6 +135,15 @@ pub(crate) fn socket_counters(
     (result == 0).then_some(values)
 }
 
+/// Keeps the kernel from using transparent huge pages for this process and its children.
+///
+/// When a part of such a page is released, resident memory shrinks, but a cgroup still charges the
+/// whole page. So [`MemoryProbe`] would miss the very memory that load shedding has just freed.
+pub fn disable_huge_pages() {
+    // Emulators and sandboxes may not have this call, which is no reason to stop.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
 /// Returns the free pages of the heap to the kernel, which allocators otherwise keep for later.
 pub fn release_free_pages() {
     #[cfg(target_env = "gnu")]
