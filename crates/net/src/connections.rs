@@ -156,7 +156,7 @@ impl Connections {
         }
 
         if let Some(socket) = connection.socket {
-            footprint::discard_at_close(socket);
+            footprint::reset(socket);
         }
         connection.is_shed.set(true);
         connection.evict();

@@ -80,12 +80,17 @@ impl Footprint {
     }
 }
 
-/// Makes closing the socket discard its send queue, which the kernel would otherwise keep for
-/// minutes.
-pub(super) fn discard_at_close(socket: RawFd) {
+/// Resets the connection and frees both of its queues, but leaves the descriptor to its task.
+///
+/// On a busy worker, that task waits behind thousands of others while the queues keep filling.
+pub(super) fn reset(socket: RawFd) {
     // SAFETY: The task of a connection owns its socket, and removes the connection before it yields
     // without one.
     let socket = unsafe { BorrowedFd::borrow_raw(socket) };
-    // Fails only if the connection is already closed.
-    let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
+
+    if rustix::net::connect_unspec(socket).is_err() {
+        // A sandbox may not support that. Then closing must discard the send queue, which the
+        // kernel would otherwise keep for minutes.
+        let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
+    }
 }

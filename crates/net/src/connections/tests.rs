@@ -1,4 +1,9 @@
+use std::io::{self, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
+
 use super::*;
+use crate::memory::socket_buffers;
 
 struct Worker {
     connections: Connections,
@@ -99,10 +104,6 @@ fn busy_connections_are_counted_until_they_are_removed() {
 
 #[test]
 fn a_stalled_socket_ranks_above_an_idle_one_and_below_many_blocked_streams() {
-    use std::io::Write;
-    use std::net::{TcpListener, TcpStream};
-    use std::os::fd::AsRawFd;
-
     struct Streams;
     impl HoldsMemory for Streams {
         fn held(&self) -> usize {
@@ -130,6 +131,30 @@ fn a_stalled_socket_ranks_above_an_idle_one_and_below_many_blocked_streams() {
         .map(|(_, it)| it.as_ptr())
         .collect();
     assert_eq!(order, [&idle, &stalled, &multiplexed].map(Rc::as_ptr));
+}
+
+#[test]
+fn shedding_frees_the_queues_before_the_socket_is_closed() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let (mut socket, peer) = listener.accept().unwrap();
+    let descriptor = socket.as_raw_fd();
+
+    client.write_all(&[0; 10_000]).unwrap();
+    socket.peek(&mut [0]).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    while socket.write(&[0; 10_000]).is_ok() {}
+    assert!(socket_buffers(descriptor).unwrap() > 20_000);
+
+    let worker = Worker::new();
+    let connection = worker
+        .connections
+        .add(peer.ip(), Some(descriptor), &worker.deadlines);
+    assert!(worker.connections.shed(&connection));
+
+    assert_eq!(socket_buffers(descriptor), Some(0));
+    let error = io::copy(&mut client, &mut io::sink()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
 }
 
 #[tokio::test]
