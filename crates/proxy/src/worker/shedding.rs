@@ -143,8 +143,8 @@ impl Shedder<'_> {
 
     /// Closes connections until this worker has freed its share.
     fn close_largest(&mut self, reading: &MemoryUsage, kept: usize) {
-        // The reading includes a closed connection until free pages are released after its end. Its
-        // bytes count as freed, so that no second connection is closed for them.
+        // Except for its client's socket, a closed connection stays in the reading until free pages
+        // are released after its end. Its bytes count as freed, so that no second one is closed.
         let now = Instant::now();
         self.closing.retain_mut(|closing| {
             closing.connection.strong_count() > 0
