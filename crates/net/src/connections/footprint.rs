@@ -43,6 +43,8 @@ impl<T: HoldsMemory> HoldsMemory for RefCell<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub bytes: usize,
+    /// The part of `bytes` in the queues of the client's socket, which shedding frees at once.
+    pub in_client_socket: usize,
     pub is_stalled: bool,
     /// The connection with the highest one is closed first, of those that have stalled and of the
     /// others.
@@ -53,9 +55,9 @@ impl Footprint {
     /// `held` is the memory of the protocol server in bytes, to which the queues of `socket` are
     /// added.
     pub(super) fn of(socket: Option<RawFd>, held: usize) -> Self {
-        let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
+        let in_client_socket = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.
-        let queued = queued + queued.min(BLOCKED_BYTES);
+        let queued = in_client_socket + in_client_socket.min(BLOCKED_BYTES);
         let bytes = OPEN_BYTES + held + queued;
 
         // A small connection never counts as stalled.
@@ -70,6 +72,7 @@ impl Footprint {
         };
         Self {
             bytes,
+            in_client_socket,
             is_stalled: quiet >= STALLED,
             rank: OPEN_BYTES + held + ranked,
         }

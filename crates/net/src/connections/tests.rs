@@ -150,8 +150,11 @@ fn shedding_frees_the_queues_before_the_socket_is_closed() {
     let connection = worker
         .connections
         .add(peer.ip(), Some(descriptor), &worker.deadlines);
-    assert!(worker.connections.shed(&connection));
+    let (footprint, _) = worker.connections.footprints()[0];
+    assert!(footprint.in_client_socket > 20_000);
+    assert!(footprint.in_client_socket + OPEN_BYTES < footprint.bytes);
 
+    assert!(worker.connections.shed(&connection));
     assert_eq!(socket_buffers(descriptor), Some(0));
     let error = io::copy(&mut client, &mut io::sink()).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);

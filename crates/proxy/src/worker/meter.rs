@@ -43,6 +43,8 @@ struct Meter {
     workers: Vec<Arc<WorkerStats>>,
     others: OtherProcesses,
     stats: Arc<MemoryStats>,
+    /// When the last measurement of the sockets started.
+    sockets_measured: Instant,
     /// When the sockets are measured next, at the latest.
     sockets_due: Instant,
     /// The bytes in all socket buffers of the machine when the sockets were last measured.
@@ -100,6 +102,7 @@ pub fn start(
         workers,
         others: OtherProcesses::open(),
         stats,
+        sockets_measured: now,
         sockets_due: now,
         machine_sockets: 0,
         limit_due: now,
@@ -174,6 +177,7 @@ impl Meter {
             of_connections: 0,
             closable: 0,
             workers: self.workers.len() as u64,
+            sockets_measured: self.sockets_measured,
             released: self.released,
         };
         let kept = reading.kept() as u64;
@@ -197,6 +201,7 @@ impl Meter {
 
     fn measure_sockets(&mut self, machine_sockets: u64, started: Instant) {
         self.stats.sockets.set(self.probe.sockets());
+        self.sockets_measured = started;
         self.machine_sockets = machine_sockets;
         self.others.publish(self.stats.sockets.get());
         // Regular measurements take at most 1 % of a core.

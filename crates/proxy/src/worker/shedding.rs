@@ -2,15 +2,18 @@
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::rc::{Rc, Weak};
+use std::rc::Weak;
 use std::time::{Duration, Instant};
 
 use portcullis_net::connections::{Footprint, OPEN_BYTES, OpenConnection};
 use portcullis_telemetry::overload::Shedding;
 use tokio::sync::watch;
 
+use self::closing::Closing;
 use super::shared::Worker;
 use crate::exchange::budgets::memory::{MemoryUsage, Pressure};
+
+mod closing;
 
 /// A survey takes a system call per connection. The next one waits this many times as long.
 const REST: u32 = 8;
@@ -27,14 +30,7 @@ struct Shedder<'a> {
     held: usize,
     survey_ended: Instant,
     survey_duration: Duration,
-    closing: Vec<Closing>,
-}
-
-/// A connection that was closed, and whose memory a measurement may still include.
-struct Closing {
-    bytes: usize,
-    connection: Weak<OpenConnection>,
-    gone: Option<Instant>,
+    closing: Closing,
 }
 
 /// Must be part of the root future, which does not wait behind the tasks of a busy worker.
@@ -45,7 +41,7 @@ pub async fn follow(worker: &Worker, mut readings: watch::Receiver<MemoryUsage>)
         held: 0,
         survey_ended: Instant::now(),
         survey_duration: Duration::ZERO,
-        closing: Vec::new(),
+        closing: Closing::default(),
     };
     loop {
         let reading = *readings.borrow_and_update();
@@ -66,9 +62,11 @@ impl Shedder<'_> {
 
         if pressure < Pressure::FewIdleConnections {
             self.candidates = Vec::new();
-            self.closing = Vec::new();
+            self.closing = Closing::default();
             self.held = 0;
         } else {
+            self.closing.update(&reading, Instant::now());
+
             let max_idle = kept / OPEN_BYTES;
             self.close_idle(max_idle);
             self.survey(&reading);
@@ -143,35 +141,25 @@ impl Shedder<'_> {
 
     /// Closes connections until this worker has freed its share.
     fn close_largest(&mut self, reading: &MemoryUsage, kept: usize) {
-        // Except for its client's socket, a closed connection stays in the reading until free pages
-        // are released after its end. Its bytes count as freed, so that no second one is closed.
-        let now = Instant::now();
-        self.closing.retain_mut(|closing| {
-            closing.connection.strong_count() > 0
-                || *closing.gone.get_or_insert(now) > reading.released
-        });
-        let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
-
+        let mut freed = self.closing.freed(reading);
         let wanted = self.bytes_to_free(reading, kept);
+
         let budgets = &self.worker.state.budgets;
-        while let Some((Footprint { bytes, .. }, connection)) = self
+        while let Some((footprint, connection)) = self
             .candidates
             .pop_if(|(next, _)| freed < wanted && reading.allows_closing(next, self.held))
         {
-            self.held -= bytes;
+            self.held -= footprint.bytes;
             let Some(open) = connection.upgrade() else {
                 continue;
             };
             if !budgets.connections.shed(&open) {
                 continue;
             }
+
             budgets.count(Shedding::Connection);
-            freed += bytes;
-            self.closing.push(Closing {
-                bytes,
-                connection: Rc::downgrade(&open),
-                gone: None,
-            });
+            freed += footprint.bytes;
+            self.closing.add(footprint, connection, Instant::now());
         }
     }
 }

@@ -76,7 +76,9 @@ pub struct MemoryUsage {
     /// The part of that which the workers could free, because it is beyond [`Self::kept`].
     pub closable: u64,
     pub workers: u64,
-    /// Memory that was freed before this time is not in `used`.
+    /// Queues of sockets that were freed before this time are not in `used`.
+    pub sockets_measured: Instant,
+    /// Heap memory that was freed before this time is not in `used`.
     pub released: Instant,
 }
 
@@ -89,6 +91,7 @@ impl MemoryUsage {
             of_connections: 0,
             closable: 0,
             workers: 1,
+            sockets_measured: Instant::now(),
             released: Instant::now(),
         }
     }
@@ -134,6 +137,11 @@ impl MemoryUsage {
 
     pub fn is_critical(&self) -> bool {
         self.used >= self.limit / 100 * CRITICAL
+    }
+
+    /// Whether the limit is reached, or is expected to be before the workers have acted.
+    pub fn is_exhausted(&self) -> bool {
+        self.used >= self.limit
     }
 
     /// One worker's part of what is left until connections are closed.

@@ -197,6 +197,7 @@ fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last()
     ]
     .map(|(bytes, is_stalled)| Footprint {
         bytes,
+        in_client_socket: 0,
         is_stalled,
         rank: bytes,
     });
