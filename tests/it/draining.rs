@@ -8,7 +8,7 @@ use std::time::Duration;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::frames::{self, DATA, END_STREAM, Frame, Frames, HEADERS, WINDOW_UPDATE};
 use portcullis::testing::http2::{get, receive};
-use portcullis::testing::{eventually, eventually_async};
+use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
 
 use crate::gateway::Gateway;
 
@@ -237,4 +237,29 @@ fn a_second_signal_or_the_timeout_ends_draining() {
         gateway.log().contains("GET http://a.example/ HTTP/1.1"),
         "an aborted request is logged"
     );
+}
+
+#[test]
+fn an_upgraded_stream_that_is_cut_off_does_not_look_complete_to_its_backend() {
+    let (ended, ends) = mpsc::channel();
+    let backend = Backend::on_request(move |_, wire| {
+        wire.send(
+            "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+        )
+        .unwrap();
+        let end = std::io::copy(&mut wire.tcp(), &mut std::io::sink());
+        ended.send(end.map_err(|error| error.kind())).unwrap();
+        After::Close
+    });
+    let mut gateway = Gateway::with(&backend, &["worker-shutdown-timeout: 500ms"]);
+    let mut client = gateway.client();
+    client.send(
+        "GET / HTTP/1.1\r\nHost: a.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+    );
+    client.wire.fill().unwrap();
+
+    gateway.terminate();
+    assert_eq!(gateway.wait().code(), Some(0));
+    let end = ends.recv_timeout(TEST_TIMEOUT).unwrap();
+    assert_eq!(end, Err(std::io::ErrorKind::ConnectionReset));
 }

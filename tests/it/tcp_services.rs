@@ -1,9 +1,10 @@
 //! TCP services (`tcp-services-configmap`).
 
 use std::fmt::Write as _;
-use std::io::{Read, Write as _};
+use std::io::{ErrorKind, Read, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
 use std::thread;
 
 use portcullis::testing::tcp::TcpBackend;
@@ -158,6 +159,34 @@ fn an_unavailable_port_does_not_affect_others() {
     eventually("the end of the diagnostic", || {
         !found("PortUnavailable", &taken)
     });
+}
+
+#[test]
+fn a_stream_that_is_cut_off_does_not_look_complete_to_either_side() {
+    let (accepted, connections) = mpsc::channel();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let backend = TcpBackend::serve(listener, move |stream| accepted.send(stream).unwrap());
+    let [port] = ports::free::<1>().map(|port| port.to_string());
+    let mut gateway = setup(&backend, &[(&port, "default/db:80")])
+        .setting("worker-shutdown-timeout: 500ms")
+        .start();
+
+    let mut client = connect(&port).unwrap();
+    client.write_all(b"start").unwrap();
+    // A health check connects too, but sends nothing.
+    let mut server = loop {
+        let mut stream: TcpStream = connections.recv_timeout(TEST_TIMEOUT).unwrap();
+        if stream.read_exact(&mut [0; 5]).is_ok() {
+            break stream;
+        }
+    };
+
+    gateway.terminate();
+    assert_eq!(gateway.wait().code(), Some(0));
+    for side in [&mut client, &mut server] {
+        let end = side.read(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(end, Err(ErrorKind::ConnectionReset));
+    }
 }
 
 #[test]

@@ -125,6 +125,16 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         poll_emptied(cx, socket, unsent, &mut self.closing, &self.deadlines).map(drop)
     }
 
+    /// Whether `a` has ended its stream, and all of it was written to `b`.
+    pub fn is_complete_for_b(&self) -> bool {
+        self.a_to_b.state == State::Closed
+    }
+
+    /// Whether `b` has ended its stream, and all of it was written to `a`.
+    pub fn is_complete_for_a(&self) -> bool {
+        self.b_to_a.state == State::Closed
+    }
+
     /// Bytes written to `b` and to `a`.
     pub fn passed(&self) -> (u64, u64) {
         (self.a_to_b.passed, self.b_to_a.passed)

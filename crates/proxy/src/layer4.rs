@@ -63,7 +63,7 @@ impl Client {
     }
 }
 
-/// Completes the record when dropped, also at the end of a drain.
+/// Completes the record when dropped, also if the connection is shed or outlasts a drain.
 struct RecordedRelay<'a> {
     relay: Relay<ClientStream, BackendStream>,
     record: &'a mut Record,
@@ -95,6 +95,14 @@ impl RecordedRelay<'_> {
 
 impl Drop for RecordedRelay<'_> {
     fn drop(&mut self) {
+        // A FIN would make a stream that is cut off look complete.
+        if !self.relay.is_complete_for_a() {
+            self.relay.a.reset_at_end();
+        }
+        if !self.relay.is_complete_for_b() {
+            self.relay.b.abort();
+        }
+
         let (received, sent) = self.relay.passed();
         let mut unsent = if sent > UNTRACKED {
             self.relay.a.unsent()

@@ -457,6 +457,25 @@ async fn forwards_resets_of_clients() {
 }
 
 #[tokio::test]
+async fn resets_the_workload_of_a_tunnel_that_outlasts_a_drain() {
+    let (ended, ends) = mpsc::channel();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let backend = TcpBackend::serve(listener, move |mut connection| {
+        let read = connection.read_to_end(&mut Vec::new());
+        ended.send(read.map_err(|error| error.kind())).unwrap();
+    });
+    let mesh = Mesh::before(backend.address, &["worker-shutdown-timeout: 500ms"]);
+    let web = mesh.ca.issue(WEB);
+    let mut proxy = proxy(&mesh, &web).await;
+    let mut tunnel = proxy.tunnel(backend.address).await;
+    tunnel.send(b"half a").await;
+
+    mesh.gateway.terminate();
+    let end = tokio::task::spawn_blocking(move || ends.recv_timeout(TEST_TIMEOUT).unwrap());
+    assert_eq!(end.await.unwrap(), Err(std::io::ErrorKind::ConnectionReset));
+}
+
+#[tokio::test]
 async fn closes_idle_tunnels_only() {
     let backend = TcpBackend::echo();
     let mesh = Mesh::before(backend.address, &["hbone-idle-timeout: 3s"]);

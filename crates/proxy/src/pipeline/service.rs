@@ -7,7 +7,7 @@ use std::task::Poll;
 use bytes::BytesMut;
 use http::Version;
 use portcullis_base::message::{Request, Response};
-use portcullis_net::relay::Relay;
+use portcullis_net::relay::{Relay, RelayStream};
 
 use super::connection::ClientConnection;
 use super::respond::body::{RecordedBody, UpgradeTunnel};
@@ -17,6 +17,7 @@ use crate::client::http1::head::HeadError;
 use crate::client::service::{ClientLimits, ClientReset, Service, UpgradedClient};
 use crate::exchange::interim::Interim;
 use crate::exchange::record::Record;
+use crate::upstream::stream::BackendStream;
 
 impl ClientConnection {
     /// Returns the record of a request with an invalid head.
@@ -73,14 +74,20 @@ impl Service for ClientConnection {
         } = *tunnel;
         let client = (client, read_ahead.into());
         let backend_side = (backend.stream, backend.read_ahead.into());
-        let mut relay = Relay::new(
+        let relay = Relay::new(
             client,
             backend_side,
             &self.pipeline.worker.deadlines,
             backend.idle_timeout,
         );
 
-        poll_fn(|cx| {
+        let mut upgraded = UpgradedRelay {
+            relay,
+            has_ended: false,
+        };
+
+        let relay = &mut upgraded.relay;
+        let ended = poll_fn(|cx| {
             if let Some(guard) = &guard
                 && guard.poll_denied(cx).is_ready()
             {
@@ -99,6 +106,24 @@ impl Service for ClientConnection {
             }
             relayed
         })
-        .await
+        .await;
+
+        upgraded.has_ended = true;
+        ended
+    }
+}
+
+/// Resets the backend if the relay is dropped before its end: its connection is shed, or outlasts
+/// a drain. A FIN would make the stream look complete.
+struct UpgradedRelay<C: RelayStream> {
+    relay: Relay<C, BackendStream>,
+    has_ended: bool,
+}
+
+impl<C: RelayStream> Drop for UpgradedRelay<C> {
+    fn drop(&mut self) {
+        if !self.has_ended && !self.relay.is_complete_for_b() {
+            self.relay.b.abort();
+        }
     }
 }

@@ -17,7 +17,7 @@ use crate::upstream::error::FailureReason;
 use crate::upstream::stream::BackendStream;
 
 impl Backend for BackendStream {
-    fn reset(self) {
+    fn reset(&self) {
         self.abort();
     }
 }

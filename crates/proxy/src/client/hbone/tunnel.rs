@@ -23,12 +23,13 @@ const CHUNK: usize = 16 * 1024;
 
 /// Connection to a workload. Writes are not buffered.
 pub trait Backend: AsyncRead + AsyncWrite + Unpin {
-    /// Closes the connection so that the workload does not take the data for complete.
-    fn reset(self);
+    /// Makes dropping the connection a reset, so that the workload does not take the data for
+    /// complete.
+    fn reset(&self);
 }
 
 /// Both directions of an open tunnel.
-pub struct Tunnel<B> {
+pub struct Tunnel<B: Backend> {
     backend: B,
     upload: Upload,
     download: Download,
@@ -154,6 +155,15 @@ impl<B: Backend> Tunnel<B> {
             }
         }
         self.backend.reset();
+    }
+}
+
+/// A tunnel that outlasts a drain is dropped without [`Tunnel::abort`].
+impl<B: Backend> Drop for Tunnel<B> {
+    fn drop(&mut self) {
+        if self.upload.state != State::Closed {
+            self.backend.reset();
+        }
     }
 }
 
