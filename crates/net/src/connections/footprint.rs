@@ -23,8 +23,8 @@ const SMALL: usize = 4 * OPEN_BYTES;
 const STALLED: Duration = Duration::from_secs(2);
 /// A socket that has sent or received data within this time is moving.
 const MOVING: Duration = Duration::from_millis(200);
-/// The most that the queues of such a socket add to its rank, because those of a fast download are
-/// long.
+/// The most that one transfer adds to the rank of such a socket. The queues of a fast download are
+/// long, and a server counts an upload that its backend has long since read.
 const MOVING_RANK: usize = 64 << 10;
 
 /// The server of a protocol.
@@ -56,25 +56,43 @@ impl Footprint {
     /// added.
     pub(super) fn of(socket: Option<RawFd>, held: usize) -> Self {
         let in_client_socket = socket.and_then(socket_buffers).unwrap_or(0) as usize;
+        Self::estimate(held, in_client_socket, || {
+            socket.and_then(quiet_time).unwrap_or_default()
+        })
+    }
+
+    /// `quiet_time` returns the time since the socket last sent or received data.
+    pub(super) fn estimate(
+        held: usize,
+        in_client_socket: usize,
+        quiet_time: impl FnOnce() -> Duration,
+    ) -> Self {
         // The backend's side of a stalled exchange is full too.
         let queued = in_client_socket + in_client_socket.min(BLOCKED_BYTES);
         let bytes = OPEN_BYTES + held + queued;
 
-        // A small connection never counts as stalled.
-        let quiet = match socket {
-            Some(socket) if bytes > SMALL => quiet_time(socket).unwrap_or_default(),
-            _ => Duration::ZERO,
-        };
-        let ranked = if quiet < MOVING {
-            queued.min(MOVING_RANK)
+        // A small connection never counts as stalled, which saves a system call.
+        let quiet = if bytes > SMALL {
+            quiet_time()
         } else {
-            queued
+            Duration::ZERO
+        };
+        let is_stalled = quiet >= STALLED;
+
+        // If nothing waits in the socket, a short pause is the pace of the client.
+        let is_moving = quiet < MOVING || (in_client_socket == 0 && !is_stalled);
+        let rank = if is_moving {
+            // Further blocked streams count in full, or one that moves would protect them all.
+            let first_transfer = held.min(BLOCKED_BYTES);
+            OPEN_BYTES + (queued + first_transfer).min(MOVING_RANK) + (held - first_transfer)
+        } else {
+            bytes
         };
         Self {
             bytes,
             in_client_socket,
-            is_stalled: quiet >= STALLED,
-            rank: OPEN_BYTES + held + ranked,
+            is_stalled,
+            rank,
         }
     }
 

@@ -1,6 +1,7 @@
 use std::io::{self, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
+use std::time::Duration;
 
 use super::*;
 use crate::memory::socket_buffers;
@@ -131,6 +132,36 @@ fn a_stalled_socket_ranks_above_an_idle_one_and_below_many_blocked_streams() {
         .map(|(_, it)| it.as_ptr())
         .collect();
     assert_eq!(order, [&idle, &stalled, &multiplexed].map(Rc::as_ptr));
+}
+
+/// `quiet` is in milliseconds.
+fn estimate(held: usize, in_client_socket: usize, quiet: u64) -> Footprint {
+    Footprint::estimate(held, in_client_socket, || Duration::from_millis(quiet))
+}
+
+#[test]
+fn an_upload_that_makes_progress_ranks_below_a_download_that_has_just_stopped() {
+    let stopped_download = estimate(0, 48 << 10, 300);
+
+    let fast_upload = estimate(BLOCKED_BYTES, 100 << 10, 10);
+    let paced_upload = estimate(BLOCKED_BYTES, 0, 1000);
+    for upload in [fast_upload, paced_upload] {
+        assert!(upload.rank < stopped_download.rank, "{upload:?}");
+    }
+}
+
+#[test]
+fn an_upload_that_may_wait_for_its_backend_can_still_be_shed() {
+    let blocked = estimate(BLOCKED_BYTES, 100 << 10, 300);
+    assert_eq!(blocked.rank, blocked.bytes);
+
+    let abandoned = estimate(BLOCKED_BYTES, 0, 2000);
+    assert!(abandoned.is_stalled);
+    assert_eq!(abandoned.rank, abandoned.bytes);
+
+    let trickling = estimate(BLOCKED_BYTES, 0, 10);
+    assert!(!trickling.is_small());
+    assert_eq!(trickling.bytes, OPEN_BYTES + BLOCKED_BYTES);
 }
 
 #[test]
