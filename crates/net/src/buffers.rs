@@ -126,8 +126,9 @@ impl Queues {
         let is_near = Duration::from_micros(state.tcpi_rtt.into()) < NEAR;
         if self.is_capped || sizes.are_small || (is_near && sizes != AMPLE) {
             // The kernel doubles it. With room for less than two segments, the sender would wait
-            // for delayed acknowledgements.
-            let size = sizes.queue.max(state.tcpi_snd_mss);
+            // for timers. On loopback, received segments can have twice the size of sent ones.
+            let segment = state.tcpi_snd_mss.max(state.tcpi_rcv_mss);
+            let size = sizes.queue.max(segment);
             self.is_capped |= SockRef::from(socket)
                 .set_recv_buffer_size(size as usize)
                 .is_ok();
@@ -143,9 +144,31 @@ impl Queues {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_short_receive_queue_holds_two_segments_of_a_running_download() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut receiver = TcpStream::connect(address).await.unwrap();
+        let (mut sender, _) = listener.accept().await.unwrap();
+
+        // The segments grow with the window.
+        let sent = vec![0; 8 << 20];
+        let mut received = sent.clone();
+        tokio::try_join!(sender.write_all(&sent), receiver.read_exact(&mut received)).unwrap();
+
+        set_sizes(usize::MAX, true);
+        Queues::default().follow(Some(&receiver));
+
+        let segment = tcp_state(receiver.as_raw_fd()).unwrap().tcpi_rcv_mss;
+        let queue = SockRef::from(&receiver).recv_buffer_size().unwrap();
+        assert!(queue >= 2 * segment as usize, "{queue} for {segment}");
+        assert!(queue <= 128 << 10, "{queue}");
+    }
 
     #[tokio::test]
     async fn queues_shrink_in_a_crowd_and_grow_after_it() {
