@@ -101,14 +101,15 @@ class Deployment(Case):
             # The replica keeps the addresses of the old pods, so the backend appears to be down.
             with replacing(BACKENDS):
                 run("kubectl rollout restart deployment/shop")
-            eventually("the replica to report its watches", lambda: "NotWatched" in str(problems_of(leader)))
 
-            def reports_the_host() -> bool:
+            def reasons_of_the_host() -> set[str]:
                 self.assertIn(status_of_shop(leader.address, 8443), (502, 503, 504))
-                return any(HOST in problem["hosts"] for problem in problems_of(leader)["problems"])
+                return {problem["reason"] for problem in problems_of(leader)["problems"] if HOST in problem["hosts"]}
 
-            eventually("a problem of the host", reports_the_host)
+            # Each watch has its own connection and timeout, so that of the endpoints can fail well after the first.
+            eventually("the lost watch as a problem of the host", lambda: "NotWatched" in reasons_of_the_host())
             problems = problems_of(leader)["problems"]
+            self.assertGreater(len(problems), 1, "the symptom must be listed too")
             self.assertIn("API server", problems[0]["repair"]["text"], problems)
 
         self.wait_until_serving(leader)
