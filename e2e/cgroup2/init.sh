@@ -41,6 +41,8 @@ if ! soak_in gateway; then
   dmesg | grep -E '(anon|kernel|sock|shmem) [0-9]+$' || true
   exit 1
 fi
+# The soak competes for the processor, and misses short peaks.
+echo "cgroup2: the kernel counted a peak of $(($(cat $cgroups/gateway/memory.peak) >> 20)) MiB"
 
 # Surviving proves nothing if the load is harmless, as it could be on a slow processor.
 echo "cgroup2: the same load must kill a gateway that assumes a far higher limit"
