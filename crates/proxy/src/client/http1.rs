@@ -384,6 +384,9 @@ async fn linger(
             connection.with_input(|input| input.clear());
             match connection.poll_read_head(cx) {
                 Poll::Ready(Ok(1..)) => {
+                    // The kernel gives a reader this fast a queue of megabytes, even if its request
+                    // was refused for lack of memory.
+                    connection.size_queues();
                     if let Some(pause) = &mut pause {
                         pause.reset(LINGER_PAUSE);
                     }

@@ -174,7 +174,7 @@ impl Http1Connection {
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
     }
 
-    /// Adapts the socket's queues, which a long response needs.
+    /// Adapts the socket's queues, which a long transfer needs.
     pub fn size_queues(&self) {
         let io = &mut *self.io.borrow_mut();
         io.queues.follow(io.stream.tcp());

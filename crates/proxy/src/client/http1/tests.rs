@@ -8,7 +8,9 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body_util::{BodyExt, Full};
 use portcullis_base::message::{Request, Response};
+use portcullis_net::buffers;
 use portcullis_net::drain::Drain;
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -212,6 +214,44 @@ async fn sends_100_continue_only_if_the_body_is_read() {
     let answer = talk(echo, &[head]).await;
     assert_eq!(statuses(&answer), ["200"], "{answer}");
     assert!(answer.contains("connection: close"));
+}
+
+#[tokio::test]
+async fn a_refused_upload_gets_a_short_queue_while_memory_is_scarce() {
+    let echo = Echo {
+        early: true,
+        ..Echo::default()
+    };
+    let drain = Drain::default();
+    let deadlines = Deadlines::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut client = TcpStream::connect(address).await.unwrap();
+    let (stream, _) = listener.accept().await.unwrap();
+    let socket = SockRef::from(&stream).try_clone().unwrap();
+    buffers::set_sizes(usize::MAX, true);
+
+    // Like many clients, it sends the whole body before it reads.
+    let upload = async {
+        let body = vec![0; 16 << 20];
+        let length = body.len();
+        let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n");
+        client.write_all(head.as_bytes()).await.unwrap();
+        client.write_all(&body).await.unwrap();
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).await.unwrap();
+        answer
+    };
+    let answer = tokio::select! {
+        answer = upload => answer,
+        _ = serve(ClientStream::Plain(stream), &echo, &deadlines, drain.watch()) => {
+            panic!("the server closed the connection before the client did")
+        }
+    };
+
+    assert_eq!(statuses(&answer), ["200"], "{answer}");
+    let queue = socket.recv_buffer_size().unwrap();
+    assert!(queue <= 128 << 10, "{queue}");
 }
 
 #[tokio::test]
