@@ -235,7 +235,8 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
     eventually("the hold", || !repair().is_null());
     assert_eq!(
         repair()["text"],
-        "Replace the certificate and key files of shop"
+        "Without --state-dir, a stop loses the previous certificate. \
+         Replace the certificate and key files of shop"
     );
     for command in ["problems", "changes"] {
         expect_file(&[command], "shop.pem");

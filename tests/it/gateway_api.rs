@@ -8,6 +8,7 @@ mod incremental;
 mod issued;
 mod listeners;
 mod migration;
+mod problems;
 mod protocols;
 mod rules;
 mod sessions;

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::object::ObjectName;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
@@ -116,6 +117,13 @@ impl<'a> Checks<'a> {
         });
 
         for (served, problem) in &mut found {
+            // A closed listener fails its rules, although they have no error of their own.
+            if problem.reason == Reason::InvalidBackend
+                && let Some(cause) = self.closed_listener(host)
+            {
+                *problem = cause;
+            }
+
             if served.share != Share::Main && failing < shares.len() {
                 // Another backend of the rule still serves its share.
                 problem.state = State::Degraded;
@@ -133,8 +141,12 @@ impl<'a> Checks<'a> {
                 .check_auth_services(served)
                 .or_else(|| self.check_backend(served, key)),
             RouteAction::Refuse(closure) => Some(self.closed(closure)),
-            RouteAction::Fail => Some(self.without_backend(&served.owner(), "500 response")),
-            RouteAction::NotFound => Some(self.without_backend(&served.owner(), "404 response")),
+            RouteAction::Fail => {
+                Some(self.without_backend(&served.owner(), &served.rule.withheld, "500 response"))
+            }
+            RouteAction::NotFound => {
+                Some(self.without_backend(&served.owner(), &[], "404 response"))
+            }
             RouteAction::Redirect(_) | RouteAction::Respond(_) | RouteAction::Split(_) => None,
         }
     }
@@ -253,11 +265,36 @@ impl<'a> Checks<'a> {
         }
     }
 
-    fn without_backend(&self, owner: &ObjectRef, symptom: &'static str) -> Problem {
+    fn closed_listener(&self, host: &ServedHost) -> Option<Problem> {
+        let listeners = host.tls_listeners.iter().chain(&host.plain_listeners);
+        // A listener that presents a certificate is open, even if it has an error.
+        let error = listeners
+            .filter(|listener| listener.certificates.is_empty())
+            .find_map(|listener| self.configuration.listener_error(&listener.id))?;
+        let gateway = error.object.as_ref()?;
+        Some(Problem {
+            state: State::Fails,
+            reason: error.reason,
+            symptom: "Closed listener",
+            message: sentence(&error.message),
+            repair: self.repairs.edit(gateway, "Correct the listener"),
+            object: Some(gateway.clone()),
+            since: self.now,
+        })
+    }
+
+    /// `services` are those that the rule names, but does not forward to.
+    fn without_backend(
+        &self,
+        owner: &ObjectRef,
+        services: &[ObjectName],
+        symptom: &'static str,
+    ) -> Problem {
         let error = self
             .configuration
             .about(owner)
-            .find(|diagnostic| is_error(diagnostic));
+            .find(|diagnostic| is_error(diagnostic))
+            .or_else(|| self.configuration.tls_policy_error(services));
         let fallback = (
             Reason::InvalidBackend,
             "A rule has no valid backend.".into(),

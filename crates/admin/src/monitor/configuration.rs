@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::report::{Report, Subject};
@@ -102,6 +103,16 @@ impl Configuration {
             .iter()
             .take(MAX_SEARCHED)
             .find(|diagnostic| diagnostic.reason == Reason::Unreadable)
+    }
+
+    /// The error of a BackendTLSPolicy for one of `services`.
+    pub fn tls_policy_error(&self, services: &[ObjectName]) -> Option<&Diagnostic> {
+        let is_policy = |object| self.inventory.is_tls_policy_of(object, services);
+        self.diagnostics
+            .iter()
+            .take(MAX_SEARCHED)
+            .filter(|diagnostic| diagnostic.severity == Severity::Error)
+            .find(|diagnostic| diagnostic.object.as_ref().is_some_and(is_policy))
     }
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {

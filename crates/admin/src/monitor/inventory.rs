@@ -13,6 +13,7 @@ use portcullis_base::shared_map::SharedMap;
 use portcullis_compile::not_ready_endpoints;
 use portcullis_compile::report::{Report, Subject};
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_store::objects::BackendTlsPolicy;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::{Changes, Store};
 
@@ -28,6 +29,7 @@ pub struct Inventory {
     /// The listeners of each Gateway and ListenerSet, sorted by name. The key is the start of
     /// their IDs.
     listeners: SharedMap<Arc<str>, Arc<[ListenerSource]>>,
+    tls_policies: SharedMap<ObjectName, Arc<BackendTlsPolicy>>,
 }
 
 /// The certificate files in a folder of manifests, by the Secret that each stands for.
@@ -105,6 +107,7 @@ impl Inventory {
             };
         }
 
+        self.update_tls_policies(store, changes);
         if changes.gateways {
             self.update_gateways(store);
         }
@@ -114,6 +117,18 @@ impl Inventory {
                 ObjectRef::new(Kind::ListenerSet, name),
                 set.map_or(&[], |set| &set.listeners),
             );
+        }
+    }
+
+    fn update_tls_policies(&mut self, store: &Store, changes: &Changes) {
+        for (kind, name) in &changes.gateway_objects {
+            if *kind != Kind::BackendTlsPolicy {
+                continue;
+            }
+            match store.gateways().tls_policy(name) {
+                Some(policy) => self.tls_policies.insert(name.clone(), policy.clone()),
+                None => self.tls_policies.remove(name),
+            };
         }
     }
 
@@ -159,6 +174,18 @@ impl Inventory {
         }
         sources.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
         self.listeners.insert(key.into(), sources.into());
+    }
+
+    /// Whether `object` is a BackendTLSPolicy for one of `services`.
+    pub fn is_tls_policy_of(&self, object: &ObjectRef, services: &[ObjectName]) -> bool {
+        if object.kind == Kind::BackendTlsPolicy
+            && let Some(policy) = self.tls_policies.get(&object.id)
+        {
+            return policy
+                .services()
+                .any(|target| services.contains(&target.object.name));
+        }
+        false
     }
 
     pub fn not_ready(&self, key: &ClusterKey) -> &[SocketAddr] {

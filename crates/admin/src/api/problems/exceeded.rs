@@ -138,7 +138,8 @@ fn repair_for_proxy(reason: Reason, cause: Cause) -> Option<&'static str> {
              update the file and start the command again."
         }
         (_, "upstream_cert_wrong_name") => {
-            "Set --target-name to a name that it has: the log lists them."
+            "Set --target-name to a name that it has: the log lists them. If none is a host name, \
+             give the target a certificate with one."
         }
         (Reason::BackendTimeout, _) => {
             "Find out why the target is slow, or raise PORTCULLIS_PROXY_READ_TIMEOUT or \

@@ -374,7 +374,9 @@ impl Checks<'_> {
                     .all(|other| other.reason != diagnostic.reason)
         };
         let found = self.configuration.about(&object).find(is_of_file)?;
-        Some(self.degraded_by(found, secret, "Fallback certificate"))
+        let mut problem = self.degraded_by(found, secret, "Fallback certificate");
+        problem.repair = self.repairs.during_hold(problem.repair);
+        Some(problem)
     }
 
     /// The gate serves the certificate, although clients may reject it.
@@ -503,7 +505,17 @@ impl Checks<'_> {
                 self.repairs.missing_secret(secret, host)
             }
             (Some(secret), _) => self.repairs.certificate(secret),
+            // A file or the default certificate serves the host without being named by it.
+            (None, Some(source))
+                if source.kind == Kind::Secret && reason != Reason::SecretNotFound =>
+            {
+                self.repairs.certificate(&source.id)
+            }
             (None, _) => self.repairs.no_certificate(host),
+        };
+        let repair = match state {
+            State::Degraded => self.repairs.during_hold(repair),
+            _ => repair,
         };
         let object = secret
             .map(|secret| ObjectRef::new(Kind::Secret, secret))

@@ -93,7 +93,7 @@ impl Checks<'_> {
                 .route
                 .as_ref()
                 .is_some_and(|relayed| matches!(relayed.route.action, RouteAction::Refuse(_)));
-            return (!is_closed).then(|| self.without_backend(owner, ""));
+            return (!is_closed).then(|| self.without_backend(owner, &[], ""));
         };
 
         let transport = relay.port.transport;

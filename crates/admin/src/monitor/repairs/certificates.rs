@@ -71,10 +71,20 @@ impl Repairs<'_> {
             return self.edit(&object, "Replace the certificate and key");
         }
         let code = format!(
-            "apiVersion: v1\nkind: Secret\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
+            "# If a file already has this Secret, change it there.\n\
+             apiVersion: v1\nkind: Secret\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
              type: kubernetes.io/tls\ndata:\n  tls.crt: # base64 -w0 tls.crt\n  tls.key: # base64 -w0 tls.key"
         );
         Repair { text, code }
+    }
+
+    /// Adds a warning if the previous certificate exists only in the running gateway.
+    pub fn during_hold(self, mut repair: Repair) -> Repair {
+        if self.mode() == Mode::Folder && self.settings().state_dir.is_none() {
+            let warning = "Without --state-dir, a stop loses the previous certificate. ";
+            repair.text.insert_str(0, warning);
+        }
+        repair
     }
 
     pub fn renewal(self, secret: &ObjectName) -> Repair {
@@ -126,12 +136,13 @@ impl Repairs<'_> {
 
     /// No Secret is named for the host of an Ingress, and no certificate covers it.
     pub fn no_certificate(self, host: &HostPattern) -> Repair {
+        // Without an Ingress, the host is on a listener, which needs no entry in `spec.tls`.
         let has_tls = self
             .0
             .snapshot
             .hosts
             .find(&host.to_string())
-            .is_some_and(|host| host.has_tls);
+            .is_none_or(|host| host.has_tls);
 
         // Without a missing flag, an issuer that can serve the host is already enabled.
         match (self.missing_flag(host), self.mode()) {
