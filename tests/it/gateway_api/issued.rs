@@ -165,3 +165,39 @@ fn a_listener_without_a_certificate_is_a_problem_until_it_is_removed() {
             .contains("CertificateNotIssued")
     });
 }
+
+#[test]
+fn the_local_ca_does_not_take_over_a_name_that_a_renewal_has_lost() {
+    let authority = Authority::new("firm");
+    let [good, wrong] = ["a.test", "wrong.test"].map(|name| authority.leaf(&[name]).issue());
+    let of_listener = |hostname| {
+        edge(&format!("listeners: [{}]", listener("https", hostname))) + &route("a", "a.test")
+    };
+    let ingress = "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: a}, \
+                   spec: {tls: [{hosts: [a.test]}], rules: [{host: a.test}]}}";
+
+    for manifest in [ingress.into(), of_listener("a.test"), of_listener("null")] {
+        let expect_hold = |gateway: &Gateway| {
+            eventually(&manifest, || {
+                let problems = gateway.api("problems").to_string();
+                problems.contains("Replace the certificate and key files of own")
+            });
+            let presented = gateway.tls_client("a.test").wire.certificate();
+            assert_eq!(*presented, *good.parse().leaf(), "{manifest}");
+        };
+        let gateway = setup()
+            .manifest(&manifest)
+            .named("own.pem", &(good.certificates_pem() + &good.key_pem))
+            .start();
+
+        gateway.write("own.pem", &(wrong.certificates_pem() + &wrong.key_pem));
+        expect_hold(&gateway);
+        let gateway = gateway.stop_and_start();
+        expect_hold(&gateway);
+
+        std::fs::remove_file(gateway.folder.path("manifests").join("own.pem")).unwrap();
+        eventually("the end of the hold", || {
+            presents_issued(&gateway, "a.test", "a.test")
+        });
+    }
+}

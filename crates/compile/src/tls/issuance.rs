@@ -9,7 +9,7 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, ServedCertificate};
+use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
 
@@ -195,7 +195,12 @@ impl Compiled {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
             let ingress = binding.ingress.as_ref();
             let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
-            let is_lasting = binding.missing_since.is_none() && !binding.is_leftover();
+            // ACME can replace a name that a renewal has lost. The local CA must not: the clients
+            // of the held certificate do not trust it.
+            let stays_held =
+                binding.hold == Some(Hold::NameLost) && self.snapshot.settings.local_ca;
+            let is_lasting =
+                binding.missing_since.is_none() && (stays_held || !binding.is_leftover());
             let is_configured = secret
                 .as_ref()
                 .is_some_and(|secret| *secret != issued && may_use(secret, pair));
