@@ -34,6 +34,12 @@ impl HostName {
         canonical_host(input).map(|host| Self(host.into()))
     }
 
+    /// Like [`Self::new`], but `None` if `input` has a port.
+    pub fn without_port(input: &str) -> Option<Self> {
+        let has_port = input.contains(':') && !input.ends_with(']');
+        Self::new(input).ok().filter(|_| !has_port)
+    }
+
     pub fn as_str(&self) -> &str {
         &self.0
     }

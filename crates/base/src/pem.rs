@@ -59,6 +59,11 @@ pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Ve
         .collect()
 }
 
+/// Whether `text` has the block of a revocation list, valid or not.
+pub fn has_revocation_list(text: &[u8]) -> bool {
+    String::from_utf8_lossy(text).contains("CRL-----")
+}
+
 /// `text` must contain exactly one signing request.
 pub fn signing_request(text: &[u8]) -> Result<Vec<u8>, PemError> {
     const LABEL: &str = "CERTIFICATE REQUEST";

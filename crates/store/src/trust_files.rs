@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use portcullis_base::names::object::is_subdomain;
 use portcullis_settings::Settings;
 
 use crate::Store;
@@ -38,11 +39,18 @@ impl TrustFile {
             Some((_, extension)) => EXTENSIONS.contains(&extension),
         }
     }
+
+    /// Whether a reference can have this file name as it is. Unlike the name of a Secret, it may
+    /// contain capitals and `_`, as `rootCA.pem` does.
+    pub fn is_plain_name(name: &str) -> bool {
+        let name = name.to_ascii_lowercase();
+        Self::allows_name(&name) && is_subdomain(&name.replace('_', "-"))
+    }
 }
 
 fn without_extension(name: &str) -> &str {
     match name.rsplit_once('.') {
-        Some((stem, extension)) if EXTENSIONS.contains(&extension) => stem,
+        Some((stem, extension)) if EXTENSIONS.contains(&&*extension.to_ascii_lowercase()) => stem,
         _ => name,
     }
 }
@@ -197,6 +205,10 @@ impl Store {
             .collect();
         known.sort_unstable();
 
+        if given.contains('/') {
+            return ": write only the name of a CA file at the top of the folder".into();
+        }
+
         let stem = without_extension(given);
         if let Some(file) = known.iter().find(|file| without_extension(file) == stem) {
             return format!(": add it, or to trust the CA file instead, write {file}");
@@ -207,7 +219,7 @@ impl Store {
         } else {
             given.to_owned()
         };
-        if !TrustFile::allows_name(&file) {
+        if !TrustFile::allows_name(&file.to_ascii_lowercase()) {
             file = format!("{stem}-ca.crt");
         }
         let place = "at the top of the folder, without its key";

@@ -144,7 +144,7 @@ fn check_says_why_a_file_is_no_ca() {
             "is empty or damaged",
         ),
         (
-            output("a-b.crt", &[("a-b.crt", &pem), ("a_b.crt", &pem)]),
+            output("a-b.crt", &[("a-b.crt", &pem), ("a b.crt", &pem)]),
             "keep only one of",
         ),
         (
@@ -152,6 +152,13 @@ fn check_says_why_a_file_is_no_ca() {
             "ca/firm.crt, which is in a subfolder",
         ),
         (beside(&ca("firm.crt", &pem, None)), "rename one of them"),
+        (output("./firm.crt", &[firm]), "write only the name"),
+        (output("/etc/ca/firm.crt", &[]), "write only the name"),
+        (output("Firm.crt", &[firm]), "(did you mean firm.crt?)"),
+        (
+            beside(&GATEWAY.replace("ConfigMap, name: ", "Secret, name: ./")),
+            "write only the name",
+        ),
         (beside(GATEWAY), "write kind: Secret"),
         (
             output("chain.pem", &[("chain.pem", &pem)]),
@@ -198,4 +205,37 @@ fn a_file_verifies_clients_once_its_key_is_removed() {
     eventually("the file in the lists", || {
         prints("certs", "firm.crt") && prints("problems", "firm.crt, KeyMissing")
     });
+}
+
+#[test]
+fn a_file_is_named_as_it_is_spelled() {
+    let (backend, authority) = (Backend::echo(), Authority::new("firm"));
+    let pair = client(&authority, "client");
+
+    for name in ["rootCA.pem", "CA.crt", "my_ca.crt", "FIRM.CRT"] {
+        let edge = Edge::before(&backend).host(A, &[("secret", name)]).start();
+        edge.gateway.write(name, &authority.pem());
+        eventually(name, || edge.show(A, &pair).get(A, "/").status == 200);
+    }
+}
+
+#[test]
+fn a_revocation_list_without_effect_is_reported() {
+    let authority = Authority::new("firm");
+    let (pem, list) = (authority.pem(), authority.revocation_list(&[]));
+    let ingress = web("a", A)
+        .path("Prefix", "/", "web")
+        .annotation("auth-tls-secret", "firm")
+        .yaml();
+    let is_reported = |name: &str, text: &str| {
+        check(&[("a.yaml", &ingress), (name, text)], &["."]).contains("MisplacedCrl")
+    };
+
+    assert!(is_reported("firm.crl", &list));
+    assert!(is_reported("crl.pem", &list));
+    assert!(is_reported(
+        "b.yaml",
+        &ca("firm", &format!("{list}{pem}"), None)
+    ));
+    assert!(!is_reported("b.yaml", &ca("firm", &pem, Some(&list))));
 }

@@ -322,6 +322,7 @@ topics! {
             "If its certificates do not, issue a list without an issuing distribution point.";
         CrlUnused: "A CRL is not signed by its CA, is not valid yet, or is of a kind that is not supported.", "Replace or remove it.";
         IssuerCrlMissing: "No CRL covers an intermediate CA of a bundle.", "Add the list of its issuer.";
+        MisplacedCrl: "A revocation list has no effect where it is.", "Put it into `ca.crl` of the Secret with its CA.";
         NoCipherSuite: "No TLS 1.2 suite in `ssl-ciphers` fits the certificates of a host.", "Add a suite for their key type.";
         PinnedCertificate: "A certificate in a bundle is no CA, so it vouches only for itself.",
             "If it has signed others, issue it again with `CA:TRUE`.";
@@ -342,7 +343,7 @@ topics! {
         InvalidTicketKey: "A session ticket key is invalid and ignored.", "Generate it with `portcullis tickets`.";
         IssuerUnavailable: "The source of automatic certificates does not work.", "Remove the cause in the message.";
         KeyAmongCertificates: "The certificate field also has a private key.", "Remove the key from it.";
-        KeyEncrypted: "The private key has a passphrase.", "Store it without one.";
+        KeyEncrypted: "The private key has a passphrase.", "Remove it with `openssl pkey -in OLD.key -out NEW.key`.";
         KeyInvalid: "The private key cannot be decoded.", "Replace it.";
         KeyMismatch: "The private key does not belong to the certificate.", "Provide the matching pair.";
         KeyMissing: "There is a certificate, but no private key.",

@@ -7,6 +7,7 @@ use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
+use portcullis_base::pem;
 use portcullis_certs::lifetime::Dated;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::tls::expiries::{Role, Source};
@@ -90,7 +91,10 @@ fn examine_with_downloads(
 ) -> Examined {
     let mut examined = Examined::default();
     let object = (source.object.kind, source.object.id.clone());
-    let authorities = read(store, &object).and_then(|ca| ca.authorities().ok().cloned());
+    let bundle = read(store, &object);
+    let authorities = bundle
+        .as_ref()
+        .and_then(|ca| ca.authorities().ok().cloned());
     let Some(authorities) = authorities else {
         stop_downloads(wanted, source);
         return examined;
@@ -102,6 +106,9 @@ fn examine_with_downloads(
 
     if let Ok(complete) = store.with_downloads(&authorities, [object]) {
         examined.diagnostics = diagnose_all(source, complete.trust().findings(purpose, now));
+    }
+    if bundle.is_some_and(|ca| pem::has_revocation_list(ca.certificates())) {
+        examined.diagnostics.push(misplaced_list(source));
     }
 
     for key in &keys {
@@ -116,6 +123,17 @@ fn examine_with_downloads(
         }
     }
     examined
+}
+
+/// This is only a warning, because nginx serves such a bundle too, and also ignores the list.
+fn misplaced_list(source: &Source) -> Diagnostic {
+    Diagnostic::new(
+        Severity::Warning,
+        source.object.clone(),
+        "",
+        Reason::MisplacedCrl,
+        "The revocation list among the certificates revokes nothing: move it to ca.crl of a Secret.",
+    )
 }
 
 /// An unchanged entry keeps its `Arc`.

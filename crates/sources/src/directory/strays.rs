@@ -15,9 +15,17 @@ use super::unit::Unit;
 pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
     if is_mounted {
         unread_pem(file)
+    } else if file.extension()?.eq_ignore_ascii_case("crl") {
+        Some(revocation_list())
     } else {
         mistyped(file)
     }
+}
+
+pub fn revocation_list() -> Diagnostic {
+    let message = "a list in a file revokes no certificate: use a Secret with ca.crt \
+                   and ca.crl, and keep the file outside the folder";
+    warning(Reason::MisplacedCrl, message.into())
 }
 
 /// A CSI driver names a file after its object in the vault, such as `shop` or `shop.example.com`.

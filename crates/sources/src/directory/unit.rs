@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use portcullis_certs::keys::Part;
 use portcullis_settings::locations::object_of;
+use portcullis_store::TrustFile;
 pub use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::{ObjectName, PairFields};
@@ -107,8 +108,8 @@ impl Unit {
             // Names in many guides for `openssl req`. certbot's `cert.pem` has no `key.pem`, and is
             // skipped when it is read.
             ("cert" | "key", "pem") => pem("cert", "key"),
-            // These are the root and the keys of a CA, which are never served as a leaf.
-            ("ca-key" | "rootCA" | "rootCA-key", "pem") | ("ca", "key") => None,
+            // The keys of a CA are never read.
+            ("ca-key" | "rootCA-key", "pem") | ("ca", "key") => None,
             // A bundle is read for its intermediates, and must not be paired with a key by name.
             _ if is_ca_bundle(path) => single(),
             // Names of mkcert. Without the key file, the first file may contain both.
@@ -177,6 +178,11 @@ impl Unit {
 
     /// The name by which a reference to a CA finds the file. It includes the extension.
     pub fn ca_name(&self) -> String {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        if TrustFile::is_plain_name(&name) {
+            return name.into_owned();
+        }
+
         let extension = self.path.extension().unwrap_or_default().to_string_lossy();
         format!("{}.{}", self.secret_name(), extension.to_ascii_lowercase())
     }
@@ -207,7 +213,7 @@ pub fn is_ca_bundle(path: &Path) -> bool {
     name.is_some_and(|(stem, extension)| {
         matches!(
             (stem, &*extension.to_ascii_lowercase()),
-            ("chain", "pem") | ("ca", "pem" | "cer" | "crt") | (_, "ca-bundle")
+            ("chain" | "rootCA", "pem") | ("ca", "pem" | "cer" | "crt") | (_, "ca-bundle")
         )
     })
 }

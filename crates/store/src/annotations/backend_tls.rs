@@ -6,16 +6,17 @@ use portcullis_settings::field::Unit;
 use portcullis_settings::openssl;
 use portcullis_settings::value::Scalar;
 
-use super::readers::{COUNT, ON_OFF, ROUTE_SECRET, entries};
+use super::readers::{CA_SECRET, COUNT, ON_OFF, entries};
+use super::row::Access::VerifiesBackend;
 use super::row::{
     Annotation, Invalid, OnInvalid::Ignored, OnInvalid::Narrows, Reader, annotations,
 };
 
 const NAME: Reader<Box<str>> = Reader {
     expects: "a host name without a port",
-    read: |value| match HostName::new(value.text) {
-        Ok(name) if !value.text.contains(':') => Ok(name.as_str().into()),
-        _ => Err(Invalid::Value),
+    read: |value| match HostName::without_port(value.text) {
+        Some(name) => Ok(name.as_str().into()),
+        None => Err(Invalid::Value),
     },
 };
 
@@ -71,8 +72,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `proxy-ssl-verify`. Each part is optional. Changes apply to new connections. If the Secret
     /// is missing or invalid, requests get 503. In a folder of manifests, the name can also be that
     /// of a CA file, such as `backends.crt`.
-    "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
-        Ignored, "no client certificate", "shop/backend-tls";
+    "proxy-ssl-secret": CA_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
+        Ignored, "no client certificate", "shop/backend-tls", VerifiesBackend;
     /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of
     /// `proxy-ssl-secret`, or without it by a public CA or one of the machine, and contain the name
     /// in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it must contain a valid revocation
@@ -81,14 +82,15 @@ pub const ROWS: &[Annotation] = annotations! {
         Narrows {
             apply: |stated| stated.route.backend.tls().verify = true,
             consequence: "Backends are verified until the value is corrected",
-        }, "`off`", "on";
+        }, "`off`", "on", VerifiesBackend;
     /// Maximum number of intermediate certificates in the chain of a backend, if `proxy-ssl-secret`
     /// has a `ca.crt`.
     "proxy-ssl-verify-depth": COUNT => |stated, depth| stated.route.backend.tls().depth = Some(depth),
         Ignored, "`1`", "2";
     /// Name that the certificate of the backend must contain. The gateway also sends it as SNI.
+    /// Write an IPv6 address in brackets.
     "proxy-ssl-name": NAME => |stated, name| stated.route.backend.tls().name = Some(name),
-        Ignored, "the host of the request, as the backend gets it", "backend.example.com";
+        Ignored, "the host of the request, as the backend gets it", "backend.example.com", VerifiesBackend;
     /// Sends the name as SNI.
     "proxy-ssl-server-name": ON_OFF => |stated, on| stated.route.backend.tls().hides_name = !on,
         Ignored, "`on`", "off";

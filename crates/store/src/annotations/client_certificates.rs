@@ -7,7 +7,7 @@ use portcullis_base::regex::{BoundedRegex, RegexError};
 use portcullis_snapshot::routing::redirects::Location;
 use portcullis_snapshot::tls::client_auth::{SUBJECT_PATTERN, VerifyClient};
 
-use super::readers::{COUNT, ROUTE_SECRET, SWITCH, location};
+use super::readers::{CA_SECRET, COUNT, SWITCH, location};
 use super::row::Access::Guard;
 use super::row::OnInvalid::Ignored;
 use super::row::{Annotation, Invalid, Reader, annotations};
@@ -45,7 +45,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// gets 403 if `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md),
     /// and [shared-hosts.md](shared-hosts.md) for a host of another namespace. In a folder of
     /// manifests, the name can also be that of a CA file, such as `clients.crt`.
-    "auth-tls-secret": ROUTE_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
+    "auth-tls-secret": CA_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
         Ignored, "no client certificate is requested", "shop/client-ca", Guard;
     /// `on` requires a valid certificate. `optional` also allows clients without a certificate.
     /// `optional_no_ca` also allows certificates of unknown CAs, which only prove that the client

@@ -11,7 +11,7 @@ use portcullis_snapshot::access::oidc::USER_FIELDS;
 use portcullis_tokens::claims::ClaimName;
 
 use super::external_auth::identity_field;
-use super::readers::{ROUTE_SECRET, boolean, entries};
+use super::readers::{CA_SECRET, ROUTE_SECRET, boolean, entries};
 use super::row::Access::Guard;
 use super::row::OnInvalid::{Closes, Ignored};
 use super::row::{Annotation, Invalid, Reader, annotations};
@@ -176,6 +176,6 @@ pub const ROWS: &[Annotation] = annotations! {
     "oidc-pass-groups": CLAIM => |stated, claim| stated.route.oidc().options.passed_groups = Some(claim),
         Closes, "the values of `groups` that `oidc-allow` names on the host", "groups";
     /// Secret whose `ca.crt` verifies the certificate of the provider.
-    "oidc-ca-secret": ROUTE_SECRET => |stated, secret| stated.route.oidc().ca_secret = Some(secret),
+    "oidc-ca-secret": CA_SECRET => |stated, secret| stated.route.oidc().ca_secret = Some(secret),
         Closes, "the public root certificates", "provider-ca";
 };

@@ -16,7 +16,7 @@ use portcullis_snippets::request_text::RequestText;
 
 use super::row::{Invalid, Reader};
 use crate::routes::Reference;
-use crate::routes::references::{SecretNameError, Use, named_object};
+use crate::routes::references::{SecretNameError, Use, named_ca, named_object};
 
 /// Accepts the same values as Go's `ParseBool`, like ingress-nginx.
 pub fn boolean(value: &str) -> Result<bool, Invalid> {
@@ -146,15 +146,28 @@ pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
               setting `allow-cross-namespace-resources`",
     read: |value| {
         let secret = named_object(&value.owner.namespace, value.text, value.namespaces());
-        let reference = |name: &ObjectName| Reference {
-            kind: Kind::Secret,
-            name: name.clone(),
-            used_for: Use::Routes,
-        };
-        value.references.extend(secret.as_ref().ok().map(reference));
+        value.references.extend(secret.iter().map(secret_of_routes));
         Ok(secret)
     },
 };
+
+/// Like [`ROUTE_SECRET`], but it also takes the name of a CA file.
+pub const CA_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
+    expects: ROUTE_SECRET.expects,
+    read: |value| {
+        let secret = named_ca(&value.owner.namespace, value.text, value.namespaces());
+        value.references.extend(secret.iter().map(secret_of_routes));
+        Ok(secret)
+    },
+};
+
+fn secret_of_routes(name: &ObjectName) -> Reference {
+    Reference {
+        kind: Kind::Secret,
+        name: name.clone(),
+        used_for: Use::Routes,
+    }
+}
 
 pub const CONFIG_MAP: Reader<ObjectName> = Reader {
     expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with \

@@ -58,6 +58,8 @@ pub(super) use annotations;
 pub enum Access {
     /// Without it, more requests reach the backend.
     Guard,
+    /// Without it, the gateway accepts other certificates from the backend.
+    VerifiesBackend,
     /// Has no effect unless one of these annotations is set.
     OptionOf(&'static [&'static str]),
 }

@@ -6,6 +6,7 @@
 
 use std::sync::LazyLock;
 
+use super::row::Access;
 use super::{Annotation, KNOWN, NGINX_PREFIX, OWN_PREFIX, rows};
 use crate::near_misses::words::nearest;
 
@@ -40,7 +41,7 @@ const FAMILIES: [Family; 4] = [
     },
 ];
 
-/// Any other guard, under a prefix that resembles [`OWN_PREFIX`].
+/// Any other candidate, under a prefix that resembles [`OWN_PREFIX`].
 const OWN: Family = Family {
     stem: "",
     pattern: "portcullis.dev/*",
@@ -52,14 +53,15 @@ struct Candidate {
     family: Option<Family>,
 }
 
-/// Guards, and all members of families.
+/// Guards, the verification of backends, and all members of families.
 static CANDIDATES: LazyLock<Vec<Candidate>> = LazyLock::new(|| {
     let candidate = |row: &'static Annotation| {
         let letters = letters(row.name);
         let family = FAMILIES
             .into_iter()
             .find(|family| letters.starts_with(family.stem));
-        (row.is_guard() || family.is_some()).then_some(Candidate {
+        let protects = matches!(row.access, Some(Access::Guard | Access::VerifiesBackend));
+        (protects || family.is_some()).then_some(Candidate {
             letters,
             row,
             family,

@@ -14,7 +14,7 @@ use portcullis_tokens::token::Audiences;
 use serde::Deserialize;
 
 use super::external_auth::identity_field;
-use super::readers::{CONFIG_MAP, ROUTE_SECRET, SEPARATORS, entries, token};
+use super::readers::{CA_SECRET, CONFIG_MAP, ROUTE_SECRET, SEPARATORS, entries, token};
 use super::row::Access::Guard;
 use super::row::OnInvalid::Closes;
 use super::row::{Annotation, AnnotationValue, Invalid, Reader, annotations};
@@ -224,6 +224,6 @@ pub const ROWS: &[Annotation] = annotations! {
     "jwt-jwks-config-map": CONFIG_MAP => |stated, name| stated.route.token().single.stored_keys.push(StoredKeys::ConfigMap(name)),
         Closes, "none", "issuer-keys";
     /// Secret whose `ca.crt` verifies the servers of the issuer.
-    "jwt-ca-secret": ROUTE_SECRET => |stated, secret| stated.route.token().single.provider.ca_secret = Some(secret),
+    "jwt-ca-secret": CA_SECRET => |stated, secret| stated.route.token().single.provider.ca_secret = Some(secret),
         Closes, "the public root certificates", "login-ca";
 };

@@ -14,7 +14,7 @@ use super::{Decode, Diagnostics, Field, Metadata, ObjectName, quoted};
 use crate::annotations::identity_field;
 use crate::near_misses::words::nearest;
 use crate::routes::effects::StatedProvider;
-use crate::routes::references::{Namespaces, SecretNameError, named_object};
+use crate::routes::references::{Namespaces, SecretNameError, named_ca};
 
 /// Names a Secret whose `ca.crt` verifies the servers with the keys, as on routes.
 const CA_SECRET: &str = "portcullis.dev/jwt-ca-secret";
@@ -173,7 +173,7 @@ fn ca_secret(metadata: &Metadata) -> Option<Result<ObjectName, SecretNameError>>
     metadata
         .annotations
         .get(CA_SECRET)
-        .map(|name| named_object(&metadata.name.namespace, name, Namespaces::Own))
+        .map(|name| named_ca(&metadata.name.namespace, name, Namespaces::Own))
 }
 
 /// Istio compares audiences without `http://`, `https://` and a final slash.

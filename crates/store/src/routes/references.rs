@@ -6,6 +6,8 @@ use std::sync::Arc;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, is_subdomain};
 
+use crate::TrustFile;
+
 /// An object that a route set depends on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
@@ -32,6 +34,11 @@ pub enum SecretNameError {
          allow-cross-namespace-resources"
     )]
     OtherNamespace,
+    #[error(
+        "is a path or in another namespace: write only the name, of a Secret in the same \
+         namespace or of a CA file at the top of the folder"
+    )]
+    Path,
 }
 
 /// The namespaces that a reference may point into.
@@ -47,8 +54,30 @@ pub fn named_object(
     text: &str,
     allowed: Namespaces,
 ) -> Result<ObjectName, SecretNameError> {
+    parse(namespace, text, allowed, is_subdomain)
+}
+
+/// Like [`named_object`], but the name can also be that of a CA file.
+pub fn named_ca(
+    namespace: &Arc<str>,
+    text: &str,
+    allowed: Namespaces,
+) -> Result<ObjectName, SecretNameError> {
+    let is_name = |name: &str| is_subdomain(name) || TrustFile::is_plain_name(name);
+    parse(namespace, text, allowed, is_name).map_err(|error| match text.rsplit_once('/') {
+        Some((_, file)) if TrustFile::is_plain_name(file) => SecretNameError::Path,
+        _ => error,
+    })
+}
+
+fn parse(
+    namespace: &Arc<str>,
+    text: &str,
+    allowed: Namespaces,
+    is_name: fn(&str) -> bool,
+) -> Result<ObjectName, SecretNameError> {
     let (other, name) = text.split_once('/').unwrap_or((namespace, text));
-    if !is_subdomain(name) {
+    if !is_name(name) {
         return Err(SecretNameError::Malformed);
     }
     if *other == **namespace {

@@ -4,11 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::pem;
 use portcullis_certs::keys::{CaCertificate, FileContents, KeyPairError, Part};
 use portcullis_store::{Event, TrustFile};
 
 use super::super::diagnostics::file_error;
 use super::super::read::{self, Contents, FileProblem, ReadError, Stamps};
+use super::super::strays;
 use super::super::unit::is_ca_bundle;
 use super::super::unpaired_files::Half;
 use super::{Place, Tree};
@@ -168,6 +170,9 @@ impl Tree {
                 Ok(Read::Contents([bytes.clone(), bytes]))
             }
             (FileContents::Other, _) if expects_pair => failed(FileProblem::Unrecognized),
+            (FileContents::Other, _) if pem::has_revocation_list(&bytes) => {
+                Ok(Read::NoSecret(Some(strays::revocation_list())))
+            }
             (FileContents::Other, _) => Ok(unused(&FileProblem::Unrecognized.to_string())),
         }
     }

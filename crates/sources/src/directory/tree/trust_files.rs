@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use portcullis_base::pem;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, TrustFile};
 
@@ -32,7 +33,7 @@ impl Tree {
             _ if !is_at_top => TrustFile::InSubfolder,
             None => TrustFile::Invalid("is empty or damaged: save the CA certificate again"),
             // The list would be ignored, and its revoked certificates accepted.
-            Some(bytes) if memchr::memmem::find(bytes, b"CRL-----").is_some() => {
+            Some(bytes) if pem::has_revocation_list(bytes) => {
                 TrustFile::Invalid("has a revocation list: use a Secret with ca.crt and ca.crl")
             }
             Some(bytes) => TrustFile::Certificates(bytes.to_vec()),
