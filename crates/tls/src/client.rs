@@ -216,7 +216,8 @@ impl ClientTls {
         address: IpAddr,
         alpn: Alpn,
     ) -> Result<BackendTlsStream, ClientTlsError> {
-        let server = match ServerName::try_from(name) {
+        // As in a `Host` header, an IPv6 address has brackets.
+        let server = match ServerName::try_from(name.trim_matches(['[', ']'])) {
             Ok(server) => server.to_owned(),
             // Without a valid name, only unverified connections are possible.
             Err(_) if self.0.verifies_names => return Err(ClientTlsError::WrongName),

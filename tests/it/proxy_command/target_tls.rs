@@ -1,4 +1,4 @@
-//! `--target-ca` and `--target-name`.
+//! `--target-ca`, `--target-name` and `--preserve-host`.
 
 use std::fs;
 
@@ -82,6 +82,7 @@ fn unusable_flags_are_wrong_usage() {
         ),
         ("https://b.test --target-ca absent", "cannot read it"),
         ("https://b.test --target-name b:1", "without a port"),
+        ("https://b.test --target-name *.b.test", "replace * with"),
     ] {
         let output = home.run(&format!("proxy a.test {words} --save a.yaml"), "");
         assert_eq!(output.status.code(), Some(2));
@@ -90,4 +91,42 @@ fn unusable_flags_are_wrong_usage() {
             "{output:?}"
         );
     }
+}
+
+#[test]
+fn a_target_on_another_machine_is_verified_by_its_name_with_either_host_header() {
+    let saved = |words: &str| {
+        let home = Home::new();
+        home.run(&format!("proxy a.test {words} --save a.yaml"), "");
+        fs::read_to_string(home.path("a.yaml")).unwrap()
+    };
+
+    assert!(saved("https://b.test").contains(r#"upstream-vhost: "b.test""#));
+    assert!(saved("https://b.test:5001").contains(r#"upstream-vhost: "b.test:5001""#));
+
+    let preserving = saved("https://b.test:5001 --preserve-host");
+    assert!(!preserving.contains("upstream-vhost"));
+    assert!(preserving.contains(r#"proxy-ssl-verify: "on""#));
+    assert!(preserving.contains(r#"proxy-ssl-name: "b.test""#));
+}
+
+#[test]
+fn a_certificate_is_verified_for_an_ipv6_address() {
+    let (home, authority) = (Home::new(), Authority::new("targets"));
+    fs::write(home.path("ca.crt"), authority.pem()).unwrap();
+    let [right, wrong] = ["2001:db8::1", "b.test"]
+        .map(|name| Backend::secured_echo(&authority.leaf(&[name]).issue()));
+
+    let sites = format!(
+        "a.test https://{} b.test https://{}",
+        right.address(),
+        wrong.address()
+    );
+    let gateway = home.start(&format!(
+        "proxy {sites} --target-ca ca.crt --target-name [2001:db8::1]"
+    ));
+    eventually("the start", || {
+        curl(&home.root(), "a.test", gateway.https) == "200"
+    });
+    assert_eq!(curl(&home.root(), "b.test", gateway.https), "502");
 }

@@ -301,42 +301,48 @@ impl ProxyTarget {
         )
     }
 
-    fn annotations<'a>(&'a self, tls: Option<&'a TargetTls>) -> Vec<(&'static str, &'a str)> {
-        let mut annotations = vec![("proxy-body-size", "0")];
-        let unset = TIMEOUTS
-            .into_iter()
-            .filter(|(_, variable)| std::env::var_os(variable).is_none());
-        annotations.extend(unset.map(|(annotation, _)| (annotation, YEAR_IN_SECONDS)));
+    fn annotations(&self, tls: Option<&TargetTls>) -> Vec<(&'static str, String)> {
+        let mut annotations = vec![("proxy-body-size", "0".into())];
+        for (annotation, variable) in TIMEOUTS {
+            if std::env::var_os(variable).is_none() {
+                annotations.push((annotation, YEAR_IN_SECONDS.into()));
+            }
+        }
         if !self.https {
             return annotations;
         }
 
-        let host = self.host.as_str();
         let ca = tls.and_then(|tls| tls.ca.as_ref());
-        annotations.push(("backend-protocol", "HTTPS"));
-        if !self.is_local() {
-            annotations.push(("upstream-vhost", host));
+        let is_verified = !self.is_local() || ca.is_some();
+        let preserves_host = self.is_local() || tls.is_some_and(|tls| tls.preserve_host);
+
+        annotations.push(("backend-protocol", "HTTPS".into()));
+        if !preserves_host {
+            annotations.push(("upstream-vhost", self.https_authority()));
         }
-        if !self.is_local() || ca.is_some() {
-            annotations.push(("proxy-ssl-verify", "on"));
+        if is_verified {
+            annotations.push(("proxy-ssl-verify", "on".into()));
         }
         if let Some(ca) = ca {
-            annotations.push(("proxy-ssl-secret", &ca.name));
-            annotations.push(("proxy-ssl-verify-depth", MAX_INTERMEDIATES));
+            annotations.push(("proxy-ssl-secret", ca.name.clone()));
+            annotations.push(("proxy-ssl-verify-depth", MAX_INTERMEDIATES.into()));
         }
 
-        if let Some(name) = tls.and_then(|tls| tls.name.as_deref()) {
-            annotations.push(("proxy-ssl-name", name));
-        } else if self.is_local() && ca.is_some() {
-            // The default would be the host of the site. The annotation takes no IPv6 address.
-            let name = if host.contains(':') {
-                "localhost"
-            } else {
-                host
-            };
-            annotations.push(("proxy-ssl-name", name));
+        let mut name = tls.and_then(|tls| tls.name.as_deref());
+        if name.is_none() && is_verified && preserves_host {
+            // The default would be the host of the site.
+            name = Some(self.host.as_str());
         }
+        annotations.extend(name.map(|name| ("proxy-ssl-name", name.into())));
         annotations
+    }
+
+    /// The `Host` header of a client that connects to the target directly.
+    fn https_authority(&self) -> String {
+        match self.port {
+            443 => self.host.to_string(),
+            port => format!("{}:{port}", self.host),
+        }
     }
 }
 
@@ -397,7 +403,7 @@ impl Site {
         };
 
         for (key, value) in self.target.annotations(shared.target_tls) {
-            add(key, value);
+            add(key, &value);
         }
         if shared.strip_prefix && !self.prefix.is_empty() {
             for (key, value) in self.stripping() {

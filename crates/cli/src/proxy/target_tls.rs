@@ -1,4 +1,4 @@
-//! The flags that verify `https://` targets.
+//! The flags for `https://` targets.
 
 use std::path::{Path, PathBuf};
 
@@ -19,12 +19,17 @@ pub struct TargetTlsArgs {
     /// target]
     #[arg(long, value_name = "NAME", value_parser = name)]
     target_name: Option<String>,
+    /// Send the client's Host header also to https:// targets on other machines, for their logins
+    /// and redirects. All other targets always get it
+    #[arg(long)]
+    preserve_host: bool,
 }
 
-/// How the certificates of targets are verified.
+/// How `https://` targets are addressed and verified.
 pub struct TargetTls {
     pub ca: Option<TargetCa>,
     pub name: Option<String>,
+    pub preserve_host: bool,
 }
 
 /// The Secret with the trusted certificates.
@@ -41,6 +46,7 @@ impl TargetTlsArgs {
         let mut tls = TargetTls {
             ca: None,
             name: self.target_name.clone(),
+            preserve_host: self.preserve_host,
         };
         if first.is_none() && (tls.name.is_some() || !self.target_ca.is_empty()) {
             return Err("--target-ca and --target-name require a target with https://".into());
@@ -83,8 +89,9 @@ fn certificates(file: &Path) -> Result<String, String> {
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
-    match HostName::new(text) {
-        Ok(name) if !text.contains(':') => Ok(name.as_str().to_owned()),
-        _ => Err("expected a host name without a port"),
+    match HostName::without_port(text) {
+        Some(name) => Ok(name.as_str().to_owned()),
+        None if text.starts_with("*.") => Err("replace * with any label, such as www"),
+        None => Err("expected a host name or an [IPv6] address, without a port"),
     }
 }
