@@ -34,8 +34,9 @@ impl HostName {
         canonical_host(input).map(|host| Self(host.into()))
     }
 
-    /// Like [`Self::new`], but `None` if `input` has a port.
+    /// Like [`Self::new`], but `None` if `input` is invalid or has a port.
     pub fn without_port(input: &str) -> Option<Self> {
+        // The colons of an IPv6 address are inside its brackets.
         let has_port = input.contains(':') && !input.ends_with(']');
         Self::new(input).ok().filter(|_| !has_port)
     }

@@ -265,6 +265,7 @@ impl<'a> Checks<'a> {
         }
     }
 
+    /// The error of the first listener of `host` that serves nothing.
     fn closed_listener(&self, host: &ServedHost) -> Option<Problem> {
         let listeners = host.tls_listeners.iter().chain(&host.plain_listeners);
         // A listener that presents a certificate is open, even if it has an error.

@@ -125,7 +125,7 @@ fn examine_with_downloads(
     examined
 }
 
-/// This is only a warning, because nginx serves such a bundle too, and also ignores the list.
+/// This is only a warning, so that an upgrade does not close the hosts with such a bundle.
 fn misplaced_list(source: &Source) -> Diagnostic {
     Diagnostic::new(
         Severity::Warning,

@@ -218,7 +218,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Creates the order for this session's name.
+    /// Creates the order for the requested name.
     ///
     /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that
     /// field.

@@ -22,6 +22,7 @@ pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
     }
 }
 
+/// The warning for a file that has only a revocation list.
 pub fn revocation_list() -> Diagnostic {
     let message = "a list in a file revokes no certificate: use a Secret with ca.crt \
                    and ca.crl, and keep the file outside the folder";

@@ -183,6 +183,7 @@ impl Unit {
             return name.into_owned();
         }
 
+        // No reference can contain a space or the like, so `My CA.crt` becomes `my-ca.crt`.
         let extension = self.path.extension().unwrap_or_default().to_string_lossy();
         format!("{}.{}", self.secret_name(), extension.to_ascii_lowercase())
     }

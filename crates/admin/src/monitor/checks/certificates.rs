@@ -505,7 +505,8 @@ impl Checks<'_> {
                 self.repairs.missing_secret(secret, host)
             }
             (Some(secret), _) => self.repairs.certificate(secret),
-            // A file or the default certificate serves the host without being named by it.
+            // A file or the default certificate serves the host without being named by it. If it
+            // was deleted, there is nothing to replace.
             (None, Some(source))
                 if source.kind == Kind::Secret && reason != Reason::SecretNotFound =>
             {

@@ -78,7 +78,7 @@ impl Repairs<'_> {
         Repair { text, code }
     }
 
-    /// Adds a warning if the previous certificate exists only in the running gateway.
+    /// Adds a warning if no state directory keeps the previous certificate.
     pub fn during_hold(self, mut repair: Repair) -> Repair {
         if self.mode() == Mode::Folder && self.settings().state_dir.is_none() {
             let warning = "Without --state-dir, a stop loses the previous certificate. ";
@@ -134,7 +134,7 @@ impl Repairs<'_> {
         Repair { text, code }
     }
 
-    /// No Secret is named for the host of an Ingress, and no certificate covers it.
+    /// No Secret is named for the host, and no certificate covers it.
     pub fn no_certificate(self, host: &HostPattern) -> Repair {
         // Without an Ingress, the host is on a listener, which needs no entry in `spec.tls`.
         let has_tls = self
