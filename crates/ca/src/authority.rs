@@ -11,6 +11,7 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_tls::path::{
     ChainError, ChainRefusal, Profile, Purpose, RevocationList, Trust, TrustError, ValidPath,
@@ -92,6 +93,8 @@ pub struct Authority {
     revoked: Option<ChainRefusal>,
     expires_at: OffsetDateTime,
     edition: Edition,
+    /// The Secret of a self-signed root, which commands change while a service runs.
+    root_secret: Option<ObjectName>,
     inherited: Inherited,
     /// The roots that a replacement of the key drops in its last phase.
     retiring: RootBundle,
@@ -139,6 +142,7 @@ impl Authority {
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: Edition::of(&signer, &roots),
+            root_secret: None,
             expires_at: signer.not_after,
             key: Arc::new(key),
             revoked: None,
@@ -154,9 +158,14 @@ impl Authority {
         authority.self_test(now)
     }
 
-    /// Keeps the edition of the stored roots, although some have expired or options add others.
-    pub(crate) fn with_edition(self, edition: Edition) -> Self {
-        Self { edition, ..self }
+    /// Notes where a self-signed root was read. `edition` is that of the stored roots, although
+    /// some have expired or options add others.
+    pub(crate) fn with_root_secret(self, secret: ObjectName, edition: Edition) -> Self {
+        Self {
+            edition,
+            root_secret: Some(secret),
+            ..self
+        }
     }
 
     pub(crate) fn with_retiring(self, retiring: RootBundle) -> Self {
@@ -204,6 +213,7 @@ impl Authority {
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: self.edition,
+            root_secret: self.root_secret.clone(),
             expires_at: self.signer.not_after,
             key: Arc::clone(&self.key),
             revoked: None,
@@ -442,12 +452,17 @@ impl Authority {
         self.edition
     }
 
+    pub(crate) fn root_secret(&self) -> Option<&ObjectName> {
+        self.root_secret.as_ref()
+    }
+
     /// Ignores formatting and the order of the roots.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.signer == other.signer
             && self.chain == other.chain
             && self.revocations == other.revocations
             && self.published_edition() == other.published_edition()
+            && self.root_secret == other.root_secret
             && self.inherited.lists == other.inherited.lists
             && self.roots.same_as(&other.roots)
             && self.retiring.same_as(&other.retiring)

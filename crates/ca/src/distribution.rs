@@ -134,7 +134,8 @@ impl DistributionSummary {
     }
 }
 
-/// Updates all ConfigMaps. Namespaces that are deleted meanwhile are not an error.
+/// Updates all ConfigMaps, unless they have a later edition than `authority`. Namespaces that are
+/// deleted meanwhile are not an error.
 pub async fn distribute<S: CaStore>(
     store: &S,
     authority: &Authority,
@@ -144,6 +145,16 @@ pub async fn distribute<S: CaStore>(
 ) -> Result<DistributionSummary, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
+
+    if let Some(map) = existing.get(&ObjectName::new(storage_namespace, LEGACY_MAP))
+        && history::is_overtaken(store, map, authority).await?
+    {
+        return Ok(DistributionSummary {
+            claims: Claims::pending(),
+            ..DistributionSummary::default()
+        });
+    }
+
     let writer = Writer::new(storage_namespace, authority);
     // A command must respect the ConfigMaps of a service of the same installation, if one has run.
     let is_served = existing.values().any(|map| writer.serves(&map.labels));

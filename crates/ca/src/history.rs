@@ -3,7 +3,8 @@
 
 use super::authority::Authority;
 use super::bundle::Edition;
-use super::store::RawConfigMap;
+use super::roots::RootMaterial;
+use super::store::{CaStore, RawConfigMap, StoreError};
 
 const HISTORY_KEY: &str = "portcullis-history";
 /// Twenty years of a signing certificate that is renewed monthly.
@@ -17,6 +18,30 @@ pub fn read(map: &RawConfigMap) -> Vec<Edition> {
         .flat_map(|text| text.split_whitespace())
         .filter_map(Edition::parse)
         .collect()
+}
+
+/// Whether another process has changed and published the CA since `authority` was read.
+///
+/// Recording `authority` then would make the newer Secret look like a backup, which gets back the
+/// roots that the operator has just removed. If that process publishes after `map` was read, the
+/// version of `map` stops the write.
+pub async fn is_overtaken<S: CaStore>(
+    store: &S,
+    map: &RawConfigMap,
+    authority: &Authority,
+) -> Result<bool, StoreError> {
+    let (Some(published), Some(name)) = (read(map).pop(), authority.root_secret()) else {
+        return Ok(false);
+    };
+    if published == authority.edition() {
+        return Ok(false);
+    }
+
+    // Editions have no order, so only the Secret shows which of the two is current.
+    let Some(secret) = store.secret(name).await? else {
+        return Ok(false);
+    };
+    Ok(RootMaterial::from_secret(secret).is_ok_and(|stored| stored.edition() == published))
 }
 
 /// Notes that the roots of `authority` are the published ones. Returns whether that is a change.

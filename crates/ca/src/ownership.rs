@@ -72,6 +72,11 @@ pub enum Claim {
 pub struct Claims(pub(crate) Option<BTreeMap<String, Claim>>);
 
 impl Claims {
+    /// Leaves the claim to every namespace to the next run.
+    pub(crate) fn pending() -> Self {
+        Self(Some(BTreeMap::new()))
+    }
+
     /// The claim that applies to a Secret. One with a label has its own owner.
     pub fn on(&self, secret: Option<&RawSecret>, namespace: Option<&Namespace>) -> &Claim {
         let has_owner = secret.is_some_and(|secret| secret.labels.contains_key(NAMESPACE_LABEL));

@@ -8,6 +8,8 @@ use crate::store::directory::DirectoryStore;
 use crate::store::memory::MemoryStore;
 use crate::store::{Accounts, IngressHosts, Namespace, RawConfigMap, RawSecret};
 
+mod concurrent_commands;
+
 /// A shared store with three switches: ConfigMaps are forbidden; single Secrets are unavailable;
 /// the change token is the number of writes.
 #[derive(Clone, Default)]

@@ -129,7 +129,7 @@ impl RootMaterial {
             now,
         )
         .map_err(refused)?
-        .with_edition(self.edition())
+        .with_root_secret(self.secret.name.clone(), self.edition())
         .with_retiring(self.retiring_roots().without(&options.extra_roots));
 
         Ok(SelfSignedRoot {

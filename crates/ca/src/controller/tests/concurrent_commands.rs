@@ -1,0 +1,175 @@
+//! A command removes a root while another process still has the previous edition in memory.
+
+use super::*;
+use crate::bundle::RootBundle;
+use crate::published::Published;
+use crate::roots::{SelfSignedRoot, rollover};
+
+const STORAGE: &str = "istio-system";
+
+#[derive(Clone, Copy, Debug)]
+enum Removal {
+    /// The last phase of `ca rotate-key`.
+    OldKey,
+    /// `ca trust --remove`.
+    TrustedRoot,
+}
+
+/// A running CA with two roots, of which the operator is about to remove one.
+struct Mesh {
+    store: Shared,
+    service: Controller<Shared>,
+    removal: Removal,
+    unwanted: RootBundle,
+}
+
+impl Mesh {
+    async fn before(removal: Removal) -> Self {
+        let store = Shared::default();
+        store.0.contents().namespaces = vec![namespace(STORAGE, &[]), namespace("shop", &[])];
+        store.0.contents().accounts = vec![account("shop", "web")];
+        let mut service = start(&store).await;
+        service.reconcile(NOW).await;
+
+        let unwanted = match removal {
+            Removal::OldKey => {
+                let old = service.authority().load().roots().clone();
+                next_phase(&store).await;
+                service.reconcile(NOW).await;
+                next_phase(&store).await;
+                old
+            }
+            Removal::TrustedRoot => {
+                let partner_ca = TestCa::root(ca_params("partner"));
+                let partner = RootBundle::new([partner_ca.signer().clone()]);
+                change_trusted(&store, &partner, &RootBundle::default()).await;
+                partner
+            }
+        };
+        service.reconcile(NOW).await;
+        assert_eq!(published_roots(&store).await.len(), 2);
+
+        Self {
+            store,
+            service,
+            removal,
+            unwanted,
+        }
+    }
+
+    async fn run_command(&self) {
+        let root = match self.removal {
+            Removal::OldKey => next_phase(&self.store).await,
+            Removal::TrustedRoot => {
+                change_trusted(&self.store, &RootBundle::default(), &self.unwanted).await
+            }
+        };
+        self.publish_as_command(&root.authority).await;
+    }
+
+    async fn publish_as_command(&self, authority: &Authority) {
+        let role = Role::Command {
+            previous: &self.unwanted,
+        };
+        distribution::distribute(&self.store, authority, STORAGE, &options().maps, role)
+            .await
+            .unwrap();
+    }
+
+    /// Checks a replica that starts now, and the service that was running.
+    async fn assert_root_stays_removed(mut self) {
+        for controller in [&mut start(&self.store).await, &mut self.service] {
+            controller.reconcile(NOW).await;
+
+            let authority = controller.authority().load_full();
+            assert_eq!(authority.roots().len(), 1, "{:?}", self.removal);
+            assert!(!self.unwanted.contains(authority.signer()));
+            assert!(
+                published_roots(&self.store)
+                    .await
+                    .same_as(authority.roots())
+            );
+        }
+    }
+}
+
+async fn next_phase(store: &Shared) -> SelfSignedRoot {
+    let ControllerOptions { root, maps, .. } = options();
+    rollover::advance(store, &root, &maps, Duration::ZERO, true, NOW)
+        .await
+        .unwrap()
+}
+
+async fn change_trusted(
+    store: &Shared,
+    added: &RootBundle,
+    removed: &RootBundle,
+) -> SelfSignedRoot {
+    roots::change_trusted(store, &options().root, (added, removed), NOW)
+        .await
+        .unwrap()
+}
+
+async fn published_roots(store: &Shared) -> RootBundle {
+    let published = Published::read(store, STORAGE).await.unwrap();
+    published.roots().clone()
+}
+
+#[tokio::test]
+async fn a_reconciliation_in_progress_brings_no_root_back() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mut mesh = Mesh::before(removal).await;
+        let token = mesh.store.change_token().await.unwrap();
+        let outdated = mesh.service.authority().load_full();
+
+        mesh.run_command().await;
+        mesh.service.update_objects(token, outdated, NOW).await;
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_service_that_cannot_read_its_secret_brings_no_root_back() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mut mesh = Mesh::before(removal).await;
+        let is_secret_unavailable = Arc::clone(&mesh.store.2);
+
+        mesh.run_command().await;
+        is_secret_unavailable.store(true, Ordering::Relaxed);
+        mesh.service.reconcile(NOW).await;
+        is_secret_unavailable.store(false, Ordering::Relaxed);
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_slower_command_brings_no_root_back() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mesh = Mesh::before(removal).await;
+        let outdated = mesh.service.authority().load_full();
+
+        mesh.run_command().await;
+        mesh.publish_as_command(&outdated).await;
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_current_service_publishes_although_it_cannot_read_its_secret() {
+    let mut mesh = Mesh::before(Removal::OldKey).await;
+    let is_secret_unavailable = Arc::clone(&mesh.store.2);
+
+    is_secret_unavailable.store(true, Ordering::Relaxed);
+    mesh.store
+        .0
+        .contents()
+        .namespaces
+        .push(namespace("new", &[]));
+    mesh.service.reconcile(NOW).await;
+
+    let name = ObjectName::new("new", distribution::ROOT_MAP);
+    assert!(mesh.store.config_map(&name).await.unwrap().is_some());
+}
