@@ -41,6 +41,11 @@ pub enum TrustWarning {
          remove it there"
     )]
     RootInherited(String),
+    #[error(
+        "keeps the published root {0}, which its Secret lacks: if this lasts and no workload \
+         needs it, remove it with `ca trust --remove`"
+    )]
+    RootNotInSecret(String),
 }
 
 impl Authority {
@@ -53,7 +58,12 @@ impl Authority {
         }
         found.extend(self.revocation_list_concerns(now));
         for root in self.inherited.roots.iter() {
-            found.push(TrustWarning::RootInherited(root.describe()));
+            // The advice to delete `istio-ca-secret` would cost a self-signed CA its only key.
+            if self.root_secret.is_some() {
+                found.push(TrustWarning::RootNotInSecret(root.describe()));
+            } else {
+                found.push(TrustWarning::RootInherited(root.describe()));
+            }
         }
         found
     }

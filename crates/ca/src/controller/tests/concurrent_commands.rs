@@ -173,3 +173,25 @@ async fn a_current_service_publishes_although_it_cannot_read_its_secret() {
     let name = ObjectName::new("new", distribution::ROOT_MAP);
     assert!(mesh.store.config_map(&name).await.unwrap().is_some());
 }
+
+#[tokio::test]
+async fn a_service_that_missed_an_added_root_does_not_advise_to_delete_its_secret() {
+    let mut mesh = Mesh::before(Removal::TrustedRoot).await;
+    let none = RootBundle::default();
+    mesh.run_command().await;
+    let mut service = start(&mesh.store).await;
+
+    // The service looks next when the root has been published and has left the Secret again.
+    let with_root = change_trusted(&mesh.store, &mesh.unwanted, &none).await;
+    mesh.publish_as_command(&with_root.authority).await;
+    change_trusted(&mesh.store, &none, &mesh.unwanted).await;
+    service.reconcile(NOW).await;
+    assert!(matches!(
+        service.warnings(NOW)[..],
+        [TrustWarning::RootNotInSecret(_)]
+    ));
+
+    mesh.run_command().await;
+    mesh.service = service;
+    mesh.assert_root_stays_removed().await;
+}
