@@ -2,6 +2,8 @@
 
 use std::thread;
 
+use portcullis::testing::client::Client;
+
 use super::*;
 
 /// A session is due after a second, and admits no request without the provider after two.
@@ -242,14 +244,21 @@ fn only_so_many_renewals_of_a_namespace_wait_for_a_silent_provider() {
         .iter_mut()
         .for_each(|it| it.log_in(&site.provider, "/", &ann()));
     until_overdue();
+
+    // On a busy machine, these handshakes take longer than a renewal waits, so they come first.
+    let mut connections: Vec<_> = browsers
+        .iter()
+        .map(|browser| Client::tls(browser.address, Some(browser.host)))
+        .collect();
+
     let _silence = site.provider.state.lock().unwrap();
-    let statuses: Vec<_> = thread::scope(|scope| {
-        let all: Vec<_> = browsers
-            .iter_mut()
-            .map(|it| scope.spawn(|| it.send("POST", "/", "").status))
-            .collect();
-        all.into_iter().map(|it| it.join().unwrap()).collect()
-    });
+    for (browser, connection) in browsers.iter().zip(&mut connections) {
+        connection.send(browser.request("POST", "/", ""));
+    }
+    let statuses: Vec<_> = connections
+        .iter_mut()
+        .map(|connection| connection.response().status)
+        .collect();
     assert_eq!(
         [200, 503].map(|status| statuses.iter().filter(|it| **it == status).count()),
         [LIMIT, 4]
