@@ -25,11 +25,14 @@ pub fn read(map: &RawConfigMap) -> Vec<Edition> {
 /// Recording `authority` then would make the newer Secret look like a backup, which gets back the
 /// roots that the operator has just removed. If that process publishes after `map` was read, the
 /// version of `map` stops the write.
+///
+/// Fails if the editions differ and the Secret cannot be read.
 pub async fn is_overtaken<S: CaStore>(
     store: &S,
     map: &RawConfigMap,
     authority: &Authority,
 ) -> Result<bool, StoreError> {
+    // A plugged-in CA has no such Secret, and commands do not change it.
     let (Some(published), Some(name)) = (read(map).pop(), authority.root_secret()) else {
         return Ok(false);
     };
@@ -37,7 +40,8 @@ pub async fn is_overtaken<S: CaStore>(
         return Ok(false);
     }
 
-    // Editions have no order, so only the Secret shows which of the two is current.
+    // Editions have no order, so only the Secret shows which of the two is current. If it is
+    // missing or invalid, the authority in memory is the only one that works.
     let Some(secret) = store.secret(name).await? else {
         return Ok(false);
     };

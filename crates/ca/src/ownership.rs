@@ -74,6 +74,7 @@ pub struct Claims(pub(crate) Option<BTreeMap<String, Claim>>);
 impl Claims {
     /// Leaves the claim to every namespace to the next run.
     pub(crate) fn pending() -> Self {
+        // A namespace without an entry is pending.
         Self(Some(BTreeMap::new()))
     }
 
