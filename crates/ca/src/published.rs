@@ -188,6 +188,13 @@ impl Published {
         })
     }
 
+    /// Whether `edition` was published, and another one has followed it.
+    fn is_backup(&self, edition: Edition) -> bool {
+        self.history
+            .split_last()
+            .is_some_and(|(_, earlier)| earlier.contains(&edition))
+    }
+
     /// The published roots that a set from a backup lacks. A set that was never in use is the
     /// operator's next step, and removes the roots that it does not have.
     fn roots_missing_from_backup(
@@ -196,11 +203,7 @@ impl Published {
         own: &RootBundle,
         options: &RootOptions,
     ) -> RootBundle {
-        let is_backup = self
-            .history
-            .split_last()
-            .is_some_and(|(_, earlier)| earlier.contains(&edition));
-        if is_backup {
+        if self.is_backup(edition) {
             self.roots_in_use(options).without(own)
         } else {
             RootBundle::default()
@@ -240,6 +243,13 @@ impl Published {
             .roots_missing_from_backup(material.edition(), &material.roots, options)
             .without(&options.extra_roots);
         if missing.is_empty() {
+            return Ok(());
+        }
+
+        // A command changes the history first, and then the Secret. So only a history that is read
+        // after the Secret shows that no command wrote it.
+        let latest = Self::read(store, &options.storage_namespace).await?;
+        if !latest.is_backup(material.edition()) {
             return Ok(());
         }
 

@@ -18,9 +18,10 @@ use time::OffsetDateTime;
 
 pub use self::material::{RolloverState, RootMaterial};
 use super::authority::{Authority, BACKDATE, CaMaterialError};
-use super::bundle::RootBundle;
+use super::bundle::{Edition, RootBundle};
 use super::certificate::{ParsedCertificate, RootFingerprint};
 use super::clock;
+use super::history;
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
 use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
@@ -299,8 +300,9 @@ pub async fn change_trusted<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let mut material = read(store, options).await?;
+    let previous = material.edition();
     material.set_roots(material.roots.without(removed).union(added));
-    write_and_reload(store, options, &material, now).await
+    write_edit(store, options, previous, &material, now).await
 }
 
 pub fn is_due(root: &ParsedCertificate, grace_percent: u32, now: OffsetDateTime) -> bool {
@@ -366,6 +368,23 @@ async fn renew<S: CaStore>(
         material.set_signer(root, None, now);
     }
     write_and_reload(store, options, &material, now).await
+}
+
+/// Stores what a command has made of the edition `previous`.
+///
+/// Removing a root can lead back to an earlier edition. While the history lists that, a service
+/// would take the Secret for a backup, and add the root again.
+async fn write_edit<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    previous: Edition,
+    material: &RootMaterial,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
+    if material.edition() != previous {
+        history::forget(store, &options.storage_namespace, material.edition()).await?;
+    }
+    write_and_reload(store, options, material, now).await
 }
 
 /// Stores the Secret and reads it back, for the version that the next write needs.

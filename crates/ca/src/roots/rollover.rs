@@ -19,7 +19,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::{
     BACKDATE, RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign,
-    write_and_reload,
+    write_edit,
 };
 use crate::accounts;
 use crate::bundle::RootBundle;
@@ -114,8 +114,9 @@ pub async fn advance<S: CaStore>(
         return Err(RolloverError::NotReady(readiness));
     }
 
+    let previous = material.edition();
     enter_next_phase(&mut material, options, now)?;
-    Ok(write_and_reload(store, options, &material, now).await?)
+    Ok(write_edit(store, options, previous, &material, now).await?)
 }
 
 /// Changes the Secret in memory by one phase: trust a new root, sign with it, or drop the old ones.

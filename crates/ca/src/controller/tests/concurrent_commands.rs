@@ -57,14 +57,29 @@ impl Mesh {
         }
     }
 
+    /// The operator has removed the root once, and then restored a backup that has it.
+    async fn after_restore(removal: Removal) -> Self {
+        let mut mesh = Self::before(removal).await;
+        let backup = back_up(&mesh.store).await;
+        mesh.run_command().await;
+        mesh.service.reconcile(NOW).await;
+        restore(&mesh.store, backup).await;
+        mesh
+    }
+
     async fn run_command(&self) {
-        let root = match self.removal {
+        let root = self.change_secret().await;
+        self.publish_as_command(&root.authority).await;
+    }
+
+    /// The first half of the command.
+    async fn change_secret(&self) -> SelfSignedRoot {
+        match self.removal {
             Removal::OldKey => next_phase(&self.store).await,
             Removal::TrustedRoot => {
                 change_trusted(&self.store, &RootBundle::default(), &self.unwanted).await
             }
-        };
-        self.publish_as_command(&root.authority).await;
+        }
     }
 
     async fn publish_as_command(&self, authority: &Authority) {
@@ -108,6 +123,15 @@ async fn change_trusted(
     roots::change_trusted(store, &options().root, (added, removed), NOW)
         .await
         .unwrap()
+}
+
+async fn back_up(store: &Shared) -> RawSecret {
+    roots::read(store, &options().root).await.unwrap().secret
+}
+
+async fn restore(store: &Shared, mut backup: RawSecret) {
+    backup.version = back_up(store).await.version;
+    store.write_secret(&backup).await.unwrap();
 }
 
 async fn published_roots(store: &Shared) -> RootBundle {
@@ -158,6 +182,77 @@ async fn a_slower_command_brings_no_root_back() {
 }
 
 #[tokio::test]
+async fn a_removal_can_be_repeated_after_a_restore() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mut mesh = Mesh::after_restore(removal).await;
+        mesh.service.reconcile(NOW).await;
+        assert_eq!(published_roots(&mesh.store).await.len(), 2);
+
+        let root = mesh.change_secret().await;
+        mesh.service.reconcile(NOW).await;
+        mesh.publish_as_command(&root.authority).await;
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_replica_completes_an_interrupted_removal() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mesh = Mesh::before(removal).await;
+
+        mesh.change_secret().await;
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_history_that_was_read_before_the_command_brings_no_root_back() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mut mesh = Mesh::after_restore(removal).await;
+        mesh.service.reconcile(NOW).await;
+        let outdated = Published::read(&mesh.store, STORAGE).await.unwrap();
+
+        mesh.run_command().await;
+        outdated
+            .complete_backup(&mesh.store, &options().root, None)
+            .await
+            .unwrap();
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_that_is_published_late_brings_no_root_back() {
+    for removal in [Removal::OldKey, Removal::TrustedRoot] {
+        let mut mesh = Mesh::after_restore(removal).await;
+        let token = mesh.store.change_token().await.unwrap();
+        mesh.service.update_authority(true, NOW).await;
+        let restored = mesh.service.authority().load_full();
+
+        mesh.change_secret().await;
+        mesh.service.update_objects(token, restored, NOW).await;
+
+        mesh.assert_root_stays_removed().await;
+    }
+}
+
+#[tokio::test]
+async fn a_command_without_access_to_config_maps_leaves_them_to_the_service() {
+    let mut mesh = Mesh::before(Removal::TrustedRoot).await;
+    let are_maps_forbidden = Arc::clone(&mesh.store.1);
+
+    are_maps_forbidden.store(true, Ordering::Relaxed);
+    mesh.change_secret().await;
+    are_maps_forbidden.store(false, Ordering::Relaxed);
+    mesh.service.reconcile(NOW).await;
+
+    mesh.assert_root_stays_removed().await;
+}
+
+#[tokio::test]
 async fn a_current_service_publishes_although_it_cannot_read_its_secret() {
     let mut mesh = Mesh::before(Removal::OldKey).await;
     let is_secret_unavailable = Arc::clone(&mesh.store.2);
@@ -180,11 +275,12 @@ async fn a_service_that_missed_an_added_root_does_not_advise_to_delete_its_secre
     let none = RootBundle::default();
     mesh.run_command().await;
     let mut service = start(&mesh.store).await;
+    let without_root = back_up(&mesh.store).await;
 
     // The service looks next when the root has been published and has left the Secret again.
     let with_root = change_trusted(&mesh.store, &mesh.unwanted, &none).await;
     mesh.publish_as_command(&with_root.authority).await;
-    change_trusted(&mesh.store, &none, &mesh.unwanted).await;
+    restore(&mesh.store, without_root).await;
     service.reconcile(NOW).await;
     assert!(matches!(
         service.warnings(NOW)[..],
