@@ -14,6 +14,7 @@ use super::authority::Authority;
 use super::bundle::RootBundle;
 use super::history;
 use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
+use super::roots::RootMaterial;
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 /// Every namespace gets this ConfigMap, with the roots as PEM.
@@ -21,7 +22,8 @@ pub const ROOT_MAP: &str = "istio-ca-root-cert";
 const ROOT_KEY: &str = "root-cert.pem";
 
 /// Older agents read this ConfigMap in the storage namespace, with the roots as base64 of PEM.
-pub const LEGACY_MAP: &str = "istio-security";
+/// It is `istio-security`, which also has the history.
+pub const LEGACY_MAP: &str = history::HISTORY_MAP;
 const LEGACY_KEY: &str = "caTLSRootCert";
 
 /// Every namespace gets this ConfigMap if a plugged-in CA has CRLs.
@@ -147,7 +149,7 @@ pub async fn distribute<S: CaStore>(
     let existing = read_maps(store, maps).await?;
 
     if let Some(map) = existing.get(&ObjectName::new(storage_namespace, LEGACY_MAP))
-        && history::is_overtaken(store, map, authority).await?
+        && is_overtaken(store, map, authority).await?
     {
         return Ok(DistributionSummary {
             claims: Claims::pending(),
@@ -196,6 +198,34 @@ pub async fn distribute<S: CaStore>(
 
     done.claims = Claims(Some(claims));
     Ok(done)
+}
+
+/// Whether another process has changed and published the CA since `authority` was read.
+///
+/// Recording `authority` then would make the newer Secret look like a backup, which gets back the
+/// roots that the operator has just removed. If that process publishes after `map` was read, the
+/// version of `map` stops the write.
+///
+/// Fails if the editions differ and the Secret cannot be read.
+async fn is_overtaken<S: CaStore>(
+    store: &S,
+    map: &RawConfigMap,
+    authority: &Authority,
+) -> Result<bool, StoreError> {
+    // A plugged-in CA has no such Secret, and commands do not change it.
+    let (Some(published), Some(name)) = (history::read(map).pop(), authority.root_secret()) else {
+        return Ok(false);
+    };
+    if published == authority.edition() {
+        return Ok(false);
+    }
+
+    // Editions have no order, so only the Secret shows which of the two is current. If it is
+    // missing or invalid, the authority in memory is the only one that works.
+    let Some(secret) = store.secret(name).await? else {
+        return Ok(false);
+    };
+    Ok(RootMaterial::from_secret(secret).is_ok_and(|stored| stored.edition() == published))
 }
 
 /// What to do with one ConfigMap.

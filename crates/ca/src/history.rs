@@ -5,10 +5,9 @@ use portcullis_base::names::object::ObjectName;
 
 use super::authority::Authority;
 use super::bundle::Edition;
-use super::distribution::LEGACY_MAP;
-use super::roots::RootMaterial;
 use super::store::{CaStore, RawConfigMap, StoreError};
 
+pub const HISTORY_MAP: &str = "istio-security";
 const HISTORY_KEY: &str = "portcullis-history";
 /// Twenty years of a signing certificate that is renewed monthly.
 const MAX_HISTORY: usize = 256;
@@ -23,34 +22,6 @@ pub fn read(map: &RawConfigMap) -> Vec<Edition> {
         .flat_map(|text| text.split_whitespace())
         .filter_map(Edition::parse)
         .collect()
-}
-
-/// Whether another process has changed and published the CA since `authority` was read.
-///
-/// Recording `authority` then would make the newer Secret look like a backup, which gets back the
-/// roots that the operator has just removed. If that process publishes after `map` was read, the
-/// version of `map` stops the write.
-///
-/// Fails if the editions differ and the Secret cannot be read.
-pub async fn is_overtaken<S: CaStore>(
-    store: &S,
-    map: &RawConfigMap,
-    authority: &Authority,
-) -> Result<bool, StoreError> {
-    // A plugged-in CA has no such Secret, and commands do not change it.
-    let (Some(published), Some(name)) = (read(map).pop(), authority.root_secret()) else {
-        return Ok(false);
-    };
-    if published == authority.edition() {
-        return Ok(false);
-    }
-
-    // Editions have no order, so only the Secret shows which of the two is current. If it is
-    // missing or invalid, the authority in memory is the only one that works.
-    let Some(secret) = store.secret(name).await? else {
-        return Ok(false);
-    };
-    Ok(RootMaterial::from_secret(secret).is_ok_and(|stored| stored.edition() == published))
 }
 
 /// Notes that the roots of `authority` are the published ones. Returns whether that is a change.
@@ -75,7 +46,7 @@ pub async fn forget<S: CaStore>(
     storage_namespace: &str,
     edition: Edition,
 ) -> Result<(), StoreError> {
-    let name = ObjectName::new(storage_namespace, LEGACY_MAP);
+    let name = ObjectName::new(storage_namespace, HISTORY_MAP);
     let mut retries = 0;
     loop {
         match forget_once(store, &name, edition).await {
