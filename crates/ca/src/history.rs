@@ -7,6 +7,7 @@ use super::authority::Authority;
 use super::bundle::Edition;
 use super::store::{CaStore, RawConfigMap, StoreError};
 
+/// The ConfigMap with the history, in the storage namespace. Its name is from Citadel.
 pub const HISTORY_MAP: &str = "istio-security";
 const HISTORY_KEY: &str = "portcullis-history";
 /// Twenty years of a signing certificate that is renewed monthly.
@@ -41,6 +42,9 @@ pub fn record(map: &mut RawConfigMap, authority: &Authority) -> bool {
 }
 
 /// Takes `edition` out of the history, so that a Secret with it is no longer a backup.
+///
+/// Fails if the store does, or after repeated conflicts. A ConfigMap that is forbidden or malformed
+/// is no error, and stays as it is.
 pub async fn forget<S: CaStore>(
     store: &S,
     storage_namespace: &str,

@@ -381,6 +381,7 @@ async fn write_edit<S: CaStore>(
     material: &RootMaterial,
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
+    // A command that changes no root must not remove the entry of the current edition.
     if material.edition() != previous {
         history::forget(store, &options.storage_namespace, material.edition()).await?;
     }
