@@ -25,6 +25,8 @@ pub struct Contents {
     pub fail_reads: Option<StoreError>,
     /// Returned by all writes, if set.
     pub fail_writes: Option<StoreError>,
+    /// This many of the next writes lose against another writer.
+    pub conflicts: usize,
     /// Successful writes.
     pub writes: usize,
     next_version: u64,
@@ -59,6 +61,10 @@ impl MemoryStore {
         let mut contents = self.contents();
         if let Some(error) = contents.fail_writes.clone() {
             return Err(error);
+        }
+        if contents.conflicts > 0 {
+            contents.conflicts -= 1;
+            return Err(StoreError::Conflict(name.clone()));
         }
         if contents
             .namespaces

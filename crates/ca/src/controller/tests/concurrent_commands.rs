@@ -253,6 +253,33 @@ async fn a_command_without_access_to_config_maps_leaves_them_to_the_service() {
 }
 
 #[tokio::test]
+async fn a_removal_succeeds_after_three_replicas_wrote_the_history_first() {
+    let mesh = Mesh::before(Removal::TrustedRoot).await;
+    mesh.store.0.contents().conflicts = 3;
+
+    mesh.change_secret().await;
+
+    mesh.assert_root_stays_removed().await;
+}
+
+#[tokio::test]
+async fn a_fourth_conflict_stops_the_removal_before_any_change() {
+    let mesh = Mesh::before(Removal::TrustedRoot).await;
+    mesh.store.0.contents().conflicts = 4;
+    let writes_before = mesh.store.0.contents().writes;
+
+    let removal = (&RootBundle::default(), &mesh.unwanted);
+    let result = roots::change_trusted(&mesh.store, &options().root, removal, NOW).await;
+
+    let error = result.err().unwrap().to_string();
+    assert!(error.contains("istio-system/istio-security"), "{error}");
+    assert_eq!(mesh.store.0.contents().writes, writes_before);
+
+    mesh.run_command().await;
+    mesh.assert_root_stays_removed().await;
+}
+
+#[tokio::test]
 async fn a_current_service_publishes_although_it_cannot_read_its_secret() {
     let mut mesh = Mesh::before(Removal::OldKey).await;
     let is_secret_unavailable = Arc::clone(&mesh.store.2);
