@@ -7,6 +7,7 @@ mod agents;
 mod changes;
 mod citadel_state;
 mod installing;
+mod operators;
 mod pod_certificates;
 mod takeover;
 mod waypoint;

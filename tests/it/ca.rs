@@ -3,6 +3,7 @@
 
 mod citadel;
 mod folders;
+mod foreign_roots;
 mod procedures;
 
 use std::io::{BufRead, BufReader};

@@ -43,8 +43,7 @@ pub fn record(map: &mut RawConfigMap, authority: &Authority) -> bool {
 
 /// Takes `edition` out of the history, so that a Secret with it is no longer a backup.
 ///
-/// Fails if the store does, or after repeated conflicts. A ConfigMap that is forbidden or malformed
-/// is no error, and stays as it is.
+/// Fails if the store does, or after repeated conflicts. A malformed ConfigMap is no error.
 pub async fn forget<S: CaStore>(
     store: &S,
     storage_namespace: &str,
@@ -55,8 +54,8 @@ pub async fn forget<S: CaStore>(
     loop {
         match forget_once(store, &name, edition).await {
             Err(StoreError::Conflict(_)) if retries < MAX_RETRIES => retries += 1,
-            // Neither may stop an operator from removing a root from the Secret.
-            Err(StoreError::Forbidden(_) | StoreError::Malformed { .. }) => return Ok(()),
+            // A service cannot read it either, so it takes no Secret for a backup.
+            Err(StoreError::Malformed { .. }) => return Ok(()),
             other => return other,
         }
     }

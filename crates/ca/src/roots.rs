@@ -105,6 +105,11 @@ pub enum RootError {
     #[error("Secret {0} does not exist: there is no root certificate yet")]
     Missing(ObjectName),
     #[error(
+        "the change was not made, because it requires the permissions list and patch for the \
+         ConfigMap istio-security: {0}"
+    )]
+    HistoryForbidden(String),
+    #[error(
         "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the \
          CA restarts, or the key is lost"
     )]
@@ -301,7 +306,7 @@ pub async fn change_trusted<S: CaStore>(
 ) -> Result<SelfSignedRoot, RootError> {
     let mut material = read(store, options).await?;
     let previous = material.edition();
-    material.set_roots(material.roots.without(removed).union(added));
+    material.change_foreign_roots(added, removed);
     write_edit(store, options, previous, &material, now).await
 }
 
@@ -383,9 +388,32 @@ async fn write_edit<S: CaStore>(
 ) -> Result<SelfSignedRoot, RootError> {
     // A command that changes no root must not remove the entry of the current edition.
     if material.edition() != previous {
-        history::forget(store, &options.storage_namespace, material.edition()).await?;
+        history::forget(store, &options.storage_namespace, material.edition())
+            .await
+            .map_err(history_error)?;
     }
     write_and_reload(store, options, material, now).await
+}
+
+/// Fails unless a command may read the history. Without that it cannot recognize a backup, and its
+/// change would remove the roots that were published since.
+pub async fn require_history<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+) -> Result<(), RootError> {
+    let name = ObjectName::new(options.storage_namespace.as_str(), history::HISTORY_MAP);
+    match store.config_map(&name).await {
+        // A damaged history tells nobody anything, whatever their permissions.
+        Ok(_) | Err(StoreError::Malformed { .. }) => Ok(()),
+        Err(error) => Err(history_error(error)),
+    }
+}
+
+fn history_error(error: StoreError) -> RootError {
+    match error {
+        StoreError::Forbidden(reason) => RootError::HistoryForbidden(reason),
+        other => other.into(),
+    }
 }
 
 /// Stores the Secret and reads it back, for the version that the next write needs.

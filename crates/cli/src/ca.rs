@@ -11,6 +11,7 @@ mod namespace;
 mod output;
 mod root;
 mod serve;
+mod trust;
 mod unsupported;
 mod verify;
 
@@ -30,7 +31,7 @@ use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::identity;
 use portcullis_ca::key::KeyAlgorithm;
 use portcullis_ca::published::Published;
-use portcullis_ca::roots::{self, NextRoot, RootOptions, SelfSignedRoot};
+use portcullis_ca::roots::{self, NextRoot, RootError, RootOptions, SelfSignedRoot};
 use portcullis_ca::signing_ca::{self, CaSource};
 use portcullis_ca::store::any::AnyStore;
 use portcullis_ca::store::directory::DirectoryStore;
@@ -66,7 +67,7 @@ enum Command {
     RotateKey(root::RotateKeyArgs),
     /// Let workloads trust further roots besides the self-signed one, such as that of your company
     /// before it signs.
-    Trust(root::TrustArgs),
+    Trust(trust::TrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
     /// Request a certificate from a running CSR service, with a token or a certificate to renew.
@@ -168,7 +169,21 @@ impl CaArgs {
 }
 
 fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    runtime::current_thread()?.block_on(dispatch(args, output))
+    let source = args.common.source;
+    let state_dir = args.common.state_dir.clone();
+    let result = runtime::current_thread()?.block_on(dispatch(args, output));
+
+    // The word "Secret" alone would let an operator fear for the one in the cluster.
+    if let Err(error) = &result
+        && let Some(RootError::Missing(_)) = error.downcast_ref()
+        && source == Source::Directory
+    {
+        anyhow::bail!(
+            "{error} in the folder {}; run `ca init`, or add `--source kubernetes` for a cluster",
+            state_dir.display()
+        );
+    }
+    result
 }
 
 /// Opens the store, and runs the subcommand on it.
@@ -196,7 +211,7 @@ async fn dispatch(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
         Command::Show(args) => root::show(&context, args, output).await,
         Command::Rotate(args) => root::rotate(&context, args, output).await,
         Command::RotateKey(args) => root::rotate_key(&context, args, output).await,
-        Command::Trust(args) => root::trust(&context, args, output).await,
+        Command::Trust(args) => trust::trust(&context, args, output).await,
         Command::Issue(args) => issue::issue(&context, args, output).await,
         Command::Csr(args) => csr::csr(&context, args, output).await,
         Command::Verify(args) => verify::verify(&context, args, output).await,
@@ -269,12 +284,14 @@ impl Context {
         Ok(roots::load(&self.store, &self.root, now()).await?)
     }
 
-    /// Returns an error for a plugged-in CA, which these commands must not change.
+    /// Completes a restored Secret before a command changes it. Fails for a plugged-in CA, which
+    /// commands must not change.
     async fn prepare_change(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
             self.plugged().await?.is_none(),
             "the CA is plugged in: change its files or its Secret instead"
         );
+        roots::require_history(&self.store, &self.root).await?;
         self.published()
             .await?
             .complete_backup(&self.store, &self.root, None)

@@ -31,6 +31,8 @@ const SIGN_PHASE: &str = "sign";
 const SINCE: &str = "ca.portcullis.dev/rollover-since";
 /// The annotation with the longest TTL that a CSR service has allowed, in seconds.
 const MAX_WORKLOAD_TTL: &str = "ca.portcullis.dev/longest-life";
+/// The annotation with the fingerprints of the roots from `ca trust`, separated by spaces.
+const FOREIGN_ROOTS: &str = "ca.portcullis.dev/foreign-roots";
 
 /// Phases of a CA key replacement; see [`super::rollover`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -230,6 +232,51 @@ impl RootMaterial {
         self.roots = roots;
     }
 
+    /// Adds and removes roots of other CAs. The added ones outlast a replacement of the key.
+    pub(super) fn change_foreign_roots(&mut self, added: &RootBundle, removed: &RootBundle) {
+        let mut foreign = self.foreign_roots().without(removed);
+        let retiring = self.retiring_roots();
+        for root in added.iter() {
+            // A bundle often has the CA's own roots too, and those must still retire.
+            if !self.needs_key_of(root) && !retiring.has_key_of(root) {
+                foreign.insert(root.clone());
+            }
+        }
+        self.set_roots(self.roots.without(removed).union(added));
+
+        let fingerprints: Vec<_> = foreign
+            .iter()
+            .map(|root| root.fingerprint().to_string())
+            .collect();
+        let annotations = &mut self.secret.annotations;
+        if fingerprints.is_empty() {
+            annotations.remove(FOREIGN_ROOTS);
+        } else {
+            annotations.insert(FOREIGN_ROOTS.to_owned(), fingerprints.join(" "));
+        }
+    }
+
+    fn foreign_roots(&self) -> RootBundle {
+        let Some(fingerprints) = self.secret.annotations.get(FOREIGN_ROOTS) else {
+            return RootBundle::default();
+        };
+        let listed = self
+            .roots
+            .iter()
+            .filter(|root| fingerprints.contains(&root.fingerprint().to_string()));
+        RootBundle::new(listed.cloned())
+    }
+
+    /// Whether `root` has the key that signs now, or the one that signs next.
+    pub fn needs_key_of(&self, root: &ParsedCertificate) -> bool {
+        if let RolloverState::Trust { next, .. } = &self.rollover
+            && next.public_key_info == root.public_key_info
+        {
+            return true;
+        }
+        self.certificate.public_key_info == root.public_key_info
+    }
+
     /// Adds `next` to the trusted roots, and stores its key for the sign phase.
     pub(super) fn enter_trust_phase(
         &mut self,
@@ -257,21 +304,32 @@ impl RootMaterial {
         Ok(())
     }
 
-    /// The roots of other keys, once the new key signs.
-    fn retiring_roots(&self) -> RootBundle {
-        let RolloverState::Sign { .. } = self.rollover else {
-            return RootBundle::default();
+    /// The roots that the last phase of the current replacement removes.
+    ///
+    /// That includes those of unknown origin, which can be former roots of this CA.
+    pub fn roots_to_drop(&self) -> RootBundle {
+        let new_root = match &self.rollover {
+            RolloverState::Steady => return RootBundle::default(),
+            RolloverState::Trust { next, .. } => next,
+            RolloverState::Sign { .. } => &self.certificate,
         };
 
-        let signing_key = &self.certificate.public_key_info;
         let others = self
             .roots
             .iter()
-            .filter(|root| root.public_key_info != *signing_key);
-        RootBundle::new(others.cloned())
+            .filter(|root| root.public_key_info != new_root.public_key_info);
+        RootBundle::new(others.cloned()).without(&self.foreign_roots())
     }
 
-    /// Completes the replacement: only the roots of the signing key stay trusted.
+    /// The roots to drop, once the new key signs.
+    fn retiring_roots(&self) -> RootBundle {
+        match self.rollover {
+            RolloverState::Sign { .. } => self.roots_to_drop(),
+            RolloverState::Steady | RolloverState::Trust { .. } => RootBundle::default(),
+        }
+    }
+
+    /// Completes the replacement: the roots of the signing key and the foreign ones stay trusted.
     pub(super) fn drop_old_roots(&mut self) {
         self.set_roots(self.roots.without(&self.retiring_roots()));
 

@@ -1,22 +1,22 @@
-//! `ca init`, `show`, `rotate`, `rotate-key` and `trust`.
+//! `ca init`, `show`, `rotate` and `rotate-key`.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use clap::Args;
 use portcullis_ca::authority::Authority;
 use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::distribution::{self, Role};
 use portcullis_ca::plugged_in::PluggedInCa;
 use portcullis_ca::roots::rollover::{self, Phase, Readiness};
-use portcullis_ca::roots::{self, RolloverState, RootError, SelfSignedRoot};
+use portcullis_ca::roots::{self, RootError, SelfSignedRoot};
 use portcullis_ca::signing_ca::{self, CaSource};
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer, rfc3339};
-use super::{Context, duration, now, read_roots};
+use super::{Context, duration, now};
 use crate::output::Text;
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
@@ -44,15 +44,6 @@ pub struct RotateKeyArgs {
     /// Start the next phase even if not all workloads have the result of the current one.
     #[arg(long)]
     force: bool,
-}
-
-#[derive(Args)]
-pub struct TrustArgs {
-    /// PEM file with the root certificates.
-    file: PathBuf,
-    /// Remove them from the trusted roots instead.
-    #[arg(long)]
-    remove: bool,
 }
 
 #[derive(Args)]
@@ -88,6 +79,8 @@ struct RolloverView {
     phase: Phase,
     since: String,
     waiting_for: Vec<String>,
+    /// The roots that the last phase removes.
+    drops: Vec<CertificateView>,
 }
 
 /// Creates the self-signed root if there is none, and publishes it.
@@ -118,7 +111,7 @@ pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode
 
     let previous = replaced.unwrap_or(&root.material.roots);
     distribute(context, &root.authority, previous).await?;
-    print_root(context, output, &root)
+    print_root(context, output, &root, Vec::new()).await
 }
 
 /// Prints the CA, with a warning for each stored certificate that it refuses to sign with.
@@ -178,15 +171,15 @@ pub async fn rotate(
         let root = context.self_signed().await?;
         if !roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
             distribute(context, &root.authority, &root.material.roots).await?;
-            return print_root(context, output, &root);
+            return print_root(context, output, &root, Vec::new()).await;
         }
     }
 
     // The root is not loaded first, so that one that is not valid yet can be renewed too.
     context.prepare_change().await?;
     let root = roots::rotate(&context.store, &context.root, now()).await?;
-    distribute(context, &root.authority, &root.material.roots).await?;
-    print_root(context, output, &root)
+    publish_change(context, &root, &root.material.roots).await?;
+    print_root(context, output, &root, Vec::new()).await
 }
 
 pub async fn rotate_key(
@@ -207,48 +200,26 @@ pub async fn rotate_key(
     .await;
 
     let root = advanced?;
-    distribute(context, &root.authority, &before.material.roots).await?;
-    let waiting = readiness(context, settle).await?;
+    publish_change(context, &root, &before.material.roots).await?;
+    let waiting = readiness_or_reason(context, settle).await;
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-/// Adds the roots in a file to those that workloads trust, or removes them, and publishes the
-/// result.
-pub async fn trust(
+/// Publishes the roots of a Secret that the command has just changed.
+pub async fn publish_change(
     context: &Context,
-    args: TrustArgs,
-    output: Printer,
-) -> anyhow::Result<ExitCode> {
-    let before = context.self_signed().await?;
-    let named = read_roots(&args.file)?;
-    let none = RootBundle::default();
-    let file = args.file.display();
-
-    let (added, removed) = if args.remove {
-        // Workloads must keep trusting the key that signs now, and the one that signs next.
-        let has_signer = named.has_key_of(before.authority.signer());
-        let has_next =
-            matches!(&before.rollover, RolloverState::Trust { next, .. } if named.has_key_of(next));
-        anyhow::ensure!(
-            !has_signer && !has_next,
-            "{file} has a root of this CA: use `ca rotate-key` to replace it"
-        );
-        (&none, &named)
-    } else {
-        for root in named.iter() {
-            anyhow::ensure!(
-                root.permissions.is_ca && root.is_valid_at(now()),
-                "{file}: {} is no CA certificate, or is not valid now",
-                root.subject_text
-            );
-        }
-        (&named, &none)
-    };
-
-    let root =
-        roots::change_trusted(&context.store, &context.root, (added, removed), now()).await?;
-    distribute(context, &root.authority, &before.material.roots).await?;
-    print_root(context, output, &root)
+    root: &SelfSignedRoot,
+    previous: &RootBundle,
+) -> anyhow::Result<()> {
+    // A repeated `rotate-key` would start yet another phase.
+    let advice = format!(
+        "Secret {} has the change, so do not repeat this command. Workloads get it once the CA \
+         runs, because the command could not update their ConfigMaps",
+        context.root.secret_name()
+    );
+    distribute(context, &root.authority, previous)
+        .await
+        .context(advice)
 }
 
 async fn distribute(
@@ -278,18 +249,27 @@ async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Readin
     Ok(rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?)
 }
 
-fn print_root(
+/// Like [`readiness`], for a command that has done its work and must no longer fail.
+async fn readiness_or_reason(context: &Context, settle: Duration) -> Readiness {
+    readiness(context, settle)
+        .await
+        .unwrap_or_else(|error| Readiness {
+            missing: vec![format!("unknown: {error}")],
+            warnings: Vec::new(),
+        })
+}
+
+/// Prints the result of a command that has no `--settle`, with its own `warnings`.
+pub async fn print_root(
     context: &Context,
     output: Printer,
     root: &SelfSignedRoot,
+    warnings: Vec<String>,
 ) -> anyhow::Result<ExitCode> {
-    print(
-        context,
-        output,
-        &root.authority,
-        Some(root),
-        Readiness::default(),
-    )
+    let settle = SettleArgs { duration: None }.resolve(root);
+    let mut found = readiness_or_reason(context, settle).await;
+    found.warnings.extend(warnings);
+    print(context, output, &root.authority, Some(root), found)
 }
 
 /// Prints the CA's certificates, rollover and warnings. `root` is `None` for a plugged-in CA.
@@ -306,9 +286,7 @@ fn print(
     } = readiness;
     let now = now();
     let view = |certificate| CertificateView::new(certificate, now);
-    let rollover = root
-        .map(|root| &root.rollover)
-        .and_then(|state| rollover_view(state, missing));
+    let rollover = root.and_then(|root| rollover_view(root, missing));
 
     let ends = authority.expires_at();
     if ends - now < EXPIRY_WARNING_PERIOD {
@@ -341,12 +319,17 @@ fn print(
     Ok(ExitCode::SUCCESS)
 }
 
-fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<RolloverView> {
-    let since = rfc3339(state.since()?);
+fn rollover_view(root: &SelfSignedRoot, waiting_for: Vec<String>) -> Option<RolloverView> {
+    let since = rfc3339(root.rollover.since()?);
+    let dropped = root.material.roots_to_drop();
     Some(RolloverView {
-        phase: state.phase(),
+        phase: root.rollover.phase(),
         since,
         waiting_for,
+        drops: dropped
+            .iter()
+            .map(|old| CertificateView::new(old, now()))
+            .collect(),
     })
 }
 
@@ -373,6 +356,9 @@ fn text(view: &RootView) -> Text {
             Phase::Steady => "none",
         };
         lines.push(format!("Rollover: phase {phase}; since {}", rollover.since));
+        for root in &rollover.drops {
+            lines.push(format!("  phase 3 drops: {}", root.line()));
+        }
         for missing in &rollover.waiting_for {
             lines.push(format!("  waits:  {missing}"));
         }

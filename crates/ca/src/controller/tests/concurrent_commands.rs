@@ -240,16 +240,17 @@ async fn a_restore_that_is_published_late_brings_no_root_back() {
 }
 
 #[tokio::test]
-async fn a_command_without_access_to_config_maps_leaves_them_to_the_service() {
-    let mut mesh = Mesh::before(Removal::TrustedRoot).await;
-    let are_maps_forbidden = Arc::clone(&mesh.store.1);
-
+async fn a_removal_that_may_not_change_the_history_leaves_the_secret_alone() {
+    let mesh = Mesh::before(Removal::TrustedRoot).await;
+    let are_maps_forbidden = &mesh.store.1;
     are_maps_forbidden.store(true, Ordering::Relaxed);
-    mesh.change_secret().await;
-    are_maps_forbidden.store(false, Ordering::Relaxed);
-    mesh.service.reconcile(NOW).await;
+    let writes_before = mesh.store.0.contents().writes;
 
-    mesh.assert_root_stays_removed().await;
+    let removal = (&RootBundle::default(), &mesh.unwanted);
+    let result = roots::change_trusted(&mesh.store, &options().root, removal, NOW).await;
+
+    assert!(matches!(result, Err(roots::RootError::HistoryForbidden(_))));
+    assert_eq!(mesh.store.0.contents().writes, writes_before);
 }
 
 #[tokio::test]
