@@ -26,6 +26,15 @@ fn subjects(certificates: &Value) -> Vec<&str> {
         .collect()
 }
 
+/// Makes the Secret look like that of a release without this annotation.
+fn remove_annotation(state: &State, name: &str) {
+    let path = state.secret_path("istio-system/istio-ca-secret");
+    let mut secret: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    let annotations = secret["metadata"]["annotations"].as_object_mut().unwrap();
+    annotations.remove(name).unwrap();
+    fs::write(path, secret.to_string()).unwrap();
+}
+
 #[test]
 fn a_key_replacement_keeps_the_partner_of_a_bundle_and_drops_the_old_root_in_it() {
     for phase_of_trust in 0..3 {
@@ -55,10 +64,7 @@ fn a_root_that_an_earlier_release_added_is_dropped_unless_it_is_added_again() {
     for is_added_again in [false, true] {
         let (state, _) = with_partner();
         state.json(&["trust", "partner.pem"]);
-        let path = state.secret_path("istio-system/istio-ca-secret");
-        let mut secret: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-        secret["metadata"]["annotations"] = json!({});
-        fs::write(path, secret.to_string()).unwrap();
+        remove_annotation(&state, "ca.portcullis.dev/foreign-roots");
 
         let first = state.json(NEXT_PHASE);
         assert_eq!(
@@ -75,6 +81,26 @@ fn a_root_that_an_earlier_release_added_is_dropped_unless_it_is_added_again() {
             subjects(&last["roots"]).contains(&"CN=partner"),
             is_added_again
         );
+    }
+}
+
+#[test]
+fn the_old_root_is_dropped_although_it_was_removed_and_added_again() {
+    for is_from_earlier_release in [false, true] {
+        let (state, _) = with_partner();
+        fs::copy(state.export_roots(), state.path("old.pem")).unwrap();
+        state.json(NEXT_PHASE);
+        state.json(NEXT_PHASE);
+        if is_from_earlier_release {
+            remove_annotation(&state, "ca.portcullis.dev/rollover-old-key");
+        }
+
+        state.json(&["trust", "old.pem", "--remove"]);
+        let added = state.json(&["trust", "old.pem"]);
+        let last = state.json(NEXT_PHASE);
+
+        assert!(added["warnings"].to_string().contains("still drops"));
+        assert_eq!(subjects(&last["roots"]), ["O=cluster.local"]);
     }
 }
 

@@ -29,6 +29,8 @@ const PHASE: &str = "ca.portcullis.dev/rollover-phase";
 const TRUST_PHASE: &str = "trust";
 const SIGN_PHASE: &str = "sign";
 const SINCE: &str = "ca.portcullis.dev/rollover-since";
+/// The annotation with the digest of the replaced key, in the sign phase only.
+const OLD_KEY: &str = "ca.portcullis.dev/rollover-old-key";
 /// The annotation with the longest TTL that a CSR service has allowed, in seconds.
 const MAX_WORKLOAD_TTL: &str = "ca.portcullis.dev/longest-life";
 /// The annotation with the fingerprints of the roots from `ca trust`, separated by spaces.
@@ -235,10 +237,9 @@ impl RootMaterial {
     /// Adds and removes roots of other CAs. The added ones outlast a replacement of the key.
     pub(super) fn change_foreign_roots(&mut self, added: &RootBundle, removed: &RootBundle) {
         let mut foreign = self.foreign_roots().without(removed);
-        let retiring = self.retiring_roots();
         for root in added.iter() {
             // A bundle often has the CA's own roots too, and those must still retire.
-            if !self.needs_key_of(root) && !retiring.has_key_of(root) {
+            if !self.needs_key_of(root) && !self.may_have_old_key(root) {
                 foreign.insert(root.clone());
             }
         }
@@ -265,6 +266,17 @@ impl RootMaterial {
             .iter()
             .filter(|root| fingerprints.contains(&root.fingerprint().to_string()));
         RootBundle::new(listed.cloned())
+    }
+
+    fn may_have_old_key(&self, root: &ParsedCertificate) -> bool {
+        let RolloverState::Sign { .. } = self.rollover else {
+            return false;
+        };
+        match self.secret.annotations.get(OLD_KEY) {
+            Some(digest) => *digest == root.key_digest(),
+            // An earlier release has started this phase.
+            None => true,
+        }
     }
 
     /// Whether `root` has the key that signs now, or the one that signs next.
@@ -299,6 +311,8 @@ impl RootMaterial {
         self.secret.data.remove(NEXT_CERT);
         self.secret.data.remove(NEXT_KEY);
 
+        let old_key = self.certificate.key_digest();
+        self.secret.annotations.insert(OLD_KEY.to_owned(), old_key);
         self.set_signer(next, Some(&key), now);
         self.set_phase(SIGN_PHASE, now);
         Ok(())
@@ -335,6 +349,7 @@ impl RootMaterial {
 
         self.secret.annotations.remove(PHASE);
         self.secret.annotations.remove(SINCE);
+        self.secret.annotations.remove(OLD_KEY);
     }
 
     fn set_phase(&mut self, phase: &str, now: OffsetDateTime) {

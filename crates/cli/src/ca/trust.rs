@@ -37,10 +37,19 @@ pub async fn trust(
     } else {
         (check_addition(&named, &before), (&named, &none))
     };
-    let warnings = checked.with_context(|| args.file.display().to_string())?;
+    let mut warnings = checked.with_context(|| args.file.display().to_string())?;
 
     let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
     publish_change(context, &root, &before.roots).await?;
+
+    for dropped in root.material.roots_to_drop().iter() {
+        if named.contains(dropped) {
+            warnings.push(format!(
+                "phase 3 still drops {}: if it belongs to another CA, add it again afterwards",
+                dropped.describe()
+            ));
+        }
+    }
     print_root(context, output, &root, warnings).await
 }
 
