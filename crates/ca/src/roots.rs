@@ -298,6 +298,8 @@ pub async fn rotate<S: CaStore>(
 }
 
 /// Adds and removes roots that workloads trust besides those of the signing key.
+///
+/// Fails before it writes the Secret if the history needs a change that cannot be made.
 pub async fn change_trusted<S: CaStore>(
     store: &S,
     options: &RootOptions,
@@ -403,7 +405,7 @@ pub async fn require_history<S: CaStore>(
 ) -> Result<(), RootError> {
     let name = ObjectName::new(options.storage_namespace.as_str(), history::HISTORY_MAP);
     match store.config_map(&name).await {
-        // A damaged history tells nobody anything, whatever their permissions.
+        // No permission would make a damaged history readable, so it must not stop the command.
         Ok(_) | Err(StoreError::Malformed { .. }) => Ok(()),
         Err(error) => Err(history_error(error)),
     }

@@ -274,7 +274,8 @@ impl RootMaterial {
         };
         match self.secret.annotations.get(OLD_KEY) {
             Some(digest) => *digest == root.key_digest(),
-            // An earlier release has started this phase.
+            // An earlier release started this phase. Keeping the old key by mistake would undo the
+            // replacement, so every root counts as old.
             None => true,
         }
     }

@@ -205,7 +205,9 @@ pub async fn rotate_key(
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-/// Publishes the roots of a Secret that the command has just changed.
+/// Publishes the roots of a Secret that the command has just changed, in place of `previous`.
+///
+/// Fails if a ConfigMap cannot be read or written. The error says that the Secret has the change.
 pub async fn publish_change(
     context: &Context,
     root: &SelfSignedRoot,

@@ -42,6 +42,7 @@ pub async fn trust(
     let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
     publish_change(context, &root, &before.roots).await?;
 
+    // A root that has the replaced key, or may have it, is trusted only until phase 3.
     for dropped in root.material.roots_to_drop().iter() {
         if named.contains(dropped) {
             warnings.push(format!(
