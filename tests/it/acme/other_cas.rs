@@ -113,6 +113,17 @@ fn one_unreadable_response_costs_no_certificate() {
 }
 
 #[test]
+fn an_order_that_was_interrupted_before_it_was_finalized_is_resumed() {
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().errors = vec![("/finalize", 503, "serverInternal")];
+
+    ca.wait_until_served(&start(&ca, ""), "a.example", 0);
+
+    let orders = ca.state.lock().unwrap().replaces.len();
+    assert_eq!(orders, 1);
+}
+
+#[test]
 fn each_key_type_is_ordered_and_served() {
     for (key_type, bits) in [
         ("ecdsa-p256", 256),

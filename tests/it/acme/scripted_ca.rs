@@ -1,4 +1,6 @@
 //! A CA that has authorized every name, and fails where a test says so. It checks no signatures.
+//!
+//! The URLs of an order end in its number, as in `/finalize/0`. Tests name paths without it.
 
 use std::sync::{Arc, Mutex};
 
@@ -37,44 +39,38 @@ pub struct State {
     pub replaces: Vec<bool>,
     /// Serial numbers count from 1.
     pub issued: Vec<rcgen::Certificate>,
+    orders: Vec<Order>,
+}
+
+struct Order {
+    replaces: Value,
+    /// `None` until the order is finalized.
+    chain: Option<String>,
 }
 
 impl ScriptedCa {
     pub fn start() -> Self {
         let (authority, roots) = (Authority::new("scripted"), NamedTempFile::new().unwrap());
         std::fs::write(&roots, authority.pem()).unwrap();
-        let (issuer, (crl_url, errors, validities, registrations, replaces, issued)) =
-            (authority.intermediate("issuer"), Default::default());
         let state = Arc::new(Mutex::new(State {
-            issuer,
+            issuer: authority.intermediate("issuer"),
             script: Box::new(|_, _, _| ()),
-            crl_url,
-            errors,
-            validities,
-            registrations,
-            replaces,
-            issued,
+            crl_url: None,
+            errors: Vec::new(),
+            validities: Vec::new(),
+            registrations: 0,
+            replaces: Vec::new(),
+            issued: Vec::new(),
+            orders: Vec::new(),
         }));
+
         let shared = state.clone();
         let server = Backend::secured(
             &authority.leaf(&["localhost"]).issue(),
             move |request, wire| {
                 let base = format!("https://{}", request.fields.get("host").unwrap());
                 let mut state = shared.lock().unwrap();
-                let mut response = state.answer(&base, &request.target, &request.body);
-                (state.script)(&request.target, state.replaces.len(), &mut response);
-                let (status, body) = response;
-                let date = time::OffsetDateTime::now_utc()
-                    .format(&Rfc2822)
-                    .unwrap()
-                    .replace("+0000", "GMT");
-                let fields = format!(
-                    "Date: {date}\r\nReplay-Nonce: a\r\nLocation: {base}/order\r\nContent-Length: {}",
-                    body.len()
-                );
-                _ = wire.send(format!(
-                    "HTTP/1.1 {status} Status\r\n{fields}\r\n\r\n{body}"
-                ));
+                _ = wire.send(state.respond(&base, &request.target, &request.body));
                 After::Close
             },
         );
@@ -112,60 +108,99 @@ impl ScriptedCa {
 }
 
 impl State {
-    fn answer(&mut self, base: &str, path: &str, body: &[u8]) -> (u16, String) {
-        let decoded = |text: &Value| {
-            BASE64URL_NOPAD
-                .decode(text.as_str().unwrap_or_default().as_bytes())
-                .unwrap()
-        };
-        let parsed = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap_or_default();
-        let payload = parsed(&decoded(&parsed(body)["payload"]));
-        self.registrations += usize::from(path == "/account");
-        self.replaces
-            .extend((path == "/new-order").then(|| payload["replaces"].is_string()));
-        if let Some(position) = self.errors.iter().position(|error| error.0 == path) {
-            let (_, status, kind) = self.errors.remove(position);
-            let (kind, detail) = kind.split_once(": ").unwrap_or((kind, "as scripted"));
-            let problem =
-                json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": detail });
-            return (status, problem.to_string());
+    /// Returns the whole HTTP response.
+    fn respond(&mut self, base: &str, target: &str, body: &[u8]) -> String {
+        let next_order = self.orders.len();
+        let (path, order) = split_order_number(target).unwrap_or((target, next_order));
+        let payload = parse(&decode(&parse(body)["payload"]));
+        match path {
+            "/account" => self.registrations += 1,
+            "/new-order" => self.replaces.push(payload["replaces"].is_string()),
+            _ => {}
         }
-        let url = |name| format!("{base}/{name}");
-        let order = |status| {
-            json!({
-                "status": status, "authorizations": [url("authorization")], "finalize": url("finalize"),
-                "certificate": url("certificate"), "replaces": payload["replaces"],
-            })
+
+        let mut response = match self.take_error(path) {
+            Some(error) => error,
+            None => (200, self.answer(base, path, order, &payload)),
         };
+        (self.script)(path, self.replaces.len(), &mut response);
+
+        let (status, body) = response;
+        let location = match path {
+            "/account" => format!("{base}/account"),
+            _ => format!("{base}/order/{order}"),
+        };
+        let date = time::OffsetDateTime::now_utc()
+            .format(&Rfc2822)
+            .unwrap()
+            .replace("+0000", "GMT");
+        format!(
+            "HTTP/1.1 {status} Status\r\nDate: {date}\r\nReplay-Nonce: a\r\n\
+             Location: {location}\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+    }
+
+    fn take_error(&mut self, path: &str) -> Option<(u16, String)> {
+        let position = self.errors.iter().position(|error| error.0 == path)?;
+        let (_, status, kind) = self.errors.remove(position);
+        let (kind, detail) = kind.split_once(": ").unwrap_or((kind, "as scripted"));
+        let problem =
+            json!({ "type": format!("urn:ietf:params:acme:error:{kind}"), "detail": detail });
+        Some((status, problem.to_string()))
+    }
+
+    /// Returns the body of a successful response.
+    fn answer(&mut self, base: &str, path: &str, order: usize, payload: &Value) -> String {
+        let url = |name| format!("{base}/{name}");
         let body = match path {
             "/" => json!({
                 "newNonce": url("nonce"), "newAccount": url("account"), "newOrder": url("new-order"),
                 "renewalInfo": self.crl_url.is_none().then(|| url("ari")),
             }),
-            "/nonce" | "/account" => return (200, String::new()),
-            "/new-order" => order("ready"),
-            "/finalize" => {
-                self.issue(decoded(&payload["csr"]));
-                order("valid")
+            "/nonce" | "/account" => return String::new(),
+            "/new-order" => {
+                self.orders.push(Order {
+                    replaces: payload["replaces"].clone(),
+                    chain: None,
+                });
+                self.describe_order(base, order)
             }
-            "/order" => order("valid"),
+            "/finalize" => {
+                self.orders[order].chain = Some(self.issue(decode(&payload["csr"])));
+                self.describe_order(base, order)
+            }
+            "/order" => self.describe_order(base, order),
             "/authorization" => json!({
                 "identifier": { "type": "dns", "value": "a.example" }, "status": "valid", "challenges": [],
             }),
-            "/certificate" => {
-                return (
-                    200,
-                    self.issued.last().unwrap().pem() + self.issuer.chain_pem(),
-                );
-            }
+            "/certificate" => return self.orders[order].chain.clone().expect("a finalized order"),
             _ => {
                 json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })
             }
         };
-        (200, body.to_string())
+        body.to_string()
     }
 
-    fn issue(&mut self, der: Vec<u8>) {
+    /// An order is `ready` until it is finalized (RFC 8555, section 7.1.6). A gateway that resumes
+    /// one relies on that.
+    fn describe_order(&self, base: &str, number: usize) -> Value {
+        let order = &self.orders[number];
+        let mut description = json!({
+            "status": "ready",
+            "authorizations": [format!("{base}/authorization")],
+            "finalize": format!("{base}/finalize/{number}"),
+            "replaces": order.replaces,
+        });
+        if order.chain.is_some() {
+            description["status"] = json!("valid");
+            description["certificate"] = json!(format!("{base}/certificate/{number}"));
+        }
+        description
+    }
+
+    /// Signs a request, and returns the chain as PEM.
+    fn issue(&mut self, der: Vec<u8>) -> String {
         let mut request = CertificateSigningRequestParams::from_der(&der.into()).unwrap();
         let now = time::OffsetDateTime::now_utc();
         let (start, end) = if self.validities.is_empty() {
@@ -181,6 +216,25 @@ impl State {
             uris: vec![url.clone()],
         });
         request.params.crl_distribution_points = points.collect();
-        self.issued.push(self.issuer.sign_request(&request));
+
+        let certificate = self.issuer.sign_request(&request);
+        let chain = certificate.pem() + self.issuer.chain_pem();
+        self.issued.push(certificate);
+        chain
     }
+}
+
+fn split_order_number(target: &str) -> Option<(&str, usize)> {
+    let (path, number) = target.rsplit_once('/')?;
+    Some((path, number.parse().ok()?))
+}
+
+fn decode(base64: &Value) -> Vec<u8> {
+    let text = base64.as_str().unwrap_or_default();
+    BASE64URL_NOPAD.decode(text.as_bytes()).unwrap()
+}
+
+/// Returns `null` for a request without a body or a payload.
+fn parse(json: &[u8]) -> Value {
+    serde_json::from_slice(json).unwrap_or_default()
 }
