@@ -110,9 +110,12 @@ impl ScriptedCa {
 impl State {
     /// Returns the whole HTTP response.
     fn respond(&mut self, base: &str, target: &str, body: &[u8]) -> String {
+        // `/new-order` has no number yet, and gets the next one. Other paths without one ignore it.
         let next_order = self.orders.len();
         let (path, order) = split_order_number(target).unwrap_or((target, next_order));
         let payload = parse(&decode(&parse(body)["payload"]));
+
+        // Tests also count the requests that get an error.
         match path {
             "/account" => self.registrations += 1,
             "/new-order" => self.replaces.push(payload["replaces"].is_string()),
@@ -175,6 +178,7 @@ impl State {
                 "identifier": { "type": "dns", "value": "a.example" }, "status": "valid", "challenges": [],
             }),
             "/certificate" => return self.orders[order].chain.clone().expect("a finalized order"),
+            // Renewal information. Its window has passed, so each certificate is due.
             _ => {
                 json!({ "suggestedWindow": { "start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z" } })
             }
