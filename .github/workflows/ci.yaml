@@ -2,10 +2,10 @@
 name: CI
 
 # There is no trigger for pull requests, because their code would run as root on a self-hosted machine. To check one,
-# read it, and push it to a branch of this repository.
+# read it, and push it to a branch of this repository. Dependabot pushes code that has not been read yet.
 on:
   push:
-    branches: ["**"]
+    branches: ["**", "!dependabot/**"]
   workflow_dispatch:
 
 permissions:
@@ -17,6 +17,8 @@ concurrency:
 
 jobs:
   checks:
+    # Without such a runner, the job would wait for a day and then fail.
+    if: vars.SELF_HOSTED_RUNNER == 'true'
     # GitHub's own runners have neither Debian 12 nor the cgroup v1 that the node suite requires.
     runs-on: [self-hosted, linux, portcullis-ci]
     timeout-minutes: 120

@@ -55,6 +55,8 @@ jobs:
       - name: List the files and the image index
         run: cat target/release-files/{SHA256SUMS,*.digest} >target/subjects
       - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        # A private repository can only attest with GitHub Enterprise Cloud.
+        if: ${{ !github.event.repository.private || vars.ATTEST == 'true' }}
         with:
           subject-checksums: target/subjects
       - run: .ci/release-publish "$GITHUB_REF_NAME"
@@ -68,6 +70,8 @@ jobs:
 
   # This job compiles mdBook, so it has no permission to write either.
   manual:
+    # Pages for a private repository require a paid plan, and are public by default.
+    if: ${{ !github.event.repository.private || vars.PUBLISH_MANUAL == 'true' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
