@@ -19,12 +19,14 @@ from harness import certificates, system
 from harness.loadgen import Backend
 from harness.measure import Trial
 from harness.results import Results, Sample
-from harness.scenarios import SCENARIOS, Scenario
+from harness.scenarios import SCENARIOS, Scenario, many_endpoints
 from harness.server import Server
 from harness.system import BenchError
 from harness.targets import PEERS, TARGETS
 
 SLOW_WINDOW_SECONDS = 0.7
+# Rootless podman 4 gives a build this hard limit, so the PGO training must work with it.
+MIN_OPEN_FILES = 1024
 
 
 def selection(names: list[str], groups: dict[str, list[str]]) -> Callable[[str], list[str]]:
@@ -48,6 +50,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--slow-rounds", type=int, default=1, help=f"rounds of {', '.join(slow)}")
     parser.add_argument("--seconds", type=float, default=0.1, help="length of a window in the fast scenarios")
     parser.add_argument("--workers", type=int, default=1, help="worker threads and cores of the server")
+    parser.add_argument("--shrink", action="store_true", help="use fewer endpoints if the file limit requires it")
     parser.add_argument("--out", type=Path, default=system.SCRATCH / "results.json", help="file for the raw results")
     options = parser.parse_args()
     if options.workers < 1 or options.seconds <= 0:
@@ -99,20 +102,47 @@ def run(scenario: Scenario, backend: Backend, options: argparse.Namespace) -> li
     return taken
 
 
-def main() -> int:
-    options = parse_options()
-    scenarios = [scenario for scenario in SCENARIOS if scenario.name in options.scenarios]
-    versions = {name: version(name) for name in options.targets}
-    results = Results(
-        system.describe(), options.workers, options.seconds, versions, {s.name: s.rows for s in scenarios}
-    )
+def require_open_files(count: int, purpose: str) -> None:
+    if system.OPEN_FILES < count:
+        raise BenchError(
+            f"{purpose} requires {count:,} open files, but the hard limit is {system.OPEN_FILES:,}: "
+            f"raise it, in a container with --ulimit nofile={count}:{count}"
+        )
+
+
+def fit_file_limit(scenario: Scenario, options: argparse.Namespace) -> Scenario:
+    # For each endpoint, the backend has a listener, a connection from each server, and room for two more.
+    files_per_endpoint = 3 + len(options.targets)
+    possible = system.OPEN_FILES // files_per_endpoint
+    if options.shrink and scenario.site.endpoints > possible:
+        return many_endpoints(possible)
+
+    require_open_files(scenario.site.endpoints * files_per_endpoint, f"the {scenario.name} scenario")
+    return scenario
+
+
+def prepare(options: argparse.Namespace) -> list[Scenario]:
+    """Returns the selected scenarios. Generates their certificates, and sets this process's file limit and cores."""
+    require_open_files(MIN_OPEN_FILES, "the benchmark")
+    scenarios = [fit_file_limit(scenario, options) for scenario in SCENARIOS if scenario.name in options.scenarios]
     for scenario in scenarios:
         certificates.generate(scenario.site.hosts, scenario.site.rsa)
 
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_NOFILE, (system.OPEN_FILES, system.OPEN_FILES))
     os.sched_setaffinity(0, system.CORES[options.workers :] or system.CORES)
-    with Backend() as backend:
+    return scenarios
+
+
+def main() -> int:
+    options = parse_options()
+    versions = {name: version(name) for name in options.targets}
+    scenarios = prepare(options)
+    results = Results(
+        system.describe(), options.workers, options.seconds, versions, {s.name: s.rows for s in scenarios}
+    )
+
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with Backend(max(scenario.site.endpoints for scenario in scenarios)) as backend:
         for scenario in scenarios:
             print(time.strftime("%X"), scenario.name, file=sys.stderr)
             results.samples += run(scenario, backend, options)

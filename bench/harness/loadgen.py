@@ -74,9 +74,9 @@ class Loadgen:
 
 
 class Backend(Loadgen):
-    def __init__(self) -> None:
+    def __init__(self, endpoints: int = 1) -> None:
         certificate = certificates.generate(1)[0].chain_and_key
-        super().__init__("backend", {"certificate": str(certificate), "aliases": ENDPOINTS[1:]})
+        super().__init__("backend", {"certificate": str(certificate), "aliases": ENDPOINTS[1:endpoints]})
         self.ports: dict[str, int] = json.loads(self.receive())
 
 

@@ -18,6 +18,10 @@ class Scenario:
     slow: bool = False  # each round starts the server, which runs alone
 
 
+def many_endpoints(count: int) -> Scenario:
+    return Scenario("endpoints", [f"{count:,} endpoints, µs"], cpu(Load("http1")), Site(endpoints=count))
+
+
 HTTP2 = Load("http2", 10, streams=10)
 HTTP3 = Load("http3", 10, streams=10)
 BROWSERS = cpu_of_each(Load("browser-http1", hosts=1000), Load("browser-http2", 10, streams=10, hosts=1000))
@@ -39,7 +43,7 @@ SCENARIOS = [
     Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
     Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
     Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),
-    Scenario("endpoints", ["1,000 endpoints, µs"], cpu(Load("http1")), Site(endpoints=1000)),
+    many_endpoints(1000),
     Scenario("passthrough", ["Pass-through, µs"], cpu(Load("handshake")), PASSTHROUGH, "passthrough"),
     Scenario(
         "passthrough-bulk", ["Pass-through, ms/GiB"], cpu_per_gib(Load("download", 8)), PASSTHROUGH, "passthrough"
