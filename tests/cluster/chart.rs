@@ -16,6 +16,7 @@ use super::control_plane::GOGC;
 use portcullis_base::diagnostics::Reason;
 
 mod bare_metal;
+mod clouds;
 mod effects;
 mod gitops;
 mod history;

@@ -87,6 +87,11 @@
 {{- replace "$(POD_NAMESPACE)" (include "portcullis.namespace" $root) $value -}}
 {{- end -}}
 
+{{- /* Not empty if (list ROOT SETTING) is true. */ -}}
+{{- define "portcullis.isEnabled" -}}
+{{- if has (include "portcullis.setting" . | lower) (list "true" "t" "1") }}true{{ end -}}
+{{- end -}}
+
 {{- /* The environment of the gateway. controller.extraEnvs replaces entries, because server-side apply rejects a name
 that is listed twice. */ -}}
 {{- define "portcullis.env" -}}

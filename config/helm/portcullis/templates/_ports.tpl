@@ -5,7 +5,7 @@
 
 {{- /* Not empty if the setting use-http3 is true. */ -}}
 {{- define "portcullis.http3" -}}
-{{- if has (include "portcullis.setting" (list . "use-http3") | lower) (list "true" "t" "1") }}true{{ end -}}
+{{- include "portcullis.isEnabled" (list . "use-http3") -}}
 {{- end -}}
 
 {{- /* controller.containerPort. In the network of the node, a host port must equal its container port. */ -}}
