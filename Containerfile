@@ -2,6 +2,7 @@
 #
 # One static program, without a shell or libraries (docs/adr/0019-a-static-program-with-glibc.md). The roots of public
 # CAs are part of it. docs/containers.md describes the arguments, and e2e/image tests the result.
+# Docker requires BuildKit for this file.
 ARG RUST=1.90
 
 # Other architectures are cross-compiled, because an emulated compiler takes hours.
@@ -14,6 +15,10 @@ ARG PROFILE=pgo
 # The program contains glibc, so this installs its newest package. Those of the base image and of the cross toolchain
 # lack security updates.
 RUN set -e; \
+    case $PROFILE in \
+        dev | release | dist | pgo) ;; \
+        *) echo "error: unknown PROFILE '$PROFILE': use dev, release, dist or pgo" >&2; exit 1 ;; \
+    esac; \
     case ${TARGETARCH:-$(dpkg --print-architecture)} in \
         amd64) machine=x86_64 ;; \
         arm64) machine=aarch64 ;; \
@@ -33,7 +38,13 @@ RUN set -e; \
     apt-get install -y --no-install-recommends $packages
 
 WORKDIR /src
-# Without .cargo/config.toml, whose settings are for development only.
+COPY LICENSE ./
+COPY .ci/build-image-files .ci/build-stripped .ci/
+# This rehearses the last step with an empty program, so that a missing privilege fails the build before it compiles.
+RUN set -e; \
+    echo 'int main() {}' | "$(cat /machine)-linux-gnu-gcc" -static -x c -o /tmp/empty -; \
+    .ci/build-image-files /tmp/empty "${TARGETARCH:-$(dpkg --print-architecture)}" /tmp/rehearsal
+
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY .ci/build-static .ci/build-pgo .ci/
 COPY bench bench
@@ -47,7 +58,7 @@ COPY config/helm/portcullis/files/ingress-nginx.yaml config/helm/portcullis/file
 # For `portcullis --version`.
 ARG COMMIT
 # Dependencies are cached. The crates of the workspace are always rebuilt, because Cargo relies on modification
-# times, which are unreliable for copied sources.
+# times, which are unreliable for copied sources. The training's 50,000 files would make the layer slow to commit.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     set -e; \
@@ -60,15 +71,18 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     else \
         program=$(.ci/build-static dist); \
     fi; \
-    cp "$program" /portcullis
+    cp "$program" /portcullis; \
+    rm -rf /tmp/bench
 
-COPY LICENSE ./
-COPY .ci/build-image-files .ci/
-RUN .ci/build-image-files /portcullis "${TARGETARCH:-$(dpkg --print-architecture)}" /image
+RUN .ci/build-image-files /portcullis "${TARGETARCH:-$(dpkg --print-architecture)}" /out
+
+# The image's files together with the program's symbols. Only `--target symbols` builds this stage.
+FROM scratch AS symbols
+COPY --from=build /out/ /out/
 
 FROM scratch
-# `.ci/build-image --program` replaces this stage with a build context of the same name.
-COPY --from=build /image/ /
+# .ci/build-image replaces the `build` stage with a build context of the same name.
+COPY --from=build /out/image/ /
 ARG COMMIT
 ARG VERSION=0.5.0
 # The URL of the repository.

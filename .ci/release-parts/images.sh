@@ -31,15 +31,41 @@ check_image() {
 
 # The program comes from the image, so that all files of a release contain the same one.
 export_image() {
-  local arch=$1 image container
+  local arch=$1 image
   image=$(image_for "$arch")
   podman save --quiet --format oci-archive --output "$(file_for "$arch" oci.tar)" "$image"
 
+  copy_from_image "$arch" "$image" /usr/bin/portcullis /usr/share/doc/glibc
+}
+
+export_symbols() {
+  local arch=$1 image
+  image=$(image_for "$arch")-symbols
+  if podman image exists "$image"; then
+    copy_from_image "$arch" "$image" /out
+  fi
+
+  # The image with the symbols can be left from an earlier build.
+  if cmp --silent "$work/$arch/out/image/usr/bin/portcullis" "$work/$arch/portcullis"; then
+    mv "$work/$arch/out/portcullis.debug" "$work/$arch"
+  else
+    local problem="$image is missing or from another build, so the release has no symbols for $arch"
+    [ -z "$tag" ] || fail "$problem: build both images with .ci/build-image"
+    echo "warning: $problem" >&2
+  fi
+}
+
+# Copies files and folders to $work/ARCH: copy_from_image ARCH IMAGE PATH…
+copy_from_image() {
+  local arch=$1 image=$2 container path
   mkdir -p "$work/$arch"
-  container=$(podman create --platform "linux/$arch" --pull never --network none "$image")
+
+  # podman requires a command, although the container never starts.
+  container=$(podman create --platform "linux/$arch" --pull never --network none "$image" unused)
   (
     trap 'podman rm --volumes "$container" >/dev/null' EXIT
-    podman cp "$container:/usr/bin/portcullis" "$work/$arch/portcullis"
-    podman cp "$container:/usr/share/doc/glibc" "$work/$arch/glibc"
+    for path in "${@:3}"; do
+      podman cp "$container:$path" "$work/$arch"
+    done
   )
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks, runs and describes the program of an architecture. The folder $work/ARCH has it as `portcullis`, and the
-# version and copyright file of its C library in `glibc`.
+# Checks, runs and describes the program of an architecture. The folder $work/ARCH has it as `portcullis`, its
+# symbols as `portcullis.debug`, and the version and copyright file of its C library in `glibc`.
 # shellcheck disable=SC2154 # .ci/release sets the shared variables.
 
 declare -A machines=([amd64]=x86_64 [arm64]=aarch64)
@@ -16,7 +16,7 @@ check_architecture() {
 use_local_program() {
   local glibc=$work/$native/glibc
   mkdir -p "$glibc"
-  ln -s "$1" "$work/$native/portcullis"
+  .ci/build-stripped "$1" "$native" "$work/$native/portcullis" "$work/$native/portcullis.debug"
   dpkg-query --show --showformat '${Version}' "libc6:$native" >"$glibc/version"
   ln -s /usr/share/doc/libc6/copyright "$glibc"
 }
@@ -35,6 +35,13 @@ check_program_version() {
   found=$(run_program "$arch" --version | cut -d ' ' -f 2)
   if [ "$found" != "$version" ]; then
     fail "the program for $arch has version $found, but Cargo.toml has $version: build it again"
+  fi
+}
+
+pack_symbols() {
+  local arch=$1
+  if [ -e "$work/$arch/portcullis.debug" ]; then
+    gzip --fast --no-name <"$work/$arch/portcullis.debug" >"$(file_for "$arch" debug.gz)"
   fi
 }
 

@@ -84,7 +84,17 @@ END
 
 # build_stand_in ARCH VERSION FILE
 build_stand_in() {
-  GOARCH=$1 go_lean build -ldflags "-s -w -X main.version=$2" -o "$3" e2e/release/stand_in.go
+  GOARCH=$1 go_lean build -ldflags "-w -X main.version=$2" -o "$3" e2e/release/stand_in.go
+}
+
+# needs_symbols_file PROGRAM RELEASE_FILE FUNCTION: gdb finds the function only with the file next to the program.
+needs_symbols_file() {
+  local lookup=(gdb --batch --nx -ex "info address $3" "$1")
+  refuses 'No symbol' "${lookup[@]}"
+
+  gunzip <"$2" >"$1.debug"
+  succeeds "${lookup[@]}"
+  contains "$work/output" "Symbol \"$3\" is"
 }
 
 # version_in SBOM COMPONENT

@@ -2,8 +2,8 @@
 # Tests .ci/release, and .ci/release-publish against a registry on loopback. The real debug program is packed once. The
 # images come from the Containerfile, but contain stand_in.go, because two real programs take hours to compile.
 #
-# Requires `cargo build`, root, Go, micromamba, and Debian's podman, qemu-user-static, libcap2-bin and
-# libc6-dev-arm64-cross (on arm64: libc6-dev-amd64-cross).
+# Requires `cargo build`, root, Go, micromamba, and Debian's podman, qemu-user-static, libcap2-bin, gdb,
+# libc6-dev-arm64-cross and binutils-aarch64-linux-gnu (on arm64: libc6-dev-amd64-cross and binutils-x86-64-linux-gnu).
 set -Eeuo pipefail
 cd "$(dirname "$0")/../.."
 source e2e/tools/cache.sh
@@ -47,6 +47,13 @@ a_package_has_a_working_program() {
   equal "$(stat --format %a "$root/usr/lib/portcullis/certbot-hook")" 755
 }
 
+the_packaged_program_is_stripped() {
+  local packaged=$work/package/usr/bin/portcullis
+  succeeds readelf --section-headers "$packaged"
+  equal "$(awk '/SYMTAB/' "$work/output")" ''
+  [ -s "$(echo "$files"/*.debug.gz)" ] || fail "the release has no symbols"
+}
+
 the_sbom_lists_only_what_the_program_uses() {
   local sbom absent
   sbom=$(echo "$files"/*.cdx.json)
@@ -77,8 +84,8 @@ the_command_builds_each_image() {
   for arch in amd64 arm64; do
     # An image with the finished files replaces the stage of the Containerfile that compiles.
     build_stand_in "$arch" "$version" "$work/$arch/portcullis"
-    .ci/build-image-files "$work/$arch/portcullis" "$arch" "$work/$arch/image"
-    tar --create --xattrs --file "$work/files.tar" --directory "$work/$arch" image
+    .ci/build-image-files "$work/$arch/portcullis" "$arch" "$work/$arch/out"
+    tar --create --xattrs --file "$work/files.tar" --directory "$work/$arch" out
     succeeds podman import --os linux --arch "$arch" "$work/files.tar" "localhost/files:$arch"
 
     succeeds env BUILD_FLAGS="--build-context build=container-image://localhost/files:$arch --pull=never" \
@@ -90,7 +97,7 @@ the_command_builds_each_image() {
 existing_images_make_a_complete_release() {
   local expected=(
     "portcullis-$version".{digest,oci.tar,tgz}
-    "portcullis-$version-linux-"{amd64,arm64}.{cdx.json,licenses.txt,oci.tar,tar.gz}
+    "portcullis-$version-linux-"{amd64,arm64}.{cdx.json,debug.gz,licenses.txt,oci.tar,tar.gz}
     "portcullis_${version}_"{amd64,arm64}.deb
   )
   succeeds .ci/release --images --tag "v$version"
@@ -102,7 +109,7 @@ packages_and_archives_have_the_program_of_their_image() {
   for arch in amd64 arm64; do
     root=$work/$arch/package
     dpkg-deb --extract "$files/portcullis_${version}_$arch.deb" "$root"
-    cmp "$root/usr/bin/portcullis" "$work/$arch/portcullis"
+    cmp "$root/usr/bin/portcullis" "$work/$arch/out/image/usr/bin/portcullis"
     cmp "$root/usr/share/doc/portcullis/third-party-licenses.txt" "$files"/*-"$arch".licenses.txt
 
     mkdir "$work/$arch/archive"
@@ -111,12 +118,20 @@ packages_and_archives_have_the_program_of_their_image() {
   done
 }
 
+gdb_reads_the_symbols_of_each_architecture() {
+  local arch
+  for arch in amd64 arm64; do
+    needs_symbols_file "$work/$arch/package/usr/bin/portcullis" "$files"/*-"$arch".debug.gz main.main
+  done
+}
+
 the_sbom_and_the_licenses_cover_more_than_crates() {
   local arch stem library text
   validate_sbom "$files"/*.cdx.json
   for arch in amd64 arm64; do
     stem=$files/portcullis-$version-linux-$arch
-    equal "$(version_in "$stem.cdx.json" glibc)" "$(sed 's/cross.*//' "$work/$arch/image/usr/share/doc/glibc/version")"
+    equal "$(version_in "$stem.cdx.json" glibc)" \
+      "$(sed 's/cross.*//' "$work/$arch/out/image/usr/share/doc/glibc/version")"
     equal "$(version_in "$stem.cdx.json" rust-std)" 1.2.3
     equal "$(version_in "$stem.cdx.json" libgcc)" 4.5.6
     for library in aws-lc jemalloc zstd; do
@@ -170,7 +185,9 @@ a_pulled_image_is_the_built_one_with_its_capability() {
     for layer in $(jq -r '.layers[].digest' "$pulled/manifest.json"); do
       tar -xf "$pulled/${layer#sha256:}" --xattrs --xattrs-include security.capability -C "$pulled"
     done
-    cmp "$pulled/usr/bin/portcullis" "$work/$arch/portcullis"
+    cmp "$pulled/usr/bin/portcullis" "$work/$arch/out/image/usr/bin/portcullis"
+    equal "$(find "$pulled" -name '*.debug')" ''
+    equal "$(stat --format '%u %a' "$pulled/var/lib/portcullis")" '65532 1777'
     equal "$(getcap "$pulled/usr/bin/portcullis" | cut -d ' ' -f 2)" cap_net_bind_service=p
   done
 }
@@ -202,6 +219,32 @@ a_published_image_is_not_replaced() {
   refuses 'already exists with other content' .ci/release-publish "v$version"
 }
 
+symbols_of_another_build_are_refused() {
+  local image=localhost/portcullis:$version-arm64
+  build_stand_in arm64 0.0.1 "$work/outdated"
+  succeeds .ci/build-image --program "$work/outdated" --arch arm64 localhost/outdated:1
+  succeeds podman tag localhost/outdated:1-symbols "$image-symbols"
+  refuses 'no symbols for arm64' .ci/release --images --tag "v$version" arm64
+
+  succeeds podman untag "$image-symbols"
+  refuses 'no symbols for arm64' .ci/release --images --tag "v$version" arm64
+}
+
+a_missing_privilege_is_named() {
+  local command=(.ci/build-image-files "$work/amd64/portcullis" amd64 "$work/unprivileged")
+  refuses CAP_SETFCAP setpriv --bounding-set -setfcap --inh-caps -setfcap "${command[@]}"
+  refuses /etc/subuid unshare --map-root-user "${command[@]}"
+}
+
+an_unusable_profiler_is_reported_before_compiling() {
+  refuses "cannot read this compiler's profiles" env LLVM_PROFDATA=false .ci/build-pgo
+}
+
+a_benchmark_does_not_shrink_unasked() {
+  refuses 'the endpoints scenario requires 4,000 open files' \
+    env "BENCH_PORTCULLIS=$program" prlimit --nofile=1024 python3 -B bench/run.py --targets portcullis
+}
+
 an_image_of_another_architecture_is_refused() {
   succeeds podman tag "localhost/portcullis:$version-amd64" "localhost/portcullis:$version-arm64"
   refuses 'is for amd64' .ci/release --images arm64
@@ -211,11 +254,13 @@ an_image_of_another_architecture_is_refused() {
 steps=(
   a_build_for_another_system_stops
   a_package_has_a_working_program
+  the_packaged_program_is_stripped
   the_sbom_lists_only_what_the_program_uses
   invalid_input_is_refused
   the_command_builds_each_image
   existing_images_make_a_complete_release
   packages_and_archives_have_the_program_of_their_image
+  gdb_reads_the_symbols_of_each_architecture
   the_sbom_and_the_licenses_cover_more_than_crates
   a_refused_release_publishes_nothing
   publishing_can_be_repeated
@@ -224,6 +269,10 @@ steps=(
   the_published_chart_names_the_published_image
   an_image_of_another_commit_is_reported
   a_published_image_is_not_replaced
+  symbols_of_another_build_are_refused
+  a_missing_privilege_is_named
+  an_unusable_profiler_is_reported_before_compiling
+  a_benchmark_does_not_shrink_unasked
   an_image_of_another_architecture_is_refused
 )
 for step in "${steps[@]}"; do
