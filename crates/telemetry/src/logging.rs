@@ -145,6 +145,8 @@ fn targets(level: LogLevel) -> Targets {
         // Any DNS server can cause messages of the resolver. The gateway reports a failed lookup
         // itself, with its backend.
         .with_target("hickory", LevelFilter::OFF)
+        // The Kubernetes library quotes URLs and responses, which can contain secrets.
+        .with_target("kube_client", LevelFilter::OFF)
 }
 
 fn format_layer(format: LogFormat, out: &Out) -> FormatLayer {
