@@ -11,13 +11,14 @@ use std::time::{Duration, SystemTime};
 
 use http::{Request, Response, StatusCode, Uri};
 use kube::client::Body;
-use kube::config::{Context as KubeContext, KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::KubeConfigOptions;
 use kube::{Client, Config};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tower_service::Service;
 
-use super::{ApiError, transport, with_causes};
+use super::kubeconfig::Location;
+use super::{ApiError, transport};
 
 /// Minimum time between reads when the API server rejects credentials whose files are unchanged.
 /// Each read may run an exec plugin.
@@ -39,7 +40,7 @@ enum Source {
     Pod,
     /// The files, and the context at startup: `kubectl config use-context` must not move a running
     /// gateway to another cluster.
-    Kubeconfig(Vec<PathBuf>, Option<String>),
+    Kubeconfig(Location, Option<String>),
 }
 
 struct Current {
@@ -67,14 +68,13 @@ impl RenewingClient {
     ///
     /// # Errors
     /// The credentials are missing or invalid.
-    pub async fn start(kubeconfig: Option<&Path>) -> Result<(Self, Config), ApiError> {
+    pub fn start(kubeconfig: Option<&Path>) -> Result<(Self, Config), ApiError> {
         let source = match kubeconfig {
-            Some(path) => Source::kubeconfig(vec![path.to_owned()])?,
             None if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() => Source::Pod,
-            None => Source::kubeconfig(default_kubeconfigs())?,
+            file => Source::kubeconfig(Location::new(file))?,
         };
 
-        let (config, files) = source.load().await?;
+        let (config, files) = source.load()?;
         let current = Current {
             client: transport::client(config.clone())?,
             files,
@@ -107,7 +107,7 @@ impl Shared {
         current.read = Instant::now();
 
         // Rejected credentials are read every few seconds, so only a changed file is reported.
-        match self.load().await {
+        match self.load() {
             Ok((client, files)) => {
                 current.client = client;
                 current.files = files;
@@ -123,8 +123,8 @@ impl Shared {
         current.client.clone()
     }
 
-    async fn load(&self) -> Result<(Client, Vec<WatchedFile>), ApiError> {
-        let (config, files) = self.source.load().await?;
+    fn load(&self) -> Result<(Client, Vec<WatchedFile>), ApiError> {
+        let (config, files) = self.source.load()?;
         if config.cluster_url != self.server {
             let message =
                 "the kubeconfig now names another API server; restart the gateway to use it";
@@ -148,40 +148,35 @@ impl Current {
 }
 
 impl Source {
-    fn kubeconfig(paths: Vec<PathBuf>) -> Result<Self, ApiError> {
-        let context = merge(&paths)?.current_context;
-        Ok(Self::Kubeconfig(paths, context))
+    fn kubeconfig(location: Location) -> Result<Self, ApiError> {
+        let context = location.read()?.current_context().map(str::to_owned);
+        Ok(Self::Kubeconfig(location, context))
     }
 
     /// Reads the configuration, and returns it with the files whose change calls for another read.
-    async fn load(&self) -> Result<(Config, Vec<WatchedFile>), ApiError> {
-        let Self::Kubeconfig(paths, context) = self else {
-            // `kube` itself reads the files of a ServiceAccount again.
+    fn load(&self) -> Result<(Config, Vec<WatchedFile>), ApiError> {
+        let Self::Kubeconfig(location, context) = self else {
+            // `kube` itself reads the token of a ServiceAccount again. This step reads no token,
+            // so its errors contain none.
             let config =
-                Config::incluster().map_err(|error| ApiError::Credentials(with_causes(&error)))?;
+                Config::incluster().map_err(|error| ApiError::Credentials(error.to_string()))?;
             return Ok((config, Vec::new()));
         };
 
         // Each file is stamped before it is read, so that a change during the read is noticed.
-        let mut files: Vec<_> = paths.iter().cloned().map(WatchedFile::of).collect();
-        let file = merge(paths)?;
-        let mut ca_path = None;
-        if let Some(context) = find_context(&file, context.as_deref()) {
-            files.extend(
-                credential_files(&file, context)
-                    .into_iter()
-                    .map(WatchedFile::of),
-            );
-            ca_path = ca_file(&file, context);
-        }
-
+        let mut files: Vec<_> = location
+            .paths()
+            .iter()
+            .cloned()
+            .map(WatchedFile::of)
+            .collect();
         let options = KubeConfigOptions {
             context: context.clone(),
             ..KubeConfigOptions::default()
         };
-        let mut config = configure(file, &options).await?;
-        config.root_cert_file = ca_path;
-        Ok((config, files))
+        let selection = location.read()?.select(&options)?;
+        files.extend(selection.credential_files().map(WatchedFile::of));
+        Ok((selection.into_config()?, files))
     }
 }
 
@@ -200,93 +195,6 @@ fn stamp(path: &Path) -> Option<Stamp> {
         modified: metadata.modified().ok()?,
         length: metadata.len(),
         inode: metadata.ino(),
-    })
-}
-
-pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
-    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
-    let listed: Vec<_> = std::env::split_paths(&listed)
-        .filter(|path| !path.as_os_str().is_empty())
-        .collect();
-    if listed.is_empty() {
-        std::env::home_dir()
-            .map(|home| home.join(".kube/config"))
-            .into_iter()
-            .collect()
-    } else {
-        listed
-    }
-}
-
-/// Merges the files like kubectl: the first value of each field wins.
-pub(super) fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
-    let mut merged = Kubeconfig::default();
-    for path in paths {
-        let next = Kubeconfig::read_from(path).map_err(unusable)?;
-        merged = merged.merge(next).map_err(unusable)?;
-    }
-    Ok(merged)
-}
-
-pub(super) async fn configure(
-    file: Kubeconfig,
-    options: &KubeConfigOptions,
-) -> Result<Config, ApiError> {
-    let mut config = Config::from_custom_kubeconfig(file, options)
-        .await
-        .map_err(unusable)?;
-
-    // The token file is read here, to ignore the line break at its end as kubectl does.
-    if let Some(path) = &config.auth_info.token_file
-        && let Ok(text) = portcullis_base::text::read_to_string(path.as_ref())
-    {
-        config.auth_info.token = Some(text.trim().into());
-        config.auth_info.token_file = None;
-    }
-    Ok(config)
-}
-
-fn find_context<'a>(file: &'a Kubeconfig, name: Option<&str>) -> Option<&'a KubeContext> {
-    let name = name?;
-    let named = file.contexts.iter().find(|named| named.name == name)?;
-    named.context.as_ref()
-}
-
-/// The CA file of the context's cluster, unless an inline CA takes precedence. It needs no stamp,
-/// because `transport` reads it again every minute.
-fn ca_file(file: &Kubeconfig, context: &KubeContext) -> Option<PathBuf> {
-    let named = file
-        .clusters
-        .iter()
-        .find(|named| named.name == context.cluster)?;
-    let cluster = named.cluster.as_ref()?;
-    if cluster.certificate_authority_data.is_some() {
-        return None;
-    }
-    cluster.certificate_authority.as_ref().map(PathBuf::from)
-}
-
-/// The files with the certificate, the key and the token of the context's user.
-fn credential_files(file: &Kubeconfig, context: &KubeContext) -> Vec<PathBuf> {
-    let named = file
-        .auth_infos
-        .iter()
-        .find(|named| Some(&named.name) == context.user.as_ref());
-    let Some(user) = named.and_then(|named| named.auth_info.as_ref()) else {
-        return Vec::new();
-    };
-    let paths = [&user.client_certificate, &user.client_key, &user.token_file];
-    paths.into_iter().flatten().map(PathBuf::from).collect()
-}
-
-/// Omits the message of the YAML parser, because it quotes the file, which can contain a token.
-fn unusable(error: KubeconfigError) -> ApiError {
-    ApiError::Credentials(match &error {
-        KubeconfigError::Parse(error) => {
-            let line = error.location().map_or(0, |location| location.line());
-            format!("the kubeconfig is not valid YAML (line {line})")
-        }
-        error => with_causes(error),
     })
 }
 

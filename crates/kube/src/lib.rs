@@ -2,8 +2,8 @@
 //! and the webhook. Every request has a timeout, so that a hanging server does not block the
 //! gateway.
 //!
-//! `kube` handles kubeconfig, ServiceAccount tokens, the CA and exec plugins; requests and
-//! responses are plain HTTP with JSON text.
+//! Kubeconfigs, credential plugins and server certificates follow the rules of kubectl. `kube`
+//! handles ServiceAccount tokens; requests and responses are plain HTTP with JSON text.
 //!
 //! Start with [`Watch::next`], which turns a [`List`] and the changes after it into one sequence
 //! of events. Single requests go through [`Api`], and [`lease`] elects a leader.
@@ -14,21 +14,26 @@ mod backoff;
 mod collection;
 mod credentials;
 mod discovery;
+mod kubeconfig;
 mod lines;
 mod list;
 mod object;
+mod plugin;
 mod port_forward;
+mod proxy;
+mod redaction;
 mod rejections;
 mod renewals;
 mod secret_document;
 mod server_clock;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod transport;
 mod user;
+mod verifier;
 mod watch;
 
-use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,8 +76,11 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a response in bytes, except for watches.
 const MAX_RESPONSE_SIZE: usize = 64 << 20;
 
-/// Why a request failed. Never quotes a response body, which may be a Secret, except the message of
-/// a `Status`.
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type BoxFuture<T> = futures_util::future::BoxFuture<'static, Result<T, BoxError>>;
+
+/// Why a request failed. Never quotes credentials, or a response body, which may be a Secret,
+/// except the message of a `Status`.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
     #[error("the API server cannot be reached: {0}")]
@@ -107,6 +115,11 @@ pub enum ApiError {
 }
 
 impl ApiError {
+    /// The message is a literal, so it cannot contain a secret.
+    fn credentials(message: &'static str) -> Self {
+        Self::Credentials(message.into())
+    }
+
     /// The server works, but has no capacity for the request now.
     fn is_rejection(&self) -> bool {
         matches!(self, Self::Refused { code: 429, .. })
@@ -143,7 +156,7 @@ struct Shared {
 /// # Errors
 /// The credentials are missing or invalid.
 pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
-    let (client, config) = RenewingClient::start(kubeconfig).await?;
+    let (client, config) = RenewingClient::start(kubeconfig)?;
     let client = Client::new(client, &config.default_namespace);
     Ok(Api::with_client(client, config))
 }
@@ -335,46 +348,4 @@ async fn read_body(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         }
     }
     Ok(bytes)
-}
-
-impl From<kube::Error> for ApiError {
-    fn from(error: kube::Error) -> Self {
-        use kube::client::AuthError;
-        match error {
-            // The text of this error contains the output of the plugin, which can be a token.
-            kube::Error::Auth(AuthError::AuthExecRun { cmd, out }) => {
-                Self::Credentials(format!("{cmd} failed with {}", out.status))
-            }
-            kube::Error::Api(status) => Self::Refused {
-                code: status.code,
-                message: status.message,
-                retry_after: None,
-            },
-            kube::Error::Auth(error) => Self::Credentials(with_causes(&error)),
-            error => Self::Unreachable(connection_fault(&error)),
-        }
-    }
-}
-
-/// rustls describes a cut connection with a link to its manual, which does not help an operator.
-fn connection_fault(error: &dyn std::error::Error) -> String {
-    let text = with_causes(error);
-    if text.contains("without sending TLS close_notify") {
-        return "the connection was closed".into();
-    }
-    text
-}
-
-/// The error and its causes, each once.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let message = error.to_string();
-        if !text.ends_with(&message) {
-            let _ = write!(text, ": {message}");
-        }
-        cause = error.source();
-    }
-    text
 }

@@ -1,29 +1,38 @@
 //! HTTP connections to the API server, with the credentials of one configuration.
 //!
-//! The layers are those of `kube::Client::try_from`, except that TCP keepalive detects dead
-//! connections, which would otherwise go unnoticed during a watch without changes. Failed requests
-//! are not logged here, because each caller reports an outage once.
+//! TCP keepalive detects dead connections, which would otherwise go unnoticed during a watch
+//! without changes. Failed requests are not logged here, because each caller reports an outage
+//! once.
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::{Request, Uri};
+use http::{HeaderValue, Request, Response, Uri};
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use kube::client::{Body, ClientBuilder, ConfigExt};
+use kube::client::{AuthError, Body, ClientBuilder, ConfigExt};
+use kube::config::AuthInfo;
 use kube::{Client, Config};
-use portcullis_base::names::http_url::HttpUrl;
-use portcullis_base::outgoing::{self, lookup};
+use portcullis_base::clock::{self, Timestamp};
+use portcullis_base::outgoing::lookup;
+use secrecy::ExposeSecret;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tower_service::Service;
 
+use super::proxy::Dialer;
+use super::{ApiError, BoxError, BoxFuture, plugin, tls};
+
 /// Timeout for connecting, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same through a proxy, which has to connect in turn.
+const PROXY_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// Time between keepalive probes.
@@ -34,20 +43,108 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(30);
 /// How long an unused connection stays open. Short, because the next request on a dead connection
 /// would wait for its full timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A plugin runs again this long before its credentials expire, in case the clocks differ.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
-/// Builds a client, which does not connect yet.
-pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
-    config.proxy_url = config
-        .proxy_url
-        .take()
-        .and_then(|proxy| usable_proxy(proxy, &config.cluster_url));
-    if config.proxy_url.is_some() {
-        // The module `rejections` repeats requests.
-        config.default_retry = false;
-        return Client::try_from(config);
+/// Builds a client, which does not connect yet. Its errors are already redacted, so callers of the
+/// typed API can log them.
+pub(super) fn client(config: Config) -> Result<Client, ApiError> {
+    let namespace = config.default_namespace.clone();
+    let transport = Transport {
+        login: Arc::new(Mutex::new(Login::new(config.clone())?)),
+        config: Arc::new(config),
+    };
+    Ok(Client::new(transport, namespace))
+}
+
+#[derive(Clone)]
+struct Transport {
+    config: Arc<Config>,
+    login: Arc<Mutex<Login>>,
+}
+
+/// A client with the credentials from one run of the plugin, if there is one.
+struct Login {
+    client: Client,
+    expiry: Option<Timestamp>,
+}
+
+impl Login {
+    fn new(mut config: Config) -> Result<Self, ApiError> {
+        let expiry = plugin::log_in(&mut config.auth_info)?;
+        check_tokens(&config.auth_info).map_err(kube::Error::Auth)?;
+        Ok(Self {
+            client: layers(&config)?,
+            expiry,
+        })
     }
 
-    let connector = TimeLimited(config.rustls_https_connector_with_connector(tcp())?);
+    fn expires_soon(&self) -> bool {
+        self.expiry
+            .is_some_and(|expiry| expiry.duration_since(clock::now()) <= EXPIRY_MARGIN)
+    }
+}
+
+impl Transport {
+    async fn current_client(&self) -> Result<Client, ApiError> {
+        let mut login = self.login.lock().await;
+        if login.expires_soon() {
+            let config = Config::clone(&self.config);
+            *login = spawn_blocking(move || Login::new(config))
+                .await
+                .map_err(|_| ApiError::credentials("the credential plugin was interrupted"))??;
+        }
+        Ok(login.client.clone())
+    }
+}
+
+impl Service<Request<Body>> for Transport {
+    type Response = Response<Body>;
+    type Error = BoxError;
+    type Future = BoxFuture<Self::Response>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let transport = self.clone();
+        Box::pin(async move {
+            let client = transport.current_client().await?;
+            Ok(client.send(request).await.map_err(ApiError::from)?)
+        })
+    }
+}
+
+/// The library panics if a token is not a valid header value.
+fn check_tokens(user: &AuthInfo) -> Result<(), AuthError> {
+    if let Some(token) = &user.token {
+        HeaderValue::from_str(token.expose_secret()).map_err(AuthError::InvalidBearerToken)?;
+    }
+    if let Some(provider) = &user.auth_provider
+        && let Some(token) = provider.config.get("id-token")
+    {
+        HeaderValue::from_str(token).map_err(AuthError::InvalidBearerToken)?;
+    }
+    Ok(())
+}
+
+fn layers(config: &Config) -> Result<Client, ApiError> {
+    let dialer = match &config.proxy_url {
+        None => Dialer::Direct(tcp()),
+        Some(proxy) if proxy.scheme_str() == Some("socks5") => Dialer::socks(proxy, tcp()),
+        // kubectl also uses the cluster's TLS settings for the proxy.
+        Some(proxy) => Dialer::tunnel(proxy, tls::connector(config, tcp())?),
+    };
+    let limit = match config.proxy_url {
+        None => CONNECT_TIMEOUT,
+        Some(_) => PROXY_CONNECT_TIMEOUT,
+    };
+    let connector = TimeLimited {
+        connector: tls::connector(config, dialer)?,
+        limit,
+    };
+
     let http = HttpClient::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .pool_idle_timeout(IDLE_TIMEOUT)
@@ -60,25 +157,6 @@ pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
     Ok(match config.auth_layer()? {
         Some(authorization) => stack.with_layer(&authorization).with_layer(&base).build(),
         None => stack.with_layer(&base).build(),
-    })
-}
-
-/// The crate kube compares `NO_PROXY` with the proxy instead of the server, and needs a scheme in
-/// `HTTPS_PROXY`.
-fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
-    let mut variables = ["HTTPS_PROXY", "https_proxy"]
-        .into_iter()
-        .filter_map(|name| std::env::var(name).ok());
-    let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|uri| uri == proxy));
-    let url = HttpUrl::parse_trusted(&server.to_string());
-    if is_from_variable && url.is_ok_and(|url| outgoing::is_direct(&url)) {
-        return None;
-    }
-
-    Some(if proxy.scheme().is_some() {
-        proxy
-    } else {
-        format!("http://{proxy}").parse().unwrap_or(proxy)
     })
 }
 
@@ -112,9 +190,6 @@ fn tcp() -> HttpConnector<DnsResolver> {
     connector
 }
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-type BoxFuture<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
-
 /// Converts errors to the common type of the layers.
 #[derive(Clone)]
 struct AnyError<S>(S);
@@ -137,9 +212,12 @@ where
     }
 }
 
-/// Adds the timeout [`CONNECT_TIMEOUT`] to a connector.
+/// Adds a timeout to a connector.
 #[derive(Clone)]
-struct TimeLimited<C>(C);
+struct TimeLimited<C> {
+    connector: C,
+    limit: Duration,
+}
 
 impl<C> Service<Uri> for TimeLimited<C>
 where
@@ -150,17 +228,16 @@ where
     type Future = BoxFuture<C::Response>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        self.0.poll_ready(context)
+        self.connector.poll_ready(context)
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.0.call(uri);
+        let connecting = self.connector.call(uri);
+        let limit = self.limit;
         Box::pin(async move {
             let timed_out =
                 |_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
-            timeout(CONNECT_TIMEOUT, connecting)
-                .await
-                .map_err(timed_out)?
+            timeout(limit, connecting).await.map_err(timed_out)?
         })
     }
 }

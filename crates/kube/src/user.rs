@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use kube::Config;
-use kube::config::{AuthInfo, KubeConfigOptions};
+use kube::config::{AuthInfo, Cluster, KubeConfigOptions};
 
-use super::credentials::{configure, default_kubeconfigs, merge};
-use super::{Api, ApiError};
+use super::kubeconfig::{Location, data_or_file};
+use super::{Api, ApiError, verifier};
 
 /// The flags of kubectl. Each one replaces the same field of the kubeconfig.
 #[derive(Default)]
@@ -28,57 +28,78 @@ pub struct Overrides {
 /// # Errors
 /// The credentials are missing or invalid.
 pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
-    let mut config = load_config(&overrides).await?;
-
-    if let Some(server) = overrides.server {
-        config.cluster_url = server;
-    }
-    // A token replaces all other credentials, so it must be set before the impersonation.
-    if let Some(token) = overrides.token {
-        config.auth_info = AuthInfo {
-            token: Some(token.into()),
-            ..AuthInfo::default()
-        };
-    }
-    if let Some(file) = overrides.certificate_authority {
-        config.root_cert = None;
-        config.root_cert_file = Some(file);
-    }
-    if let Some(user) = overrides.impersonated_user {
-        config.auth_info.impersonate = Some(user);
-    }
-    if !overrides.impersonated_groups.is_empty() {
-        config.auth_info.impersonate_groups = Some(overrides.impersonated_groups);
-    }
-    config.accept_invalid_certs |= overrides.skips_verification;
-
-    Api::new(config)
+    let location = Location::new(overrides.kubeconfig.as_deref());
+    Api::new(load_config(&location, &overrides)?)
 }
 
-/// Uses the first of a kubeconfig, `--server` alone, and the ServiceAccount of the pod.
-async fn load_config(overrides: &Overrides) -> Result<Config, ApiError> {
-    let paths = match &overrides.kubeconfig {
-        Some(path) => vec![path.clone()],
-        None => default_kubeconfigs()
-            .into_iter()
-            .filter(|path| path.exists())
-            .collect(),
-    };
-    if !paths.is_empty() {
-        let options = KubeConfigOptions {
-            context: overrides.context.clone(),
-            cluster: overrides.cluster.clone(),
-            user: overrides.user.clone(),
-        };
-        return configure(merge(&paths)?, &options).await;
+/// Uses the ServiceAccount of the pod if there is neither a kubeconfig nor `--server`.
+pub(super) fn load_config(location: &Location, overrides: &Overrides) -> Result<Config, ApiError> {
+    let kubeconfig = location.read()?;
+    if kubeconfig.is_empty() && overrides.kubeconfig.is_none() && overrides.server.is_none() {
+        return pod_config(overrides);
     }
 
-    if let Some(server) = &overrides.server {
-        return Ok(Config::new(server.clone()));
+    let mut selection = kubeconfig.select(&KubeConfigOptions {
+        context: overrides.context.clone(),
+        cluster: overrides.cluster.clone(),
+        user: overrides.user.clone(),
+    })?;
+    overrides.apply_to_cluster(&mut selection.cluster);
+    overrides.apply_to_user(&mut selection.user);
+    selection.into_config()
+}
+
+fn pod_config(overrides: &Overrides) -> Result<Config, ApiError> {
+    let mut config = Config::incluster().map_err(|_| {
+        ApiError::credentials("there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE")
+    })?;
+
+    if overrides.replaces_trust() {
+        let file = overrides.authority_file();
+        let authority = data_or_file("certificate-authority", None, file.as_deref())?;
+        config.root_cert = authority.map(|pem| verifier::certificates(&pem));
+        config.root_cert_file = None;
+        config.accept_invalid_certs = overrides.skips_verification;
     }
-    Config::incluster().map_err(|_| {
-        ApiError::Credentials(
-            "there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE".into(),
-        )
-    })
+    overrides.apply_to_user(&mut config.auth_info);
+    Ok(config)
+}
+
+impl Overrides {
+    /// Either flag replaces both the configured CA and `insecure-skip-tls-verify`.
+    fn replaces_trust(&self) -> bool {
+        self.skips_verification || self.certificate_authority.is_some()
+    }
+
+    fn authority_file(&self) -> Option<String> {
+        Some(self.certificate_authority.as_ref()?.display().to_string())
+    }
+
+    fn apply_to_cluster(&self, cluster: &mut Cluster) {
+        if let Some(server) = &self.server {
+            cluster.server = Some(server.to_string());
+            cluster.tls_server_name = None;
+        }
+        if self.replaces_trust() {
+            cluster.certificate_authority = self.authority_file();
+            cluster.certificate_authority_data = None;
+            cluster.insecure_skip_tls_verify = Some(self.skips_verification);
+        }
+    }
+
+    fn apply_to_user(&self, user: &mut AuthInfo) {
+        // A token replaces all other credentials, so it must be set before the impersonation.
+        if let Some(token) = &self.token {
+            *user = AuthInfo {
+                token: Some(token.as_str().into()),
+                ..AuthInfo::default()
+            };
+        }
+        if let Some(name) = &self.impersonated_user {
+            user.impersonate = Some(name.clone());
+        }
+        if !self.impersonated_groups.is_empty() {
+            user.impersonate_groups = Some(self.impersonated_groups.clone());
+        }
+    }
 }

@@ -124,6 +124,9 @@ async fn errors_do_not_quote_the_kubeconfig() {
     let error = connect(Some(&file)).await.err().unwrap().to_string();
     assert_eq!(
         error,
-        "no credentials for the API server: the kubeconfig is not valid YAML (line 2)"
+        format!(
+            "no credentials for the API server: {} is not valid YAML (line 2)",
+            file.display()
+        )
     );
 }
