@@ -6,9 +6,6 @@
 
 #![doc(hidden)]
 
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
-
 pub use portcullis_admin::monitor;
 pub use portcullis_base::{
     clock, crash_marks, diagnostics, http_exchange, names, pem, pod, regex as search, state_files,
@@ -25,6 +22,8 @@ pub use portcullis_net::{self as net, control_port};
 pub use portcullis_proxy::health_checks;
 pub use portcullis_snippets as snippets;
 pub use portcullis_store::{annotations, routes};
+#[cfg(feature = "testing")]
+pub use portcullis_testing as testing;
 
 pub mod node {
     pub use portcullis_base::document::Element as Node;

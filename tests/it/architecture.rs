@@ -83,6 +83,7 @@ fn crates_import_only_those_below_them() {
             |it| it.depend("proxy", "portcullis-store"),
             |it| it.depend("admin", "portcullis-ca"),
             |it| it.depend("http", "portcullis-tls"),
+            |it| it.depend("cli", "portcullis-testing"),
         ],
     );
 }
@@ -90,7 +91,7 @@ fn crates_import_only_those_below_them() {
 #[test]
 fn outside_crates_stay_in_their_layer() {
     let is_misplaced = |name: &str, dependency: &str| match dependency {
-        "rustls" | "tokio-rustls" => !["certs", "tls"].contains(&name),
+        "rustls" | "tokio-rustls" => !["certs", "kube", "tls"].contains(&name),
         "h2" | "hyper" | "tonic" => name == "tls",
         "tokio" | "tracing" => name == "compile",
         _ => false,

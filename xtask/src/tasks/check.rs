@@ -41,6 +41,11 @@ pub fn menu() -> Menu {
             Plan::requiring(&[NODE, NPM]).line("tests/page/lint.sh"),
         )
         .choice(
+            "protobuf",
+            "the generated code of the CSR service",
+            super::generate::protobuf().args(&["--", "--check"]),
+        )
+        .choice(
             "clippy",
             "all targets of the workspace",
             Plan::requiring(&[CXX])

@@ -7,11 +7,7 @@ use crate::step::Step;
 
 pub fn menu() -> Menu {
     let pages = Plan::requiring(&[OPENSSL])
-        .step(
-            updating("--lib")
-                .env("PORTCULLIS_UPDATE_DOCS", "1")
-                .env("PORTCULLIS_REGENERATE", "1"),
-        )
+        .step(updating("--lib").env("PORTCULLIS_UPDATE_DOCS", "1"))
         .step(
             updating("--test it -- gateway_api::the_documentation")
                 .env("PORTCULLIS_UPDATE_DOCS", "1"),
@@ -31,9 +27,10 @@ pub fn menu() -> Menu {
         )
         .choice(
             "pages",
-            "reference pages in docs, protobuf code, and snapshots of unit tests",
+            "reference pages in docs, and snapshots of unit tests",
             pages,
         )
+        .choice("protobuf", "the code of the CSR service", protobuf())
         .choice(
             "outputs",
             "expected outputs of commands",
@@ -44,6 +41,10 @@ pub fn menu() -> Menu {
             "expected notes of the Helm chart",
             golden("--test cluster -- --ignored chart::values_that_work_unedited").tools(&[HELM]),
         )
+}
+
+pub fn protobuf() -> Plan {
+    Plan::of("cargo run --locked --package portcullis-protobuf")
 }
 
 fn updating(selection: &str) -> Step {

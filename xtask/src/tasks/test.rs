@@ -110,7 +110,9 @@ fn outside_the_default_members() -> [Suite; 2] {
         (
             "replay",
             "each fuzz target with its seeds",
-            Plan::requiring(&[CXX]).then(cargo_test("--workspace --test replay")),
+            Plan::requiring(&[CXX]).then(cargo_test(
+                "-p portcullis-fuzz -p portcullis-features --test replay",
+            )),
         ),
         ("xtask", "this task runner", cargo_test("-p xtask")),
     ]

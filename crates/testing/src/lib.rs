@@ -1,8 +1,10 @@
-//! Support for the tests of the program (feature `testing`): certificates, backends that record
-//! requests, and clients that send arbitrary bytes. Functions block, and panic on errors.
+//! Support for the suites in `tests/`, which know it as `portcullis::testing`: certificates,
+//! backends that record requests, and clients that send arbitrary bytes. Functions block, and panic
+//! on errors.
 
 pub mod backend;
 pub mod client;
+pub mod curl;
 pub mod faketime;
 pub mod fuzz;
 pub mod geoip;

@@ -12,8 +12,8 @@ use portcullis_net::testing::{eventually, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::backend::refusing_address;
-use super::client::Client;
+use crate::backend::refusing_address;
+use crate::client::Client;
 
 pub struct Pebble {
     programs: PathBuf,

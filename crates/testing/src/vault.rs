@@ -11,7 +11,7 @@ use portcullis_net::testing::{eventually, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::client::Client;
+use crate::client::Client;
 
 pub struct Vault {
     address: SocketAddr,

@@ -65,7 +65,7 @@ pub struct StreamData {
 impl Recording {
     /// Replaces the first text of each pair with the second.
     pub fn load(name: &str, replacements: &[(&str, &str)]) -> Self {
-        let path = format!("{}/e2e/mesh/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../../e2e/mesh/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).expect("a recording");
         let text = replacements.iter().fold(text, |text, (recorded, actual)| {
             text.replace(recorded, actual)

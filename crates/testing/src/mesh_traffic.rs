@@ -14,7 +14,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConnection, Connection, RootCertStore, ServerConfig, ServerConnection};
 use serde_json::Value;
 
-use super::eventually;
+use crate::eventually;
 
 /// In PEM.
 #[derive(Clone)]

@@ -1,16 +1,21 @@
 //! Child processes and their states. A signal takes effect in one thread after the other, later
 //! than `kill` returns.
 
-use std::fs;
+use std::fs::{self, File};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
+use std::{io, thread};
 
 use portcullis_net::testing::eventually;
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::NamedTempFile;
 
 /// A child process that exits with its test, also if the test fails.
 pub struct Process {
     pub child: Child,
     on_drop: Signal,
+    /// A handle for reading, which outlives the folder of the file.
+    log: Option<File>,
 }
 
 impl Process {
@@ -21,7 +26,20 @@ impl Process {
         Self {
             child,
             on_drop: Signal::KILL,
+            log: None,
         }
+    }
+
+    /// Keeps the standard error of the process, and prints it if the test fails.
+    pub fn spawn_with_log(command: &mut Command) -> Self {
+        let log = NamedTempFile::new().expect("a file");
+        Self::spawn(command.stderr(log.reopen().expect("a file"))).logging_to(log.path())
+    }
+
+    /// Names the file that the process writes, which is printed if the test fails.
+    pub fn logging_to(mut self, log: &Path) -> Self {
+        self.log = Some(File::open(log).expect("a log"));
+        self
     }
 
     /// Replaces SIGKILL on drop, for a program that has to clean up.
@@ -63,6 +81,13 @@ impl Drop for Process {
         if self.is_running() {
             self.signal(self.on_drop);
             _ = self.child.wait();
+        }
+
+        if let Some(log) = &self.log
+            && thread::panicking()
+        {
+            let text = io::read_to_string(log).unwrap_or_default();
+            eprintln!("--- log of process {} ---\n{text}", self.child.id());
         }
     }
 }

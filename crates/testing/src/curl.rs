@@ -1,0 +1,10 @@
+//! The machine's curl.
+
+use std::process::Command;
+
+/// A command that ignores the user's `.curlrc` and proxy variables.
+pub fn command() -> Command {
+    let mut curl = Command::new("curl");
+    curl.args(["--disable", "--noproxy", "*"]);
+    curl
+}
