@@ -7,6 +7,10 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    // This is decided here, because `.ci/link-static` compiles only this file for a static link.
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    portcullis::net::name_services::use_only_built_in();
+
     portcullis::telemetry::version::set_commit(env!("BUILD_COMMIT"));
     portcullis::cli::command_line::run()
 }

@@ -23,6 +23,8 @@ pub mod listen;
 pub mod liveness;
 pub mod mapped;
 pub mod memory;
+#[cfg(target_env = "gnu")]
+pub mod name_services;
 pub mod pace;
 pub mod proxy_protocol;
 pub mod quic;
