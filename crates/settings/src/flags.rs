@@ -193,9 +193,10 @@ impl Args for ServeArgs {
             .action(ArgAction::Append)
             .value_parser(path)
             .help("Folders or files with manifests and certificates, like --manifests");
+        let default_settings = &Settings::default();
         let flags = GROUPS.iter().flat_map(|&(heading, keys)| {
             let fields = keys.iter().filter_map(|key| field(key));
-            fields.map(move |field| flag(field).help_heading(heading))
+            fields.map(move |field| flag(field, default_settings).help_heading(heading))
         });
 
         command
@@ -264,7 +265,7 @@ fn path(text: &str) -> Result<String, String> {
 }
 
 /// Builds the command-line flag of a setting.
-fn flag(field: &'static Field) -> Arg {
+fn flag(field: &'static Field, defaults: &Settings) -> Arg {
     // The value is parsed here only to reject it early. `load` gets the text.
     let set = field.set;
     let check = move |text: &str| match set(&mut Settings::default(), &Raw::Text(text.to_owned())) {
@@ -275,7 +276,7 @@ fn flag(field: &'static Field) -> Arg {
     let arg = Arg::new(field.key)
         .long(field.key)
         .value_parser(check)
-        .help(help(field));
+        .help(help(field, defaults));
     let arg = arg.value_name(match field.key {
         "manifests" | "state-dir" => "DIR",
         "kubeconfig" => "FILE",
@@ -287,9 +288,7 @@ fn flag(field: &'static Field) -> Arg {
         "manifests" | "bind-address" => arg.action(ArgAction::Append),
         // As in Kubernetes, the last of repeated flags applies. The Helm chart relies on that when
         // it appends `extraArgs` to its own.
-        _ if (field.get)(&Settings::default()).is_boolean() => {
-            switch(arg).overrides_with(field.key)
-        }
+        _ if (field.get)(defaults).is_boolean() => switch(arg).overrides_with(field.key),
         _ => arg.action(ArgAction::Set).overrides_with(field.key),
     }
 }
@@ -316,8 +315,8 @@ fn foreign(name: &'static str, takes: Takes) -> Arg {
     }
 }
 
-fn help(field: &Field) -> String {
-    let default = super::field::display(&(field.get)(&Settings::default()));
+fn help(field: &Field, defaults: &Settings) -> String {
+    let default = super::field::display(&(field.get)(defaults));
     let default = if default.is_empty() {
         "none".into()
     } else {

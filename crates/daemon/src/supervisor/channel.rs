@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
-use zeroize::Zeroizing;
+use zeroize::{Zeroize, Zeroizing};
 
 use super::memory;
 
@@ -217,14 +217,14 @@ fn send_bytes(
 fn try_receive<M: DeserializeOwned>(
     channel: BorrowedFd<'_>,
 ) -> Result<Option<Received<M>>, ChannelError> {
-    let mut bytes = Zeroizing::new(vec![0; MAX_INLINE_SIZE]);
+    let mut buffer = vec![0; MAX_INLINE_SIZE];
     let mut space = [MaybeUninit::uninit(); CONTROL];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let flags = RecvFlags::CMSG_CLOEXEC;
     let received = retry_on_intr(|| {
         recvmsg(
             channel,
-            &mut [IoSliceMut::new(&mut bytes)],
+            &mut [IoSliceMut::new(&mut buffer)],
             &mut control,
             flags,
         )
@@ -235,6 +235,11 @@ fn try_receive<M: DeserializeOwned>(
         Err(Errno::CONNRESET) => return Err(ChannelError::Closed),
         Err(error) => return Err(ChannelError::Io(error.into())),
     };
+
+    // Most messages fill a small part of the buffer, and only that part needs to be wiped.
+    let filled = &mut buffer[..received.bytes];
+    let mut bytes = Zeroizing::new(filled.to_vec());
+    filled.zeroize();
 
     // Descriptors are taken before any check, so that an error closes them.
     let mut descriptors = Vec::new();
@@ -255,7 +260,6 @@ fn try_receive<M: DeserializeOwned>(
         return Err(ChannelError::TooLarge);
     }
 
-    bytes.truncate(received.bytes);
     // A message that is too large for a packet comes as anonymous memory in the first descriptor.
     if *bytes == IN_MEMORY && !descriptors.is_empty() {
         let memory = File::from(descriptors.remove(0));
