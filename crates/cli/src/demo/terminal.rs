@@ -196,6 +196,9 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
     let https = gateway.https();
     let admin = gateway.admin();
 
+    // A proxy from the environment could not reach the demo.
+    const CURL: &str = "curl --silent --show-error --noproxy '*'";
+
     let mut commands = Vec::new();
     let ca = if container::is_own_image() {
         let copy = container::copy_command(&files.root_certificate(), COPIED_ROOT);
@@ -205,9 +208,7 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
         shell(files.root_certificate())
     };
 
-    let curl = |more: &str| {
-        format!("curl --silent --show-error --cacert {ca} --connect-to ::{https} {more}")
-    };
+    let curl = |more: &str| format!("{CURL} --cacert {ca} --connect-to ::{https} {more}");
     let openssl = |name: &str, more: &str, filter: &str| {
         format!(
             "openssl s_client -connect {https} -servername {name} -CAfile {ca} \
@@ -229,9 +230,7 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
         ),
         (
             "Redirect from HTTP to HTTPS",
-            format!(
-                "curl --silent --show-error --head --connect-to ::{http} http://{ROTATED}/hello"
-            ),
+            format!("{CURL} --head --connect-to ::{http} http://{ROTATED}/hello"),
         ),
         (
             "The certificate that is rotated: run it again for a new serial number",
@@ -263,7 +262,7 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
         ),
         (
             "Readiness check, as used by load balancers",
-            format!("curl --silent --show-error --fail http://{admin}/readyz"),
+            format!("{CURL} --fail http://{admin}/readyz"),
         ),
     ]);
     commands
