@@ -175,9 +175,10 @@ impl<'a> Repairs<'a> {
             };
         }
         Repair {
-            text: "Correct the name, or repair the servers in /etc/resolv.conf. To check them"
+            text: "Correct the name, add it to /etc/hosts, or repair the servers in \
+                   /etc/resolv.conf. To check them"
                 .into(),
-            code: format!("getent ahosts -- {}", quote(name)),
+            code: format!("getent -s dns ahosts -- {}", quote(name)),
         }
     }
 

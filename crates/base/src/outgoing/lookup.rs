@@ -2,11 +2,18 @@
 //! address families (RFC 6761, section 6.3). Many hosts files list only one, and a development
 //! server may listen on the other.
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::LazyLock;
+use std::time::Duration;
+use std::{fs, io};
+
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::names::domains::is_within;
+
+/// Only the DNS server of a container engine knows names within `localhost`, and it answers at once.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `127.0.0.1`, and `::1` if the machine has it.
 pub fn loopback_addresses() -> &'static [IpAddr] {
@@ -20,27 +27,54 @@ pub fn loopback_addresses() -> &'static [IpAddr] {
 }
 
 pub async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let found = tokio::net::lookup_host((host, port)).await;
-    with_loopback(host, port, found.map(Iterator::collect))
+    if !is_local(host) {
+        return Ok(tokio::net::lookup_host((host, port)).await?.collect());
+    }
+
+    let host = host.to_owned();
+    let lookup = spawn_blocking(move || addresses_blocking(&host, port));
+    match timeout(LOCAL_TIMEOUT, lookup).await {
+        Ok(found) => found?,
+        Err(_) => Ok(with_loopback(port, Vec::new())),
+    }
 }
 
 pub fn addresses_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let found = (host, port).to_socket_addrs();
-    with_loopback(host, port, found.map(Iterator::collect))
+    if !is_local(host) {
+        return Ok((host, port).to_socket_addrs()?.collect());
+    }
+
+    let hosts_file = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    let found = (without_search_list(host, &hosts_file), port).to_socket_addrs();
+    Ok(with_loopback(port, found.into_iter().flatten().collect()))
+}
+
+fn is_local(host: &str) -> bool {
+    is_within(
+        &host.trim_end_matches('.').to_ascii_lowercase(),
+        "localhost",
+    )
+}
+
+/// Spells a name so that a wildcard record of a search domain cannot answer for it. A final dot
+/// does that, but glibc then misses the name in the hosts file.
+fn without_search_list(host: &str, hosts_file: &str) -> String {
+    let name = host.trim_end_matches('.');
+    let is_listed = hosts_file
+        .lines()
+        .filter_map(|line| line.split('#').next())
+        .flat_map(str::split_whitespace)
+        .any(|listed| listed.eq_ignore_ascii_case(name));
+
+    if is_listed {
+        name.to_owned()
+    } else {
+        format!("{name}.")
+    }
 }
 
 /// Adds the missing loopback addresses to what the system `found` for a name within `localhost`.
-fn with_loopback(
-    host: &str,
-    port: u16,
-    found: io::Result<Vec<SocketAddr>>,
-) -> io::Result<Vec<SocketAddr>> {
-    let name = host.trim_end_matches('.').to_ascii_lowercase();
-    if !is_within(&name, "localhost") {
-        return found;
-    }
-
-    let mut found = found.unwrap_or_default();
+fn with_loopback(port: u16, mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     // Another address is deliberate, such as that of a container with this name.
     let has_only_loopback = found
         .iter()
@@ -53,7 +87,7 @@ fn with_loopback(
             }
         }
     }
-    Ok(found)
+    found
 }
 
 /// `HOST:PORT`, or a host and a port.
@@ -80,33 +114,40 @@ mod tests {
 
     #[test]
     fn local_names_get_the_loopback_addresses_that_the_system_omits() {
-        let complete = |host, found: Option<&str>| {
-            let found = found.map(|address| vec![address.parse().unwrap()]);
-            let all = with_loopback(host, 80, found.ok_or(io::ErrorKind::NotFound.into())).ok()?;
-            Some(all.iter().map(SocketAddr::ip).collect::<Vec<_>>())
+        let complete = |found: &[&str]| -> Vec<_> {
+            let found = found
+                .iter()
+                .map(|address| address.parse().unwrap())
+                .collect();
+            with_loopback(80, found)
+                .iter()
+                .map(SocketAddr::ip)
+                .collect()
         };
-        for (host, found) in [
-            ("localhost", Some("127.0.0.1:80")),
-            ("App.LocalHost.", None),
+
+        assert_eq!(complete(&[]), loopback_addresses());
+        assert_eq!(complete(&["127.0.0.1:80"]), loopback_addresses());
+        assert_eq!(complete(&["[::1]:80"])[1], Ipv4Addr::LOCALHOST);
+        assert_eq!(complete(&["192.0.2.1:80"]).len(), 1);
+    }
+
+    #[test]
+    fn only_names_within_localhost_are_local() {
+        assert!(is_local("localhost") && is_local("App.LocalHost."));
+        assert!(!is_local("a.test") && !is_local("notlocalhost"));
+    }
+
+    #[test]
+    fn a_local_name_is_absolute_unless_the_hosts_file_has_it() {
+        let hosts_file = "192.0.2.1\tdb DB.localhost # api.localhost\n";
+        for (host, expected) in [
+            ("db.localhost", "db.localhost"),
+            ("db.localhost.", "db.localhost"),
+            ("b.localhost", "b.localhost."),
+            ("api.localhost", "api.localhost."),
         ] {
-            assert_eq!(
-                complete(host, found).unwrap(),
-                loopback_addresses(),
-                "{host}"
-            );
+            assert_eq!(without_search_list(host, hosts_file), expected);
         }
-        assert_eq!(
-            complete("localhost", Some("[::1]:80")).unwrap()[1],
-            Ipv4Addr::LOCALHOST
-        );
-        assert_eq!(
-            complete("db.localhost", Some("192.0.2.1:80"))
-                .unwrap()
-                .len(),
-            1
-        );
-        assert_eq!(complete("a.test", Some("127.0.0.1:80")).unwrap().len(), 1);
-        assert_eq!(complete("notlocalhost", None), None);
     }
 
     #[tokio::test]
