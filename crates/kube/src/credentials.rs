@@ -14,6 +14,7 @@ use kube::client::Body;
 use kube::config::KubeConfigOptions;
 use kube::{Client, Config};
 use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tower_service::Service;
 
@@ -33,7 +34,7 @@ struct Shared {
     server: Uri,
     /// The API server has returned 401 since the last read.
     refused: AtomicBool,
-    current: Mutex<Current>,
+    current: Arc<Mutex<Current>>,
 }
 
 enum Source {
@@ -85,7 +86,7 @@ impl RenewingClient {
             source,
             server,
             refused: AtomicBool::new(false),
-            current: Mutex::new(current),
+            current: Arc::new(Mutex::new(current)),
         };
         Ok((Self(Arc::new(shared)), config))
     }
@@ -94,8 +95,8 @@ impl RenewingClient {
 impl Shared {
     /// The client with the latest credentials. If they cannot be read, the previous ones stay in
     /// use.
-    async fn client(&self) -> Client {
-        let mut current = self.current.lock().await;
+    async fn client(self: Arc<Self>) -> Client {
+        let mut current = self.current.clone().lock_owned().await;
         let changed = current.update_stamps();
         let refused =
             self.refused.load(Ordering::Relaxed) && current.read.elapsed() >= MIN_RELOAD_INTERVAL;
@@ -106,6 +107,14 @@ impl Shared {
         self.refused.store(false, Ordering::Relaxed);
         current.read = Instant::now();
 
+        // A plugin blocks. Its thread holds the lock, so the result outlasts a cancelled request.
+        let previous = current.client.clone();
+        spawn_blocking(move || self.reload(&mut current, changed))
+            .await
+            .unwrap_or(previous)
+    }
+
+    fn reload(&self, current: &mut Current, changed: bool) -> Client {
         // Rejected credentials are read every few seconds, so only a changed file is reported.
         match self.load() {
             Ok((client, files)) => {
@@ -210,7 +219,7 @@ impl Service<Request<Body>> for RenewingClient {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let shared = self.0.clone();
         Box::pin(async move {
-            let client = shared.client().await;
+            let client = shared.clone().client().await;
             let response = client.send(request).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
                 shared.refused.store(true, Ordering::Relaxed);

@@ -2,8 +2,10 @@
 //!
 //! Its arguments, variables and standard output can be secrets, so errors contain none of them.
 
-use std::io::{self, IsTerminal};
-use std::process::{Command, Stdio};
+use std::io::{self, IsTerminal, Read};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
 use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
@@ -12,6 +14,10 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::{ApiError, kubeconfig};
+
+/// No request reaches the API server while the plugin runs. This leaves time for a browser login.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Replaces the plugin of `user` with the credentials that it returns, and returns their expiry.
 /// Blocks until the plugin exits.
@@ -27,28 +33,68 @@ pub(super) fn log_in(user: &mut AuthInfo) -> Result<Option<Timestamp>, ApiError>
         return Err(ApiError::credentials("`exec` has no `command`"));
     };
 
-    let output = command(program, &exec).output().map_err(|error| {
-        // A command that cannot be started may be a whole command line.
-        let name = program
-            .split([' ', '\t', '\n', '='])
-            .next()
-            .unwrap_or_default();
-        let omitted = if name == program { "" } else { "…" };
-        ApiError::Credentials(format!(
-            "cannot start the credential plugin {name}{omitted}: {error}"
-        ))
+    // On a terminal, the plugin may wait for the user, who can also interrupt it.
+    let timeout = if io::stdin().is_terminal() {
+        Duration::MAX
+    } else {
+        TIMEOUT
+    };
+    let printed = output_of(start(program, &exec)?, timeout).map_err(|problem| {
+        ApiError::Credentials(format!("the credential plugin {program} {problem}"))
     })?;
-    let printed = Zeroizing::new(output.stdout);
-    if !output.status.success() {
-        let message = format!("the credential plugin {program} failed ({})", output.status);
-        return Err(ApiError::Credentials(message));
-    }
 
     apply_output(&printed, user).map_err(|problem| {
         ApiError::Credentials(format!(
             "the credential plugin {program} returned {problem}"
         ))
     })
+}
+
+fn start(program: &str, exec: &ExecConfig) -> Result<Child, ApiError> {
+    command(program, exec).spawn().map_err(|error| {
+        // A command that cannot be started may be a whole command line.
+        let name = program
+            .split([' ', '\t', '\n', '='])
+            .next()
+            .unwrap_or_default();
+        let omitted = if name == program { "" } else { "…" };
+
+        let mut message = format!("cannot start the credential plugin {name}{omitted}: {error}");
+        if let Some(hint) = &exec.install_hint {
+            message = format!("{message}. {}", hint.trim());
+        }
+        ApiError::Credentials(message)
+    })
+}
+
+/// Returns the standard output of a plugin that succeeds, and kills one that takes too long.
+fn output_of(mut plugin: Child, timeout: Duration) -> Result<Zeroizing<Vec<u8>>, String> {
+    let output = plugin.stdout.take();
+    let reader = thread::spawn(move || {
+        let mut printed = Zeroizing::new(Vec::new());
+        output?.read_to_end(&mut printed).ok()?;
+        Some(printed)
+    });
+
+    let started = Instant::now();
+    while started.elapsed() < timeout {
+        match plugin
+            .try_wait()
+            .map_err(|error| format!("failed ({error})"))?
+        {
+            Some(status) if !status.success() => return Err(format!("failed ({status})")),
+            Some(_) if reader.is_finished() => {
+                return Ok(reader.join().ok().flatten().unwrap_or_default());
+            }
+            _ => thread::sleep(POLL_INTERVAL),
+        }
+    }
+
+    // The request that started the plugin has usually timed out, and cannot report this.
+    tracing::warn!("the credential plugin of the kubeconfig hangs, and is killed");
+    let _ = plugin.kill();
+    let _ = plugin.wait();
+    Err(format!("did not finish within {} s", timeout.as_secs()))
 }
 
 fn has_credentials(user: &AuthInfo) -> bool {
@@ -70,7 +116,10 @@ fn command(program: &str, exec: &ExecConfig) -> Command {
     }
 
     // Plugins write their prompts and login URLs to standard error.
-    command.stderr(Stdio::inherit());
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::inherit());
     let is_interactive =
         exec.interactive_mode != Some(ExecInteractiveMode::Never) && io::stdin().is_terminal();
     if is_interactive {
@@ -103,4 +152,35 @@ fn apply_output(output: &[u8], user: &mut AuthInfo) -> Result<Option<Timestamp>,
     field("expirationTimestamp")
         .map(|time| Timestamp::from_rfc3339(time).ok_or("an invalid `expirationTimestamp`"))
         .transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell(script: &str) -> Child {
+        let exec = serde_json::from_value(json!({ "args": ["-c", script] })).unwrap();
+        start("sh", &exec).unwrap()
+    }
+
+    #[test]
+    fn a_plugin_that_hangs_is_killed() {
+        for script in ["exec sleep 600", "exec sleep 600 >&-"] {
+            let problem = output_of(shell(script), Duration::from_secs(1)).unwrap_err();
+            assert_eq!(problem, "did not finish within 1 s");
+        }
+    }
+
+    #[test]
+    fn a_slow_plugin_can_print_more_than_a_pipe_holds() {
+        let printed = output_of(shell("sleep 1; printf %0100000d 0"), TIMEOUT).unwrap();
+        assert_eq!(printed.len(), 100_000);
+    }
+
+    #[test]
+    fn a_missing_plugin_is_reported_with_its_hint() {
+        let exec = serde_json::from_value(json!({ "installHint": "Install the SDK." })).unwrap();
+        let error = start("/missing/plugin", &exec).unwrap_err();
+        assert!(error.to_string().contains(". Install the SDK."), "{error}");
+    }
 }

@@ -87,14 +87,20 @@ impl Login {
 
 impl Transport {
     async fn current_client(&self) -> Result<Client, ApiError> {
-        let mut login = self.login.lock().await;
-        if login.expires_soon() {
-            let config = Config::clone(&self.config);
-            *login = spawn_blocking(move || Login::new(config))
-                .await
-                .map_err(|_| ApiError::credentials("the credential plugin was interrupted"))??;
+        let mut login = self.login.clone().lock_owned().await;
+        if !login.expires_soon() {
+            return Ok(login.client.clone());
         }
-        Ok(login.client.clone())
+
+        // The thread holds the lock, so a cancelled request does not start a second plugin.
+        let config = Config::clone(&self.config);
+        let renewal = spawn_blocking(move || {
+            *login = Login::new(config)?;
+            Ok(login.client.clone())
+        });
+        renewal
+            .await
+            .map_err(|_| ApiError::credentials("the credential plugin was interrupted"))?
     }
 }
 

@@ -235,6 +235,9 @@ impl ServerCertVerifier for ApiServerVerifier {
         match self.find_path(leaf, intermediates, &roots, now) {
             Ok(()) => Ok(ServerCertVerified::assertion()),
             Err(webpki::Error::UnknownIssuer) => Err(CertificateError::UnknownIssuer.into()),
+            Err(webpki::Error::RequiredEkuNotFoundContext(_)) => {
+                Err(CertificateError::InvalidPurpose.into())
+            }
             Err(other) => Err(CertificateError::Other(OtherError(Arc::new(other))).into()),
         }
     }

@@ -306,7 +306,7 @@ a provider without a token:
   kubectl: rejected
   error: "`auth-provider`"
 a provider whose command fails:
-  user: "auth-provider: {name: gcp, config: {cmd-path: 'false', cmd-args: hunter2}}"
+  user: "auth-provider: {name: gcp, config: {cmd-path: grep, cmd-args: hunter2 /dev/null}}"
   kubectl: rejected
   error: "exit status: 1"
 
