@@ -66,7 +66,8 @@ fn aws_service(annotations: &str) -> Value {
 }
 
 fn with_proxy_protocol(service: &Value) -> Value {
-    json!({"config": {"use-proxy-protocol": true}, "service": service})
+    let config = json!({"use-proxy-protocol": true, "proxy-real-ip-cidr": "192.0.2.0/24"});
+    json!({"config": config, "service": service})
 }
 
 #[track_caller]
@@ -202,6 +203,17 @@ fn the_proxy_protocol_on_only_one_side_gets_a_note() {
     let sending = aws_service("nlb-target-type=ip proxy-protocol=*");
     assert_notes(&json!({"service": sending}), &["does not expect it"]);
 
-    let plain = aws_service("nlb-target-type=ip");
-    assert_notes(&with_proxy_protocol(&plain), &["their own PROXY header"]);
+    // AWS accepts only `*`.
+    for annotation in ["", "proxy-protocol=true"] {
+        let plain = aws_service(&format!("nlb-target-type=ip {annotation}"));
+        assert_notes(&with_proxy_protocol(&plain), &["their own PROXY header"]);
+    }
+}
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
+fn the_proxy_protocol_from_any_peer_gets_a_note() {
+    let service = aws_service("nlb-target-type=ip proxy-protocol=*");
+    let controller = json!({"config": {"use-proxy-protocol": true}, "service": service});
+    assert_notes(&controller, &["without proxy-real-ip-cidr"]);
 }

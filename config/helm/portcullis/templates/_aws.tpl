@@ -21,13 +21,17 @@
 {{- define "portcullis.awsServiceNotes" -}}
 {{- $isExpected := include "portcullis.isEnabled" (list .root "use-proxy-protocol") -}}
 {{- $attribute := "proxy_protocol_v2.enabled=true" -}}
-{{- $onAllPorts := or (get .aws "proxy-protocol") (contains $attribute (get .aws "target-group-attributes")) -}}
+{{- $onAllPorts := or (eq (get .aws "proxy-protocol") "*") (contains $attribute (get .aws "target-group-attributes")) -}}
 {{- $onAnyPort := or $onAllPorts (get .aws "proxy-protocol-per-target-group") (contains $attribute (values .aws | join ",")) -}}
+{{- $trustsAnyPeer := not (include "portcullis.setting" (list .root "proxy-real-ip-cidr")) -}}
+{{- /* ingress-nginx trusts any peer too, so its values get no note about that. */ -}}
 
 {{- if and $onAllPorts (not $isExpected) }}
 - {{ .path }}.annotations enable the PROXY protocol, but the gateway does not expect it: set use-proxy-protocol and proxy-real-ip-cidr in controller.config
 {{- else if and $isExpected (not $onAnyPort) }}
 - {{ .path }}.annotations do not enable the PROXY protocol, but use-proxy-protocol is set, so requests fail and clients can send their own PROXY header: enable it on both sides or on neither
+{{- else if and $isExpected $trustsAnyPeer (not .root.Values.ingressNginxDefaults) }}
+- {{ .path }} uses the PROXY protocol without proxy-real-ip-cidr, so any pod can claim any address: set it to the load balancer's subnets in controller.config
 {{- end -}}
 
 {{- if or $onAnyPort $isExpected }}{{ include "portcullis.awsHealthCheckNote" . }}{{ end -}}
