@@ -65,12 +65,11 @@ struct Front {
 impl Front {
     fn start(plane: &ControlPlane) -> Self {
         let [port] = ports::free();
-        let kubectl = Process::spawn(
+        let kubectl = Process::spawn_with_log(
             Command::new(plane.path().join("bin/kubectl"))
                 .args(["proxy", &format!("--port={port}"), "--kubeconfig"])
                 .arg(plane.kubeconfig())
-                .stdout(Stdio::null())
-                .stderr(Stdio::null()),
+                .stdout(Stdio::null()),
         );
         let connect = move || TcpStream::connect(("127.0.0.1", port));
         eventually("kubectl proxy listens", || connect().is_ok());

@@ -1,8 +1,6 @@
 //! Client certificates with CAs in Secrets of any type.
 
-use std::process::Command;
-
-use portcullis::testing::eventually;
+use portcullis::testing::{curl, eventually};
 
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};
@@ -14,7 +12,7 @@ const HOST: &str = "partners.example.com";
 
 fn status(gateway: &Gateway, pair: Option<&[String; 2]>) -> String {
     let address = gateway.https_address();
-    let mut curl = Command::new("curl");
+    let mut curl = curl::command();
     curl.args(["-sk", "-o", "/dev/null", "-w", "%{http_code}", "--resolve"]);
     curl.arg(format!("{HOST}:{}:127.0.0.1", address.port()));
     curl.arg(format!("https://{HOST}:{}/", address.port()));

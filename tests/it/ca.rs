@@ -219,9 +219,8 @@ impl Service {
             .args(["serve", "--grpc-address", "127.0.0.1:0", "--resync", "1s"])
             .args(arguments)
             .current_dir(state.folder.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
-        let mut process = Process::spawn(&mut command);
+            .stdout(Stdio::piped());
+        let mut process = Process::spawn_with_log(&mut command);
         let mut line = String::new();
         BufReader::new(process.child.stdout.take().unwrap())
             .read_line(&mut line)
@@ -512,9 +511,8 @@ fn the_admin_port_serves_metrics_that_follow_a_rotation() {
             "--admin-address",
             "127.0.0.1:0",
         ])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
-    let mut process = Process::spawn(&mut command);
+        .stdout(Stdio::piped());
+    let mut process = Process::spawn_with_log(&mut command);
     let mut line = String::new();
     BufReader::new(process.child.stdout.as_mut().unwrap())
         .read_line(&mut line)

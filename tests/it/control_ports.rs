@@ -118,8 +118,7 @@ fn ca(state: &TempDir) -> Command {
     command
         .args(["ca", "--state-dir"])
         .arg(state.path())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
+        .stdout(Stdio::null());
     command
 }
 
@@ -152,7 +151,7 @@ fn ca_serve_answers_on_both_ports_after_sigterm() {
         format!("--grpc-address={grpc}"),
         format!("--admin-address={admin}"),
     ];
-    let mut service = Process::spawn(ca(&state).args(arguments));
+    let mut service = Process::spawn_with_log(ca(&state).args(arguments));
     eventually("the admin port", || TcpStream::connect(admin).is_ok());
     let request = get("/healthz");
     let (callers, probes) = (Callers::connect(grpc), probes(admin, &request));

@@ -18,7 +18,7 @@ fn printed_commands_work_during_rotations() {
         .env("PORTCULLIS_STATE_DIR", state_dir.path())
         .stdin(Stdio::null())
         .stdout(Stdio::piped());
-    let mut demo = Process::spawn(&mut command).stopped_by(Signal::INT);
+    let mut demo = Process::spawn_with_log(&mut command).stopped_by(Signal::INT);
     let mut lines = BufReader::new(demo.child.stdout.take().unwrap())
         .lines()
         .map(Result::unwrap);

@@ -72,6 +72,7 @@ fn expect_status(gateway: &Gateway, requests: usize, status: u16) {
 }
 
 #[test]
+#[ignore = "requires IPv6: cargo xtask test it"]
 fn a_pod_counts_once() {
     let pods = [[OK, OK], [OK, At::Unlisted], [At::Unlisted, OK]];
     let (gateway, served) = start(&pods, "load-balance", "round_robin");
@@ -80,6 +81,7 @@ fn a_pod_counts_once() {
 }
 
 #[test]
+#[ignore = "requires IPv6: cargo xtask test it"]
 fn a_retry_never_returns_to_a_pod_that_has_answered() {
     let (gateway, served) = start(
         &[[At::Answers(503); 2]; 2],
@@ -95,6 +97,7 @@ fn a_retry_never_returns_to_a_pod_that_has_answered() {
 }
 
 #[test]
+#[ignore = "requires IPv6: cargo xtask test it"]
 fn a_dead_pod_costs_one_attempt() {
     let (gateway, _served) = start(
         &[[At::Refuses; 2], [OK, At::Refuses]],
@@ -105,6 +108,7 @@ fn a_dead_pod_costs_one_attempt() {
 }
 
 #[test]
+#[ignore = "requires IPv6: cargo xtask test it"]
 fn an_unreachable_family_fails_no_request() {
     for (annotation, value) in [
         ("load-balance", "round_robin"),
@@ -117,6 +121,7 @@ fn an_unreachable_family_fails_no_request() {
 }
 
 #[test]
+#[ignore = "requires IPv6: cargo xtask test it"]
 fn the_log_names_the_cause_and_the_alternative() {
     for (ipv6, status, effect) in [
         (OK, 200, "its address of the other family"),

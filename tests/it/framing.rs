@@ -208,6 +208,8 @@ fn early_responses_discard_the_request_body() {
 #[test]
 fn rejects_invalid_line_endings() {
     let target = Target::new();
+    // A head without a recognizable end is only rejected by this timeout.
+    target.gateway.apply("client-header-timeout: 2s");
     for request in [
         "GET / HTTP/1.1\nHost: a.example\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a.example\n\r\n",

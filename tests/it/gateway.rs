@@ -20,11 +20,13 @@ use crate::launcher::{Folder, Launcher, PROGRAM, portcullis};
 use crate::manifests::{Ingress, secret, service};
 
 /// The timeouts exceed the deadline of `eventually`, so that they close no connection that the
-/// gateway leaks.
+/// gateway leaks, or that a busy machine delays.
 const SETTINGS: &str = "\
 workers: 1
 log-level: debug
 keep-alive: 10m
+tls-handshake-timeout: 10m
+client-header-timeout: 10m
 client-body-timeout: 10m
 proxy-read-timeout: 10m
 proxy-send-timeout: 10m

@@ -195,7 +195,7 @@ fn alerts_of_clients_have_a_cause_and_a_host() {
     )
     .unwrap();
     for (name, host) in HOSTS {
-        for (version, curl_version) in [("-tls1_2", "1.2"), ("-tls1_3", "1.3")] {
+        for version in ["-tls1_2", "-tls1_3"] {
             for (cause, options) in [
                 ("alert_unknown_ca", ""),
                 (
@@ -215,13 +215,6 @@ fn alerts_of_clients_have_a_cause_and_a_host() {
                     site.openssl(name, &format!("{version} {options}"))
                 });
             }
-            let address = site.gateway.https;
-            let curl = format!(
-                "--noproxy * --tls-max {curl_version} --connect-to ::{address} https://{name}/"
-            );
-            site.expect(["failed", "alert_unknown_ca", host], || {
-                site.run("curl", &curl)
-            });
         }
         // Unencrypted, as OpenSSL sends them in TLS 1.3.
         for (cause, alert) in [
@@ -234,6 +227,24 @@ fn alerts_of_clients_have_a_cause_and_a_host() {
             });
         }
         site.expect(["failed", "aborted", host], || site.after_hello(name, &[]));
+    }
+}
+
+/// Current releases of curl verify after the handshake, and send no alert.
+#[test]
+#[ignore = "requires the curl of Debian 12: cargo xtask test it"]
+fn the_alert_of_curl_has_a_cause_and_a_host() {
+    let site = Site::start(Setup::new(), "");
+    let address = site.gateway.https;
+
+    for (name, host) in HOSTS {
+        for version in ["1.2", "1.3"] {
+            let curl =
+                format!("--noproxy * --tls-max {version} --connect-to ::{address} https://{name}/");
+            site.expect(["failed", "alert_unknown_ca", host], || {
+                site.run("curl", &curl)
+            });
+        }
     }
 }
 

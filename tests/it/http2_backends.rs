@@ -4,7 +4,7 @@
 mod tolerance;
 
 use std::future::poll_fn;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -16,7 +16,7 @@ use http::{Request, Response};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::grpc::{Grpc, message_of};
 use portcullis::testing::http2::{Http2, post, receive};
-use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
+use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async, open_files};
 use tokio::sync::Notify;
 
 use crate::gateway::{Gateway, Setup};
@@ -30,7 +30,7 @@ pub fn backend<F: Future<Output = ()> + Send + 'static>(
     settings: &Builder,
     answer: impl Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Clone + Send + 'static,
 ) -> (SocketAddr, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let listener = open_files::listen_during_test();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
     let connections = Arc::new(AtomicUsize::new(0));

@@ -161,9 +161,8 @@ pub struct Gateway {
 
 impl Gateway {
     /// Waits until the gateway serves.
-    pub fn ready(mut self) -> Self {
+    pub fn ready(self) -> Self {
         eventually("the gateway is ready", || {
-            assert!(self.process.is_running(), "the gateway has exited");
             self.status().is_some_and(|status| status["ready"] == true)
         });
         self

@@ -8,17 +8,13 @@ pub mod markdown;
 mod recipes;
 mod versions;
 
-use std::process::Command;
+use portcullis::testing::curl;
 
 use self::markdown::Page;
 
 /// Runs curl, which must succeed, and returns its output.
 fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl")
-        .args(["-q", "-sS", "--noproxy", "*"])
-        .args(arguments)
-        .output()
-        .unwrap();
+    let output = curl::command().arg("-sS").args(arguments).output().unwrap();
     assert!(
         output.status.success(),
         "{}",

@@ -74,7 +74,7 @@ fn upload(host: &str) -> String {
     )
 }
 
-fn assert_limits(workers: usize) {
+fn assert_limits(workers: usize, open_files: u64) {
     let pages = pages();
     let [auth, polls, mirror] = [silent(), silent(), silent()];
     let mirrored = Ingress::new("mirrored", "mirrored.example")
@@ -83,7 +83,7 @@ fn assert_limits(workers: usize) {
     let gateway = compressing(&pages)
         .workers(workers)
         .setting("memory-limit: 512m")
-        .open_files(8192)
+        .open_files(open_files)
         .secret("tls", &Authority::new("test").leaf(&["a.example"]).issue())
         .service("auth", &[auth.address()])
         .service("polls", &[polls.address()])
@@ -137,17 +137,19 @@ fn assert_limits(workers: usize) {
 
 #[test]
 fn limits_with_1_worker() {
-    assert_limits(1);
+    assert_limits(1, 1024);
 }
 
 #[test]
+#[ignore = "requires 8,192 open files: cargo xtask test it"]
 fn limits_with_64_workers() {
-    assert_limits(64);
+    assert_limits(64, 8192);
 }
 
 #[test]
+#[ignore = "requires 8,192 open files: cargo xtask test it"]
 fn limits_with_256_workers() {
-    assert_limits(256);
+    assert_limits(256, 8192);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use portcullis::clock;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::{curl, eventually, ports};
 use serde_json::{Value, json};
 
 use crate::gateway::Setup;
@@ -106,7 +106,7 @@ fn log_in(example: usize, flags: &[&str]) {
         format!("--http-address={address}"),
         format!("--oidc-issuer-url=http://{}", provider.address()),
     ]);
-    let _proxy = Process::spawn(proxy.stdout(Stdio::null()));
+    let _proxy = Process::spawn_with_log(proxy.stdout(Stdio::null()));
     eventually("oauth2-proxy", || TcpStream::connect(address).is_ok());
 
     let guide = include_str!("../../docs/external-authentication.md");
@@ -139,11 +139,9 @@ fn log_in(example: usize, flags: &[&str]) {
     }
     assert_eq!(shop.connections(), 0);
 
-    let mut curl = Command::new("curl");
+    let mut curl = curl::command();
     curl.args([
         "-skL",
-        "--noproxy",
-        "*",
         "--cookie",
         "",
         "-H",

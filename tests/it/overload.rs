@@ -6,8 +6,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis::testing::frames::{self, DATA, END_STREAM, Frames};
+use portcullis::testing::{eventually, open_files};
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::Ingress;
@@ -131,6 +131,7 @@ fn a_hung_backend_leaves_open_files_for_others() {
 
 #[test]
 fn a_hung_login_service_leaves_connections_for_others() {
+    let _files = open_files::reserve_hundreds();
     let (hung, healthy) = (hung(), Backend::echo());
     let url = format!("http://{}/", hung.local_addr().unwrap());
     let gateway = setup(healthy.address(), &[("auth-url", &url)], &healthy)
@@ -146,6 +147,7 @@ fn a_hung_login_service_leaves_connections_for_others() {
 
 #[test]
 fn idle_connections_leave_open_files_for_requests_and_probes() {
+    let _files = open_files::reserve_hundreds();
     let healthy = Backend::echo();
     let gateway = setup(healthy.address(), &[], &healthy)
         .open_files(256)
@@ -161,6 +163,7 @@ fn idle_connections_leave_open_files_for_requests_and_probes() {
 
 #[test]
 fn connections_for_logins_leave_open_files_for_others() {
+    let _files = open_files::reserve_hundreds();
     let (backend, healthy) = (Backend::echo(), Backend::echo());
     let gateway = setup(backend.address(), &[], &healthy)
         .open_files(256)
@@ -215,7 +218,9 @@ fn uploads_that_stall_after_their_admission_are_shed() {
 }
 
 #[test]
+#[ignore = "requires 8,192 open files: cargo xtask test it"]
 fn socket_buffers_of_slow_readers_count() {
+    open_files::require(8192);
     let (backend, healthy) = (pages(4 << 20), Backend::echo());
     let gateway = setup(backend.address(), &[], &healthy)
         .setting("memory-limit: 80m")
@@ -299,7 +304,9 @@ fn encoders_have_a_total_without_a_memory_limit() {
 
 /// Long polls, and the assets of a page for several browsers at once.
 #[test]
+#[ignore = "requires 8,192 open files: cargo xtask test it"]
 fn busy_ordinary_traffic_sheds_nothing() {
+    open_files::require(8192);
     let (backend, polled) = (pages(30_000), hung());
     let ingress = Ingress::new("polls", "a.example").path("Prefix", "/poll", "polls");
     let gateway = setup(backend.address(), &[], &backend)

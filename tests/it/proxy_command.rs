@@ -16,7 +16,7 @@ use portcullis::testing::backend::{After, Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
 use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::{curl, eventually, ports};
 use portcullis_base::outgoing::lookup::loopback_addresses;
 use rustix::process::Signal;
 use serde_json::json;
@@ -68,7 +68,8 @@ impl Home {
     }
 
     fn start(&self, line: &str) -> Running {
-        let [http, https, admin] = ports::free();
+        // A successor takes the next admin port while this gateway drains.
+        let [http, https, admin] = ports::free_with_spares();
         let line = format!("{line} --http-port={http} --https-port={https} --admin-port={admin}");
         let running = Running {
             process: self.spawn(&line, "log"),
@@ -81,30 +82,23 @@ impl Home {
     }
 
     fn spawn(&self, line: &str, log: &str) -> Process {
-        let log = File::create(self.path(log)).unwrap();
+        let path = self.path(log);
+        let log = File::create(&path).unwrap();
         Process::spawn(
             self.command(line)
                 .stdout(log.try_clone().unwrap())
                 .stderr(log),
         )
+        .logging_to(&path)
         .stopped_by(Signal::TERM)
     }
 }
 
 /// The status of a request over a connection that is verified with `root`, or the error.
 pub fn curl(root: &Path, host: &str, port: u16) -> String {
-    let mut curl = Command::new("curl");
-    curl.args([
-        "-sS",
-        "--noproxy",
-        "*",
-        "-o",
-        "/dev/null",
-        "-w",
-        "%{http_code}",
-        "--cacert",
-    ])
-    .arg(root);
+    let mut curl = curl::command();
+    curl.args(["-sS", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
+        .arg(root);
     curl.args([
         "--resolve",
         &format!("{host}:{port}:127.0.0.1"),

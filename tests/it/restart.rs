@@ -16,7 +16,7 @@ use std::time::Duration;
 use portcullis::settings::ChangeClass;
 use portcullis::settings::schema::FIELDS;
 use portcullis::testing::process::{freeze, has_exited, own_memory};
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis::testing::{TEST_TIMEOUT, eventually, open_files, ports};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 
@@ -103,15 +103,29 @@ fn a_generation_that_hangs_does_not_block_a_restart() {
 
 #[test]
 fn dynamic_changes_close_no_connections() {
+    assert_dynamic_changes_keep(Load {
+        downloads: 10,
+        websockets: 40,
+        ..Load::default()
+    });
+}
+
+#[test]
+#[ignore = "requires 8,192 open files: cargo xtask test it"]
+fn dynamic_changes_close_none_of_250_connections() {
+    open_files::require(8192);
+    assert_dynamic_changes_keep(Load {
+        downloads: 50,
+        websockets: 200,
+        ..Load::default()
+    });
+}
+
+fn assert_dynamic_changes_keep(load: Load) {
     let backend = backend::start();
     let gateway = Plan::new(backend).start();
     let (address, root, before) = (gateway.https, gateway.root.clone(), gateway.serving());
     let pid = gateway.serving_pid();
-    let load = Load {
-        downloads: 50,
-        websockets: 200,
-        ..Load::default()
-    };
     let (tally, gateway) = during(address, &root, load, move || {
         let mut memory = 0;
         for first in (0..1000).step_by(5) {
@@ -129,7 +143,7 @@ fn dynamic_changes_close_no_connections() {
     tally.assert_nothing_lost();
     assert_eq!(
         tally.handshakes.get() - tally.downloads.get(),
-        200,
+        load.websockets as u64,
         "every WebSocket is the first of its client"
     );
     let status = gateway.status().unwrap();

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis::testing::{TEST_TIMEOUT, eventually, open_files};
 
 use crate::launcher::{Folder, Gateway, Launcher, portcullis};
 
@@ -414,10 +414,10 @@ fn web(backend: SocketAddr) -> String {
 
 /// Responds with 200. WebSocket connections echo all data.
 fn start_backend() -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let listener = open_files::listen_during_test();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
-        for tcp in listener.incoming().flatten() {
+        for tcp in listener.incoming().map_while(Result::ok) {
             thread::spawn(move || answer_all(tcp));
         }
     });

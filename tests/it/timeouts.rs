@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
 use portcullis::testing::frames::WINDOW_UPDATE;
 use portcullis::testing::frames::{
     self, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, StreamOutcome,
 };
+use portcullis::testing::{eventually, open_files};
 
 use crate::gateway::Gateway;
 
@@ -258,6 +258,7 @@ fn times_out_silent_backends() {
 
 #[test]
 fn slow_clients_do_not_affect_others() {
+    let _files = open_files::reserve_hundreds();
     let backend = Backend::echo();
     let gateway = Gateway::before(&backend);
     let slow: Vec<Client> = (0..200)

@@ -98,15 +98,9 @@ fn cipher_suites_and_groups_are_dynamic() {
         "Cipher is ECDHE-ECDSA-AES128-GCM-SHA256"
     ));
     assert!(says(&["-tls1_3"], "Cipher is TLS_AES_128_GCM_SHA256"));
-    assert!(says(
-        &["-groups", "P-384"],
-        "Server Temp Key: ECDH, secp384r1"
-    ));
-    assert!(says(
-        &["-groups", "P-256"],
-        "Server Temp Key: ECDH, prime256v1"
-    ));
-    assert!(says(&["-groups", "X25519"], "Server Temp Key: X25519"));
+    assert!(says(&["-groups", "P-384"], " Temp Key: ECDH, secp384r1"));
+    assert!(says(&["-groups", "P-256"], " Temp Key: ECDH, prime256v1"));
+    assert!(says(&["-groups", "X25519"], " Temp Key: X25519"));
 
     site.set("ssl-ciphers: ECDHE-ECDSA-CHACHA20-POLY1305");
     eventually("one suite", || {
@@ -120,7 +114,7 @@ fn cipher_suites_and_groups_are_dynamic() {
     eventually("one group", || !says(&["-groups", "X25519"], ""));
     assert!(says(
         &["-groups", "X25519:P-384"],
-        "Server Temp Key: ECDH, secp384r1"
+        " Temp Key: ECDH, secp384r1"
     ));
 }
 
@@ -363,7 +357,13 @@ fn tls_1_2_cipher_suites_select_the_certificate() {
     let signs = |arguments: &[&str], with: &str| {
         let handshake = site.openssl(&[&["-servername", "dual.test"], arguments].concat());
         assert!(handshake.done, "{arguments:?}: {}", handshake.text);
-        handshake.assert_prints(&format!("Peer signature type: {with}\n"));
+
+        // Newer releases of OpenSSL print `rsa_pss_rsae_sha256` for `RSA-PSS`.
+        let text = handshake.text.to_uppercase().replace('_', "-");
+        assert!(
+            text.contains(&format!("PEER SIGNATURE TYPE: {with}")),
+            "{text}"
+        );
     };
     // Clients support both signature types regardless of the cipher suites.
     let rsa = ["-cipher", "ECDHE-RSA-AES128-GCM-SHA256"];

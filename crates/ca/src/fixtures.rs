@@ -248,7 +248,8 @@ pub fn openssl_verify(chain: &str, roots: &str, at: OffsetDateTime) -> Result<()
 
 pub fn openssl_text(certificate: &str) -> String {
     let mut child = Command::new("openssl")
-        .args(["x509", "-noout", "-text"])
+        // OpenSSL 3.2 changed the default format of names.
+        .args(["x509", "-noout", "-text", "-nameopt", "oneline"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

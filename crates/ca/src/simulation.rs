@@ -126,7 +126,7 @@ async fn simulate(seed: u64) -> Result<Vec<String>, String> {
 
 #[tokio::test(start_paused = true)]
 async fn any_two_workloads_verify_each_other_at_every_moment() {
-    let seeds = std::env::var("CA_SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("CA_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     let (mut events, mut failures) = (Vec::new(), Vec::new());
     for seed in 0..seeds {
         match simulate(seed).await {

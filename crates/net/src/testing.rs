@@ -1,5 +1,7 @@
-//! Test support (feature `testing`): ports, unreachable addresses and waiting.
+//! Test support (feature `testing`): ports, open files, unreachable addresses and waiting.
 
+mod children;
+pub mod open_files;
 pub mod ports;
 pub mod unreachable;
 
@@ -13,15 +15,18 @@ pub const TEST_TIMEOUT: Duration = Duration::from_secs(50);
 /// Only a failing test waits this long.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Repeats `check` until it returns `true`, `Some` or `Ok`, and returns the value. After two
-/// minutes, panics with `what` and the last error.
+/// Repeats `check` until it returns `true`, `Some` or `Ok`, and returns the value.
+///
+/// # Panics
+/// After two minutes, or as soon as a process that this thread started has failed. Fixtures then
+/// print their logs. A test that expects the failure must collect the exit status first.
 #[track_caller]
 pub fn eventually<O: Outcome>(what: &str, mut check: impl FnMut() -> O) -> O::Value {
-    let started_at = Instant::now();
+    let mut wait = Wait::new(what);
     loop {
         match check().into_result() {
             Ok(value) => return value,
-            Err(error) => thread::sleep(poll_interval(started_at, what, &error)),
+            Err(error) => thread::sleep(wait.next_pause(&error)),
         }
     }
 }
@@ -31,22 +36,46 @@ pub async fn eventually_async<O: Outcome>(
     what: &str,
     mut check: impl AsyncFnMut() -> O,
 ) -> O::Value {
-    let started_at = Instant::now();
+    let mut wait = Wait::new(what);
     loop {
         match check().await.into_result() {
             Ok(value) => return value,
-            Err(error) => tokio::time::sleep(poll_interval(started_at, what, &error)).await,
+            Err(error) => tokio::time::sleep(wait.next_pause(&error)).await,
         }
     }
 }
 
-/// Grows with the wait, so that polling leaves the CPU to the program under test. Panics after the
-/// deadline.
-#[track_caller]
-fn poll_interval(started_at: Instant, what: &str, error: &str) -> Duration {
-    let waited = started_at.elapsed();
-    assert!(waited < DEADLINE, "timeout: {what}\n{error}");
-    (waited / 8).clamp(Duration::from_millis(2), Duration::from_millis(50))
+struct Wait<'a> {
+    what: &'a str,
+    started_at: Instant,
+    failure_before_check: Option<String>,
+}
+
+impl<'a> Wait<'a> {
+    fn new(what: &'a str) -> Self {
+        Self {
+            what,
+            started_at: Instant::now(),
+            failure_before_check: children::unnoticed_failure(),
+        }
+    }
+
+    /// Grows with the wait, so that polling leaves the CPU to the program under test.
+    #[track_caller]
+    fn next_pause(&mut self, error: &str) -> Duration {
+        let what = self.what;
+
+        // A new failure gets one more check, which may be waiting for just that.
+        let failure = children::unnoticed_failure();
+        if let (Some(_), Some(failure)) = (&self.failure_before_check, &failure) {
+            panic!("{failure}, while waiting for: {what}\n{error}");
+        }
+        self.failure_before_check = failure;
+
+        let waited = self.started_at.elapsed();
+        assert!(waited < DEADLINE, "timeout: {what}\n{error}");
+        (waited / 8).clamp(Duration::from_millis(2), Duration::from_millis(50))
+    }
 }
 
 /// Result of one check in [`eventually`].

@@ -282,7 +282,7 @@ mod tests {
             "DEFAULT:!CBC:!DHE:!RSA",
             "ALL:!SHA1:!SHA256:!SHA384:!kEDH",
             "TLSv1.2:!aECDSA:-AES256",
-            "aRSA+AES128:!SSLv3",
+            "aRSA+AES128",
             "ECDHE:!TLSv1",
         ] {
             let output = std::process::Command::new("openssl")
@@ -302,6 +302,28 @@ mod tests {
                 ours.iter().map(String::as_str).filter(is_common).collect();
             assert_eq!(ours, theirs.filter(is_common).collect(), "{list}");
         }
+    }
+
+    /// The machine's OpenSSL cannot judge this, because version 4 ignores the word. These suites are
+    /// those of version 3.
+    #[test]
+    fn sslv3_names_the_suites_that_are_older_than_tls() {
+        let lacking = lacking_in_groups("aRSA+AES128:!SSLv3");
+        let mut lacking: Vec<_> = lacking
+            .iter()
+            .filter(|name| !name.starts_with("DHE"))
+            .collect();
+        lacking.sort();
+
+        assert_eq!(
+            lacking,
+            [
+                "AES128-GCM-SHA256",
+                "AES128-SHA256",
+                "ECDHE-RSA-AES128-SHA",
+                "ECDHE-RSA-AES128-SHA256"
+            ]
+        );
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub mod tcp;
 pub mod vault;
 
 pub use portcullis_certs::testing::certificates;
-pub use portcullis_net::testing::{TEST_TIMEOUT, eventually, eventually_async, ports, unreachable};
+pub use portcullis_net::testing::{
+    TEST_TIMEOUT, eventually, eventually_async, open_files, ports, unreachable,
+};
 pub use portcullis_proxy::testing::{frames, grpc, http2, message};
 pub use portcullis_tls::testing::{quic, wire};

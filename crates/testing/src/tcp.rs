@@ -1,13 +1,14 @@
 //! TCP backends.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use portcullis_net::testing::open_files;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-/// Runs until the process exits, with a thread for each connection.
+/// Runs until its listener fails, with a thread for each connection.
 pub struct TcpBackend {
     pub address: SocketAddr,
     incoming: Arc<Incoming>,
@@ -39,10 +40,7 @@ impl Incoming {
 impl TcpBackend {
     /// Echoes all data. When the client closes its sending direction, sends `bye` and closes.
     pub fn echo() -> Self {
-        Self::serve(
-            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port"),
-            echo,
-        )
+        Self::serve(open_files::listen_during_test(), echo)
     }
 
     pub fn serve(listener: TcpListener, serve: impl Fn(TcpStream) + Send + Sync + 'static) -> Self {
@@ -53,11 +51,9 @@ impl TcpBackend {
         });
         let (serve, connections) = (Arc::new(serve), incoming.clone());
         thread::spawn(move || {
-            loop {
-                if let Some(connection) = connections.accept() {
-                    let serve = serve.clone();
-                    thread::spawn(move || serve(connection));
-                }
+            while let Some(connection) = connections.accept() {
+                let serve = serve.clone();
+                thread::spawn(move || serve(connection));
             }
         });
         Self { address, incoming }

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::authority::verify;
 use portcullis::ca::bundle::RootBundle;
 use portcullis::ca::certificate::ParsedCertificate;
-use portcullis::testing::{eventually, ports};
+use portcullis::testing::{curl, eventually, ports};
 use portcullis_tls::path::Purpose;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
@@ -118,7 +118,7 @@ fn expect_text(expected: &str, text: impl Fn() -> String) {
 }
 
 #[test]
-#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+#[ignore = "requires the newest Kubernetes and Helm: cargo xtask test newest"]
 fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
     let (helm, mut plane) = (helm(), ControlPlane::start_private());
     let install = |plane: &ControlPlane, values: &str| {
@@ -273,8 +273,8 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
     let ca_file = plane.path().join("roots.pem");
     fs::write(&ca_file, new_roots.to_pem()).unwrap();
     let url = format!("https://localhost:{bundle_port}/");
-    let served = Command::new("curl")
-        .args(["-s", "--noproxy", "*", &url, "--cacert"])
+    let served = curl::command()
+        .args(["-s", &url, "--cacert"])
         .arg(ca_file)
         .output();
     assert_eq!(super::json(&served.unwrap())["keys"][0]["use"], "x509-svid");

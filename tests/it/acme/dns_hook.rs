@@ -53,7 +53,7 @@ fn with_hook(variables: &[(&str, &str)], test: impl FnOnce(&Path, &Knot) + Send)
     Network::new(&["home"]).on("home", || {
         let knotd = required::program("knotd", "knot");
         let knot = Knot::start_at(&knotd, loopback(53), "_acme-challenge.home TXT kept");
-        let _hook = Process::spawn(&mut command);
+        let _hook = Process::spawn(&mut command).logging_to(&folder.join("log"));
         eventually("the hook", || TcpStream::connect(loopback(8053)).is_ok());
         test(folder, &knot);
     });

@@ -50,9 +50,8 @@ impl Citadel {
             .current_dir(state.folder.path())
             .stdout(Stdio::null())
             .stderr(fs::File::create(state.path("log")).unwrap());
-        let mut process = Process::spawn(&mut command);
+        let process = Process::spawn(&mut command).logging_to(&state.path("log"));
         eventually("the monitoring port", || {
-            assert!(process.is_running(), "{}", state.log());
             std::net::TcpStream::connect(monitoring).is_ok()
         });
         Self {

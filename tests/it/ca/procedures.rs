@@ -160,12 +160,11 @@ fn a_loss_and_the_restore_of_an_earlier_backup_lose_no_call() {
         "--grpc-address=127.0.0.1:0",
         &format!("--admin-address={admin}"),
     ]);
-    let _process = Process::spawn(
+    let _process = Process::spawn_with_log(
         command
             .args(SERVE)
             .current_dir(mesh.state.path(""))
-            .stdout(Stdio::null())
-            .stderr(Stdio::null()),
+            .stdout(Stdio::null()),
     );
     eventually("the admin port", || {
         std::net::TcpStream::connect(admin).is_ok()

@@ -1,11 +1,11 @@
 //! A gateway with hosts that require client certificates.
 
 use std::net::TcpStream;
-use std::process::Command;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
+use portcullis::testing::curl;
 use portcullis::testing::wire::Wire;
 
 use crate::gateway::{Gateway, Setup};
@@ -144,7 +144,7 @@ impl Edge {
 
     pub fn curl(&self, host: &str, version: &str, http: &str, pair: Option<&PemPair>) -> u16 {
         let folder = tempfile::tempdir().unwrap();
-        let mut command = Command::new("curl");
+        let mut command = curl::command();
         let port = self.gateway.https.port();
         command.args([
             "-sk",

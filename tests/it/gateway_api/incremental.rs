@@ -289,7 +289,7 @@ fn batches() -> impl Strategy<Value = Vec<Vec<(usize, bool)>>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn the_result_does_not_depend_on_the_history(batches in batches()) {

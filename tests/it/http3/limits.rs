@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
 use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually_async;
+use portcullis::testing::{eventually_async, open_files};
 use quinn::TransportConfig;
 
 use super::client::*;
@@ -310,6 +310,7 @@ fn an_open_connection_does_not_wait_for_a_wave_of_handshakes() {
 
 #[tokio::test]
 async fn a_wave_of_clients_is_served() {
+    let _files = open_files::reserve_hundreds();
     let backend = Backend::echo();
     let gateway = start(&backend, &[]);
     let statuses =

@@ -76,9 +76,9 @@ fn spawn(folder: &TempDir, address: SocketAddr) -> Process {
     let is_sentinel = fs::read_to_string(folder.path().join("redis.conf"))
         .unwrap()
         .contains("sentinel monitor");
-    let process = Process::spawn(
+    let process = Process::spawn_with_log(
         server
-            .arg("redis.conf")
+            .args(["redis.conf", "--logfile", "/dev/stderr"])
             .args(is_sentinel.then_some("--sentinel"))
             .current_dir(folder)
             .stdout(Stdio::null()),

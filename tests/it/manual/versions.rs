@@ -5,7 +5,12 @@ use std::fs;
 use super::markdown::Page;
 
 /// The row, the file with its version, and the text before that version.
-const PINS: [(&str, &str, &str); 16] = [
+const PINS: [(&str, &str, &str); 17] = [
+    (
+        "Kubernetes",
+        "e2e/tools/controlplane/build.sh",
+        "kubernetes=",
+    ),
     (
         "Kubernetes",
         "e2e/tools/controlplane/go.mod",

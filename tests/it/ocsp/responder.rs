@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use portcullis::testing::open_files;
 use portcullis::tls::ocsp::request::Request;
 use portcullis::tls::ocsp::testing::{Ca, Issued, UnsignedResponse};
 use portcullis_base::clock::Timestamp;
@@ -32,7 +33,7 @@ pub enum Manner {
     Silent,
 }
 
-/// Runs until the test process exits.
+/// Runs until the test ends.
 pub struct Responder {
     pub url: String,
     shared: Arc<Shared>,
@@ -50,7 +51,7 @@ struct Shared {
 
 impl Responder {
     pub fn start(ca: &Arc<Ca>, manner: Manner, delay: Duration) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = open_files::listen_during_test();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let shared = Arc::new(Shared {
             ca: ca.clone(),
@@ -62,7 +63,7 @@ impl Responder {
         });
         let served = shared.clone();
         thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
+            for stream in listener.incoming().map_while(Result::ok) {
                 served.connections.fetch_add(1, Ordering::SeqCst);
                 let served = served.clone();
                 // Many tests cancel requests.

@@ -3,6 +3,7 @@
 use std::thread;
 
 use portcullis::testing::client::Client;
+use portcullis::testing::open_files;
 
 use super::*;
 
@@ -237,6 +238,7 @@ fn the_replica_that_loses_a_renewal_has_the_browser_repeat_its_request() {
 #[test]
 fn only_so_many_renewals_of_a_namespace_wait_for_a_silent_provider() {
     const LIMIT: usize = 256;
+    let _files = open_files::reserve_hundreds();
     let site = Site::new();
     let (_gateway, browser) = visit(renewing(&site).workers(1));
     let mut browsers = vec![browser; LIMIT + 4];

@@ -69,7 +69,8 @@ fn further_sites_keep_their_ports_when_the_first_command_ends() {
 
 #[test]
 fn a_further_site_outlasts_a_first_command_that_drains() {
-    let (home, backend, [http, https, admin]) = (Home::new(), Backend::echo(), ports::free());
+    let (home, backend) = (Home::new(), Backend::echo());
+    let [http, https, admin] = ports::free_with_spares();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let start = |host: &str, target: SocketAddr| {
         let line = format!(

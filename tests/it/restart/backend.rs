@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use portcullis::testing::open_files;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -12,9 +13,9 @@ pub const PIECES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(100);
 pub const PIECE: usize = 1000;
 
-/// Runs until the test process exits.
+/// Runs until the test ends.
 pub fn start() -> SocketAddr {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = open_files::listen_during_test();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {

@@ -13,8 +13,8 @@ use portcullis::supervisor::channel::Channel;
 use portcullis::supervisor::messages::{FromGeneration, ToGeneration};
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;
-use portcullis::testing::eventually_async;
 use portcullis::testing::process::{has_exited, own_memory};
+use portcullis::testing::{eventually_async, open_files};
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;
@@ -231,6 +231,7 @@ async fn switching_off_finishes_downloads_and_closes_the_port() {
 
 #[tokio::test]
 async fn an_idle_connection_takes_at_most_40_kib() {
+    let _files = open_files::reserve_hundreds();
     let plan = Plan::new(backend::start())
         .with("use-http3", "true")
         .with("workers", "1");

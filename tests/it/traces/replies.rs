@@ -1,15 +1,15 @@
 //! What the gateway does with the reply of a collector.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use data_encoding::BASE64_NOPAD;
 use http::{HeaderMap, Response};
-use portcullis::testing::eventually;
 use portcullis::testing::grpc::{message_of, send};
 use portcullis::testing::http2::receive_body;
+use portcullis::testing::{eventually, open_files};
 
 use super::exporting_to;
 use crate::gateway::{Gateway, Setup};
@@ -65,7 +65,7 @@ fn partial_success(rejected: u8, message: &str) -> Reply {
 /// Sends `first` as its first reply, and accepts all later calls. Returns the number of calls.
 fn collector(first: Reply) -> (SocketAddr, Arc<AtomicUsize>) {
     let (listener, calls) = (
-        TcpListener::bind("127.0.0.1:0").unwrap(),
+        open_files::listen_during_test(),
         Arc::new(AtomicUsize::new(0)),
     );
     let result = (listener.local_addr().unwrap(), calls.clone());

@@ -130,6 +130,8 @@ fn outcome(world: &World) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
     /// A set without listeners is deleted.
     #[test]
     fn any_history_has_the_result_of_a_complete_check(

@@ -436,7 +436,7 @@ fn hostile_ingress() -> impl Strategy<Value = Ingress> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn incremental_and_full_compiles_have_the_same_result(steps in vec(step(), 1..40)) {

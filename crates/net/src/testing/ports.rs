@@ -4,10 +4,11 @@
 //! A process claims a block of ports by listening on the first one until it exits, and returns each
 //! other port once.
 
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::process;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 use socket2::{Domain, Socket, Type};
 
@@ -16,15 +17,29 @@ const RANGE: Range<u16> = 10_000..32_000;
 const BLOCK: u16 = 100;
 const BLOCKS: u16 = (RANGE.end - RANGE.start) / BLOCK;
 
+static ALLOCATOR: LazyLock<Mutex<Allocator>> = LazyLock::new(|| {
+    // The blocks of the previous process are full of connections in TIME-WAIT.
+    let block = process::id().wrapping_mul(97) % u32::from(BLOCKS);
+    Mutex::new(Allocator::starting_at(block as u16))
+});
+
 /// Returns ports of 127.0.0.1 that are free for TCP and UDP, and that no other call in any running
 /// process returns.
 pub fn free<const N: usize>() -> [u16; N] {
-    static ALLOCATOR: Mutex<Option<Allocator>> = Mutex::new(None);
     let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
-    // The blocks of the previous process are full of connections in TIME-WAIT.
-    let first = || (process::id().wrapping_mul(97) % u32::from(BLOCKS)) as u16;
-    let allocator = allocator.get_or_insert_with(|| Allocator::starting_at(first()));
     [(); N].map(|()| allocator.next())
+}
+
+/// Like [`free`], for a program that moves on to the next free port if its own is in use. Three
+/// such ports follow the last one, and are never returned.
+pub fn free_with_spares<const N: usize>() -> [u16; N] {
+    let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        let ports = [(); N].map(|()| allocator.next());
+        if allocator.skip_in_block(3) {
+            return ports;
+        }
+    }
 }
 
 pub fn free_addresses<const N: usize>() -> [SocketAddr; N] {
@@ -47,6 +62,11 @@ impl Allocator {
         }
     }
 
+    /// Returns whether the current block had that many free ports left.
+    fn skip_in_block(&mut self, count: usize) -> bool {
+        (0..count).all(|_| self.unused.any(is_free))
+    }
+
     fn next(&mut self) -> u16 {
         loop {
             if let Some(port) = self.unused.find(|port| is_free(*port)) {
@@ -54,9 +74,13 @@ impl Allocator {
             }
             let first =
                 RANGE.start + self.untried.next().expect("a free block of ports") % BLOCKS * BLOCK;
-            if let Ok(claim) = TcpListener::bind(loopback(first)) {
-                self.claims.push(claim);
-                self.unused = first + 1..first + BLOCK;
+            match TcpListener::bind(loopback(first)) {
+                Ok(claim) => {
+                    self.claims.push(claim);
+                    self.unused = first + 1..first + BLOCK;
+                }
+                // Any other error would use up all blocks, and fail every later test.
+                Err(error) => assert_eq!(error.kind(), ErrorKind::AddrInUse, "{error}"),
             }
         }
     }
@@ -88,6 +112,16 @@ mod tests {
         let ports: BTreeSet<_> = (0..count).map(|turn| allocators[turn % 2].next()).collect();
         assert_eq!(ports.len(), count);
         assert!(ports.iter().all(|port| RANGE.contains(port)));
+    }
+
+    #[test]
+    fn spare_ports_are_in_the_same_block_and_never_returned() {
+        for _ in 0..BLOCK {
+            let [port] = free_with_spares();
+            let [next] = free();
+            assert_eq!(port / BLOCK, (port + 3) / BLOCK);
+            assert!(!(port..=port + 3).contains(&next));
+        }
     }
 
     #[test]

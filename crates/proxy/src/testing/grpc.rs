@@ -1,7 +1,7 @@
 //! gRPC backend over HTTP/2 with prior knowledge, with or without TLS. The path selects the
 //! behavior.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use portcullis_certs::testing::certificates::PemPair;
+use portcullis_net::testing::open_files;
 use portcullis_tls::testing::wire::server_config;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -19,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use super::http2::{fields, receive_body};
 use super::message;
 
-/// Runs until the process exits.
+/// Runs until the test ends.
 pub struct Grpc {
     address: SocketAddr,
     requests: Log,
@@ -45,7 +46,7 @@ impl Grpc {
     }
 
     fn start(tls: Option<TlsAcceptor>) -> Self {
-        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        let listener = open_files::listen_during_test();
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
         let requests = Log::default();

@@ -98,7 +98,8 @@ fn copy(event: &Event) -> Event {
     }
 }
 
-const MAX_WATCHES: usize = 256;
+/// Each watch takes two descriptors here, and all tests together may have only 1,024.
+const MAX_WATCHES: usize = 32;
 
 /// Runs the source against a server that answers by `script`.
 fn run<F: Future<Output = ()>>(

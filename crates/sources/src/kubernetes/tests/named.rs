@@ -10,10 +10,13 @@ use super::references::{NamedObject, References};
 use super::*;
 use crate::ObjectDiagnostics;
 
+/// More Secrets than can be watched.
+const MANY: usize = MAX_WATCHES + 14;
+
 /// Numbered Ingresses, each with its own Secret.
-fn ingresses(count: u64) -> Vec<Value> {
+fn ingresses(count: usize) -> Vec<Value> {
     (0..count)
-        .map(|at| ingress(&format!("i{at:03}"), &format!("m{at:03}"), 100 + at))
+        .map(|at| ingress(&format!("i{at:03}"), &format!("m{at:03}"), 100 + at as u64))
         .collect()
 }
 
@@ -48,7 +51,7 @@ fn missing_secrets_do_not_displace_existing_ones() {
             return (name == "real").then(|| list(7, &[secret("real", 3)]));
         }
         if is_watch_of(path, "ingresses") && count == 0 {
-            let flood = ingresses(300)
+            let flood = ingresses(MANY)
                 .into_iter()
                 .map(|ingress| line("ADDED", ingress));
             return Some(Reply::stream([flood.collect::<String>()]).held().open());
@@ -62,7 +65,7 @@ fn missing_secrets_do_not_displace_existing_ones() {
         // All are read, including the polled ones.
         seen.until(|seen, _| {
             assert!(seen.has_secret("real"), "it is there");
-            requested.borrow().len() == 301
+            requested.borrow().len() == MANY + 1
         })
         .await;
     });
@@ -77,7 +80,7 @@ fn secrets_beyond_the_watch_limit_are_polled() {
             let name = requested_secret(path).filter(|_| !now.get())?;
             return Some(list(7, &[secret(name, 3)]));
         }
-        is_list_of(path, "ingresses").then(|| list(5, &ingresses(270)))
+        is_list_of(path, "ingresses").then(|| list(5, &ingresses(MANY)))
     };
     run(script, |mut seen, _| async move {
         let mut late = BTreeSet::new();
@@ -95,14 +98,18 @@ fn secrets_beyond_the_watch_limit_are_polled() {
             }
         }
         let count = |seen: &Seen| {
-            (0..270)
+            (0..MANY)
                 .filter(|at| seen.has_secret(&format!("m{at:03}")))
                 .count()
         };
-        assert_eq!(count(&seen), 270);
-        assert_eq!(late.len(), 270 - MAX_WATCHES, "polled Secrets are reported");
+        assert_eq!(count(&seen), MANY);
+        assert_eq!(
+            late.len(),
+            MANY - MAX_WATCHES,
+            "polled Secrets are reported"
+        );
         gone.set(true);
-        seen.until(|seen, _| count(seen) < 270).await;
+        seen.until(|seen, _| count(seen) < MANY).await;
     });
 }
 
@@ -237,7 +244,7 @@ fn the_initial_sync_does_not_wait_for_all_missing_secrets_of_one_namespace() {
         flood["spec"]["tls"] = (0..3000)
             .map(|at| json!({ "secretName": format!("m{at}") }))
             .collect();
-        is_list_of(path, "ingresses").then(|| list(5, &[ingresses(150), vec![flood]].concat()))
+        is_list_of(path, "ingresses").then(|| list(5, &[ingresses(MANY), vec![flood]].concat()))
     };
     run_with(
         |settings| Settings {
@@ -248,7 +255,7 @@ fn the_initial_sync_does_not_wait_for_all_missing_secrets_of_one_namespace() {
         |mut seen, _| async move {
             seen.until(|seen, _| seen.synced).await;
             assert!(
-                (0..150).all(|at| seen.has_secret(&format!("m{at:03}"))),
+                (0..MANY).all(|at| seen.has_secret(&format!("m{at:03}"))),
                 "existing Secrets are awaited"
             );
         },
