@@ -16,6 +16,8 @@ pub struct Plan {
     /// Run first, while the tools are built in the background.
     early_steps: Vec<Step>,
     steps: Vec<Step>,
+    /// Run beside `steps`, at the lowest priority.
+    background_steps: Vec<Step>,
 }
 
 impl Plan {
@@ -52,6 +54,7 @@ impl Plan {
         add_new(&mut self.tools, next.tools);
         self.early_steps.extend(next.early_steps);
         self.steps.extend(next.steps);
+        self.background_steps.extend(next.background_steps);
         self
     }
 
@@ -73,6 +76,12 @@ impl Plan {
         self
     }
 
+    /// Gives the steps so far only the CPU time that the other steps leave idle.
+    pub fn in_background(mut self) -> Self {
+        self.background_steps.append(&mut self.steps);
+        self
+    }
+
     /// Makes the system requirements optional, except those of the tools.
     pub fn lenient(mut self) -> Self {
         self.optional.append(&mut self.system);
@@ -83,6 +92,7 @@ impl Plan {
         Self {
             early_steps: Vec::new(),
             steps: Vec::new(),
+            background_steps: Vec::new(),
             ..self
         }
     }
@@ -98,6 +108,7 @@ impl Plan {
             .iter()
             .chain(&self.builds())
             .chain(&self.steps)
+            .chain(&self.background_steps)
             .map(Step::to_string)
             .collect()
     }
@@ -116,12 +127,8 @@ impl Plan {
     }
 
     fn run_steps(&self, timings: &Timings) -> Result<(), String> {
-        if self.early_steps.is_empty() {
-            run_all(&self.builds(), timings)?;
-        } else {
-            run_beside(&self.early_steps, &self.builds(), timings)?;
-        }
-        run_all(&self.steps, timings)
+        run_beside(&self.early_steps, &self.builds(), timings)?;
+        run_beside(&self.steps, &self.background_steps, timings)
     }
 
     fn builds(&self) -> Vec<Step> {
@@ -132,27 +139,37 @@ impl Plan {
     }
 }
 
-/// `builds` get the CPU time that downloads, waiting tests and long compilations of one crate leave
+/// `others` get the CPU time that downloads, waiting tests and long compilations of one crate leave
 /// idle.
-fn run_beside(steps: &[Step], builds: &[Step], timings: &Timings) -> Result<(), String> {
+fn run_beside(steps: &[Step], others: &[Step], timings: &Timings) -> Result<(), String> {
+    if steps.is_empty() {
+        return run_all(others, timings);
+    }
+
     let has_failed = AtomicBool::new(false);
     thread::scope(|scope| {
         let background = scope.spawn(|| {
-            let mut builds = builds
-                .iter()
-                .take_while(|_| !has_failed.load(Ordering::Relaxed));
-            builds.try_for_each(|step| {
+            for step in others {
+                if has_failed.load(Ordering::Relaxed) {
+                    break;
+                }
                 timings.measure(&format!("{step} (in the background)"), || {
                     step.run_in_background()
-                })
-            })
+                })?;
+            }
+            Ok(())
         });
+
         let foreground = run_all(steps, timings);
         has_failed.store(foreground.is_err(), Ordering::Relaxed);
-        if !builds.is_empty() {
-            eprintln!("\n== waiting for the builds in the background");
+        if !others.is_empty() {
+            eprintln!("\n== waiting for the steps in the background");
         }
-        foreground.and(background.join().expect("builds do not panic"))
+
+        match (foreground, background.join().expect("steps do not panic")) {
+            (Err(first), Err(second)) => Err(format!("{first}\n{second}")),
+            (foreground, background) => foreground.and(background),
+        }
     })
 }
 
@@ -214,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_failure_in_any_phase_fails_the_plan() {
-        let run = |early, script, late| {
+        let run = |early, script, late, background| {
             Plan::of(early)
                 .early()
                 .tools(&[Tool {
@@ -222,11 +239,13 @@ mod tests {
                     requires: SHELL,
                 }])
                 .line(late)
+                .then(Plan::of(background).in_background())
                 .run()
         };
-        assert!(run("true", "true", "true").is_ok());
-        assert!(run("false", "true", "true").is_err());
-        assert!(run("true", "false", "true").is_err());
-        assert!(run("true", "true", "false").is_err());
+        assert!(run("true", "true", "true", "true").is_ok());
+        assert!(run("false", "true", "true", "true").is_err());
+        assert!(run("true", "false", "true", "true").is_err());
+        assert!(run("true", "true", "false", "true").is_err());
+        assert!(run("true", "true", "true", "false").is_err());
     }
 }

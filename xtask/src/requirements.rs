@@ -23,6 +23,7 @@ pub const DEBOOTSTRAP: System = System::Debian("debootstrap", "debootstrap");
 pub const DNSMASQ: System = System::Debian("dnsmasq", "dnsmasq-base");
 pub const DPKG: System = System::Debian("dpkg-deb", "dpkg");
 pub const FAKETIME: System = System::Debian("faketime", "faketime");
+pub const GDB: System = System::Debian("gdb", "gdb");
 pub const GIT: System = System::Debian("git", "git");
 pub const GO: System = System::Other(
     "go",
@@ -92,7 +93,11 @@ pub const CONFORMANCE_SUITE: Tool = Tool {
 };
 pub const CONTROL_PLANE: Tool = Tool {
     script: "e2e/tools/controlplane/build.sh",
-    requires: GO,
+    requires: MICROMAMBA,
+};
+pub const CURRENT_CLIENTS: Tool = Tool {
+    script: "e2e/tools/current-clients/build.sh",
+    requires: MICROMAMBA,
 };
 pub const DEBIAN: Tool = Tool {
     script: "e2e/tools/debian/build.sh",
@@ -117,6 +122,10 @@ pub const KUBERNETES_NODE: Tool = Tool {
 pub const LEXICON: Tool = Tool {
     script: "e2e/tools/lexicon/build.sh",
     requires: PYTHON,
+};
+pub const NEWEST_CONTROL_PLANE: Tool = Tool {
+    script: "e2e/tools/controlplane/build-newest.sh",
+    requires: GO,
 };
 pub const NGINX: Tool = Tool {
     script: "e2e/tools/nginx/build.sh",

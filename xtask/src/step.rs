@@ -42,7 +42,11 @@ impl Step {
         let output = command(&words).envs(self.variables.clone()).output();
         let log = output
             .as_ref()
-            .map(|it| String::from_utf8_lossy(&it.stderr).into_owned())
+            .map(|it| {
+                [&it.stdout, &it.stderr]
+                    .map(|text| String::from_utf8_lossy(text))
+                    .concat()
+            })
             .unwrap_or_default();
         self.outcome(output.map(|it| it.status))
             .map_err(|error| format!("{error}\n{log}"))

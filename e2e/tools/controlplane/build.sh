@@ -1,28 +1,17 @@
 #!/usr/bin/env bash
-# Builds the control plane for tests in target/controlplane/bin: etcd, kube-apiserver, kube-controller-manager and kubectl,
-# which are links to one file. The build takes six minutes and 3 GB. Requires Go 1.26: with 1.27, the OpenAPI document of
-# the API server is invalid, which breaks `kubectl apply`.
+# Installs the control plane for tests in target/controlplane/bin: etcd, kube-apiserver, kube-controller-manager and
+# kubectl. Requires micromamba. build-newest.sh compiles a later release than conda-forge has.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh
 source ../cache.sh
 
-build() {
-  if [[ $(go env GOVERSION) != go1.26* ]]; then
-    echo "error: building the control plane requires Go 1.26 (https://go.dev/dl)" >&2
-    exit 1
-  fi
-  version=$(awk '$1 == "k8s.io/kubernetes" {print $2}' go.mod)
-  minor=${version#*.} minor=${minor%%.*}
-  flags="-s -w"
-  for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
-    flags+=" -X $package.gitVersion=$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
-  done
-  go_lean build -p 2 -ldflags "$flags" -o "$1/kubelite" .
+kubernetes=1.34.3
+
+download() {
+  micromamba create -qy -p "$1/prefix" -c conda-forge kubernetes-{server,client}="$kubernetes" etcd=3.4
   mkdir "$1/bin"
-  for name in etcd kube-apiserver kube-controller-manager kubectl; do
-    ln -s ../kubelite "$1/bin/$name"
-  done
+  ln -s "$1"/prefix/bin/{etcd,kube-apiserver,kube-controller-manager,kubectl} "$1/bin"
 }
-tool controlplane "$(cat build.sh main.go go.mod go.sum)" build
+tool controlplane "$(cat build.sh)" download
 echo "$entry/bin"

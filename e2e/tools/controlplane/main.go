@@ -1,7 +1,7 @@
 // The control plane for tests: etcd, kube-apiserver, kube-controller-manager and kubectl in one executable. Its name
 // selects the program, so that a folder of links can be used as KUBEBUILDER_ASSETS of envtest.
 //
-// build.sh builds it and creates the links. It is not part of the gateway.
+// build-newest.sh builds it and creates the links. It is not part of the gateway.
 package main
 
 import (

@@ -3,8 +3,8 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    APPS, CONTROL_PLANE, H2SPEC, HELM, KUBERNETES_NODE, LEXICON, NGINX, OAUTH2_PROXY, PEBBLE,
-    PYTHON, VAULT,
+    APPS, CONTROL_PLANE, CURRENT_CLIENTS, H2SPEC, HELM, KUBERNETES_NODE, LEXICON, NGINX,
+    OAUTH2_PROXY, PEBBLE, PYTHON, VAULT,
 };
 
 pub fn menu() -> Menu {
@@ -30,6 +30,11 @@ pub fn menu() -> Menu {
             "controlplane",
             "etcd, kube-apiserver, kube-controller-manager and kubectl",
             tool(CONTROL_PLANE),
+        )
+        .choice(
+            "current-clients",
+            "current releases of openssl and curl",
+            tool(CURRENT_CLIENTS),
         )
         .choice("h2spec", "the conformance suite of HTTP/2", tool(H2SPEC))
         .choice("helm", "Helm", tool(HELM))

@@ -14,7 +14,11 @@ pub fn menu() -> Menu {
         .env("RUSTDOCFLAGS", "-Dwarnings");
 
     Menu::new("check [NAME]")
-        .choice("format", "rustfmt", Plan::of("cargo fmt --all --check"))
+        .choice(
+            "format",
+            "rustfmt",
+            Plan::of("cargo fmt --all --check").early(),
+        )
         .choice(
             "shell",
             "all shell scripts",
@@ -38,7 +42,10 @@ pub fn menu() -> Menu {
         .choice(
             "page",
             "the admin page and its tests",
-            Plan::requiring(&[NODE, NPM]).line("tests/page/lint.sh"),
+            // It replaces the Node modules, so it cannot run beside the tests of the page.
+            Plan::requiring(&[NODE, NPM])
+                .line("tests/page/lint.sh")
+                .early(),
         )
         .choice(
             "protobuf",

@@ -8,11 +8,14 @@ use crate::requirements::{APT, CURL, CXX, GO, IP, PODMAN, PYTHON, QEMU, QEMU_ARM
 use crate::step::Step;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+const CARGO_TEST: &str = "test --no-fail-fast";
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
     match arguments {
         [] => Ok(for_each_change().all()),
-        ["--quick"] => Ok(check::menu().all().then(cargo_test())),
+        ["--quick"] => Ok(check::menu()
+            .all()
+            .then(test::on_a_fresh_machine(&[CARGO_TEST]))),
         ["--release"] => Ok(before_a_release().all()),
         ["--release", stage @ ..] => before_a_release().select(stage),
         stage => for_each_change().select(stage),
@@ -20,21 +23,21 @@ pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
 }
 
 fn for_each_change() -> Menu {
-    let readme = test::on_a_fresh_machine("run -- demo --duration 20").then(cargo_test());
+    let readme = test::on_a_fresh_machine(&["run -- demo --duration 20", CARGO_TEST]);
     let shipped_forms = e2e::debug_build()
+        .early()
         .then(bench::sharing())
         .then(e2e::manual())
         .then(e2e::image())
-        .then(e2e::package())
-        .then(e2e::release())
-        .then(e2e::node().args(&["test_nginx_preset"]));
+        .then(e2e::package());
 
-    // The `early` stages run while the tools for the others are built in the background.
+    // The `early` steps run while the tools are built. The others mostly wait, so the linters run
+    // beside them. Cargo locks its folder while it compiles, so all other compiling is early.
     Menu::new("ci [--quick | STAGE | --release [STAGE]]")
         .choice(
             "lint",
             "the format and all linters",
-            check::menu().all().early(),
+            check::menu().all().in_background(),
         )
         .choice("readme", "the two commands of the README", readme.early())
         .choice(
@@ -44,13 +47,9 @@ fn for_each_change() -> Menu {
         )
         .choice(
             "shipped",
-            "shared writes, manual, image, package, release and chart, with the debug program",
+            "shared writes, manual, image and package, with the debug program",
             shipped_forms,
         )
-}
-
-fn cargo_test() -> Plan {
-    test::on_a_fresh_machine("test --no-fail-fast")
 }
 
 /// The stages after `build` test what it has left in podman and in `target/release-files`.
@@ -73,6 +72,21 @@ fn before_a_release() -> Menu {
     let cgroup2 = Plan::requiring(&[APT, GO, QEMU]).then(with_program("e2e/cgroup2/run.sh"));
 
     Menu::new("ci --release [STAGE]")
+        .choice(
+            "thorough",
+            "the slowest properties with more cases",
+            test::thorough(),
+        )
+        .choice(
+            "newest",
+            "the cluster suite with the newest Kubernetes",
+            test::on_newest_kubernetes().args(&["--test-threads=3"]),
+        )
+        .choice(
+            "publishing",
+            "making a release, and publishing it to a local registry",
+            e2e::debug_build().then(e2e::release()),
+        )
         .choice(
             "apps",
             "real applications with their clients",

@@ -5,8 +5,8 @@ use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
     APPS, BUSYBOX, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DEBIAN, DNSMASQ, DOCKER_COMPOSE, DPKG,
-    GIT, GO, HELM, IP, IPTABLES, JAVA, JQ, KNOT, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL, PEBBLE,
-    PODMAN, PYTHON, QEMU_ARM64, READELF, ROOT, RUNC, SETCAP,
+    GDB, GIT, GO, HELM, IP, IPTABLES, JAVA, JQ, KNOT, KUBERNETES_NODE, NGINX, NSPAWN, OPENSSL,
+    PEBBLE, PODMAN, PYTHON, QEMU_ARM64, READELF, ROOT, RUNC, SETCAP,
 };
 
 pub fn menu() -> Menu {
@@ -88,6 +88,7 @@ pub fn gateway_api() -> Plan {
 pub fn image() -> Plan {
     Plan::requiring(&[
         ROOT, PODMAN, RUNC, SETCAP, IP, IPTABLES, BUSYBOX, DNSMASQ, CURL, JQ, OPENSSL, PYTHON,
+        READELF,
     ])
     .tools(&[CONTROL_PLANE, DOCKER_COMPOSE])
     .line("e2e/image/run.sh")
@@ -116,7 +117,7 @@ pub fn package() -> Plan {
 
 pub fn release() -> Plan {
     Plan::requiring(&[
-        ROOT, PODMAN, SETCAP, QEMU_ARM64, GO, DPKG, GIT, JQ, PYTHON, READELF,
+        ROOT, PODMAN, SETCAP, QEMU_ARM64, GDB, GO, DPKG, GIT, JQ, PYTHON, READELF,
     ])
     .tools(&[APPS, HELM])
     .line("e2e/release/run.sh")

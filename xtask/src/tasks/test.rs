@@ -6,32 +6,54 @@
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;
 use crate::requirements::{
-    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CXX, FAKETIME, GIT, GO, H2SPEC, HELM, IP, JAVA, KNOT,
-    LEXICON, NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE, PROMETHEUS, PYTHON, REDIS, ROOT,
-    STRACE, VAULT,
+    CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CURRENT_CLIENTS, CXX, FAKETIME, GIT, GO, H2SPEC, HELM,
+    IP, JAVA, KNOT, LEXICON, NEWEST_CONTROL_PLANE, NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE,
+    PROMETHEUS, PYTHON, REDIS, ROOT, STRACE, VAULT,
 };
+
+/// The prebuilt Kubernetes is too old for this test. The suite `newest` runs it.
+const SKIP_NEWEST_FEATURES: [&str; 2] =
+    ["--skip", "pods_get_certificates_through_a_key_replacement"];
 
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
     let mut menu = Menu::new("test NAME [FILTER] [ARGUMENT OF THE TEST HARNESS…]")
         .choice(
             "--all",
-            "every test",
+            "every suite but `newest` and `thorough`",
             Plan::of("cargo test --no-fail-fast").then(left_out_by_cargo_test()),
         )
         .choice(
             "--ignored",
-            "every test that `cargo test` does not run",
+            "the part of those that `cargo test` does not run",
             left_out_by_cargo_test(),
+        )
+        .open_choice(
+            "newest",
+            "`cluster` with the newest Kubernetes",
+            on_newest_kubernetes(),
+        )
+        .choice(
+            "thorough",
+            "the slowest properties with more cases",
+            thorough(),
         );
     for (name, about, plan) in suites().into_iter().chain(outside_the_default_members()) {
         menu = menu.open_choice(name, about, plan);
     }
     for name in crates {
         let selection = format!("-p portcullis-{name} -p portcullis-features");
+        // kubectl judges the kubeconfigs.
+        let tools: &[_] = if name == "kube" {
+            &[CONTROL_PLANE]
+        } else {
+            &[]
+        };
         menu = menu.open_choice(
             name,
             "the crate",
-            Plan::requiring(&[OPENSSL]).then(cargo_test(&selection)),
+            Plan::requiring(&[OPENSSL])
+                .tools(tools)
+                .then(cargo_test(&selection)),
         );
     }
     let has_filter = arguments
@@ -42,22 +64,53 @@ pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
         .map(|plan| if has_filter { plan.lenient() } else { plan })
 }
 
-/// A command of Cargo, with only the programs that the README names.
-pub fn on_a_fresh_machine(command: &str) -> Plan {
+/// Commands of Cargo, whose programs run under the conditions of `.ci/fresh-machine`.
+pub fn on_a_fresh_machine(commands: &[&str]) -> Plan {
     let runner = r#"--config target."cfg(unix)".runner=".ci/fresh-machine""#;
-    Plan::requiring(&[OPENSSL, CURL]).line(&format!("cargo {runner} {command}"))
+
+    // The clients are a step, because CI runs these commands before the tools are ready.
+    let mut plan = Plan::requiring(&[IP, CURRENT_CLIENTS.requires]).line(CURRENT_CLIENTS.script);
+    for command in commands {
+        plan = plan.line(&format!("cargo {runner} {command}"));
+    }
+    plan
 }
 
 pub fn left_out_by_cargo_test() -> Plan {
     let requirements = suites().map(|(_, _, plan)| plan.without_steps());
-    let others = outside_the_default_members().map(|(_, _, plan)| plan);
+    let others = outside_the_default_members().map(|(_, _, plan)| plan.early());
+    // These check IPv6 only if the machine has it, which `.ci/fresh-machine` does not.
+    let with_ipv6 = Plan::of("cargo test --tests -- family loopback_addresses").early();
     // These start browsers and API servers, which keep a core busy.
-    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=2");
+    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=3")
+        .args(&SKIP_NEWEST_FEATURES);
+
     requirements
         .into_iter()
-        .chain([ignored])
         .chain(others)
+        .chain([with_ipv6, ignored])
         .fold(Plan::default(), Plan::then)
+}
+
+pub fn on_newest_kubernetes() -> Plan {
+    let programs = crate::root()
+        .join(crate::target_folder())
+        .join("controlplane-newest/bin");
+    cluster()
+        .tools(&[NEWEST_CONTROL_PLANE])
+        .env("KUBEBUILDER_ASSETS", &programs.to_string_lossy())
+}
+
+pub fn thorough() -> Plan {
+    Plan::of("cargo test --tests -- any_two_workloads history tests::properties")
+        .env("CA_SEEDS", "6")
+        .env("PROPTEST_CASES", "256")
+}
+
+fn cluster() -> Plan {
+    Plan::requiring(&[OPENSSL, CURL, GO, FAKETIME])
+        .tools(&[HELM, PEBBLE])
+        .then(cargo_test("--test cluster"))
 }
 
 type Suite = (&'static str, &'static str, Plan);
@@ -67,7 +120,9 @@ fn suites() -> [Suite; 6] {
         (
             "unit",
             "unit tests of all crates",
-            Plan::requiring(&[OPENSSL, ROOT]).then(cargo_test("--lib")),
+            Plan::requiring(&[OPENSSL, ROOT])
+                .tools(&[CONTROL_PLANE])
+                .then(cargo_test("--lib")),
         ),
         (
             "it",
@@ -82,9 +137,9 @@ fn suites() -> [Suite; 6] {
         (
             "cluster",
             "the program with a real API server",
-            Plan::requiring(&[OPENSSL, CURL, GO, FAKETIME])
-                .tools(&[CONTROL_PLANE, HELM, PEBBLE])
-                .then(cargo_test("--test cluster")),
+            cluster()
+                .tools(&[CONTROL_PLANE])
+                .args(&SKIP_NEWEST_FEATURES),
         ),
         (
             "clients",

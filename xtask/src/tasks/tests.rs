@@ -191,7 +191,8 @@ fn ci_runs_the_first_commands_of_the_readme() {
         .lines()
         .filter_map(|line| line.strip_prefix("cargo"))
         .collect();
-    let stage = commands("ci readme");
+    let mut stage = commands("ci readme");
+    stage.retain(|command| command.starts_with("cargo"));
 
     assert_eq!(lines.len(), stage.len());
     for (line, command) in lines.iter().zip(stage) {
@@ -208,14 +209,22 @@ fn ci_runs_the_first_commands_of_the_readme() {
 #[test]
 fn the_ci_script_installs_what_ci_requires() {
     let script = fs::read_to_string(root().join(".ci/run")).unwrap();
-    for requirement in parse("ci").unwrap().required() {
-        if let System::Debian(program, packages) = requirement {
-            let has = |entry: String| script.contains(&entry);
-            assert!(
-                has(format!("[{program}]={packages}"))
-                    || has(format!("[{program}]=\"{packages}\"")),
-                "{program}"
-            );
+
+    // The script adds packages for each larger run.
+    for (task, end_of_packages) in [
+        ("ci --quick", "!= --quick"),
+        ("ci", "= --release"),
+        ("ci --release", "missing="),
+    ] {
+        let (installed, _) = script.split_once(end_of_packages).unwrap();
+        for requirement in parse(task).unwrap().required() {
+            if let System::Debian(program, packages) = requirement {
+                let entry = format!("[{program}]={packages}");
+                assert!(
+                    installed.replace('"', "").contains(&entry),
+                    "{task}: {entry}"
+                );
+            }
         }
     }
 }
