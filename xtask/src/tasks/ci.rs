@@ -43,7 +43,7 @@ fn for_each_change() -> Menu {
         .choice(
             "ignored",
             "the tests that require other programs",
-            test::left_out_by_cargo_test(),
+            test::ignored_for_each_change(),
         )
         .choice(
             "shipped",
@@ -72,6 +72,11 @@ fn before_a_release() -> Menu {
     let cgroup2 = Plan::requiring(&[APT, GO, QEMU]).then(with_program("e2e/cgroup2/run.sh"));
 
     Menu::new("ci --release [STAGE]")
+        .choice(
+            "slow",
+            "real clients, the fuzz seeds and the slowest scenarios",
+            test::slow(),
+        )
         .choice(
             "thorough",
             "the slowest properties with more cases",

@@ -15,6 +15,14 @@ use crate::requirements::{
 const SKIP_NEWEST_FEATURES: [&str; 2] =
     ["--skip", "pods_get_certificates_through_a_key_replacement"];
 
+/// CI runs these only before a release. Faster tests in the same suites cover their mechanisms.
+const SLOW_SCENARIOS: [&str; 4] = [
+    "a_thousand_holds_at_once_outlast_all_replicas",
+    "equals_a_newly_started_gateway_in_a_cluster",
+    "values_that_work_unedited",
+    "faults_logins_and_many_hosts_in_chromium",
+];
+
 pub fn plan(crates: &[String], arguments: &[&str]) -> Result<Plan, Usage> {
     let mut menu = Menu::new("test NAME [FILTER] [ARGUMENT OF THE TEST HARNESS…]")
         .choice(
@@ -76,20 +84,44 @@ pub fn on_a_fresh_machine(commands: &[&str]) -> Plan {
     plan
 }
 
-pub fn left_out_by_cargo_test() -> Plan {
-    let requirements = suites().map(|(_, _, plan)| plan.without_steps());
-    let others = outside_the_default_members().map(|(_, _, plan)| plan.early());
-    // These check IPv6 only if the machine has it, which `.ci/fresh-machine` does not.
-    let with_ipv6 = Plan::of("cargo test --tests -- family loopback_addresses").early();
-    // These start browsers and API servers, which keep a core busy.
-    let ignored = Plan::of("cargo test --tests --no-fail-fast -- --ignored --test-threads=3")
-        .args(&SKIP_NEWEST_FEATURES);
+fn left_out_by_cargo_test() -> Plan {
+    ignored_for_each_change().then(slow())
+}
 
+pub fn ignored_for_each_change() -> Plan {
+    let mut ignored = ignored_in("--lib --test it --test cluster --test oracle --test page")
+        .args(&SKIP_NEWEST_FEATURES);
+    for scenario in SLOW_SCENARIOS {
+        ignored = ignored.args(&["--skip", scenario]);
+    }
+
+    cargo_test("-p xtask")
+        // These check IPv6 only if the machine has it, which `.ci/fresh-machine` does not.
+        .line("cargo test --tests -- family loopback_addresses")
+        .early()
+        .then(ignored)
+}
+
+pub fn slow() -> Plan {
+    ignored_in("--tests")
+        .args(&SLOW_SCENARIOS)
+        .then(ignored_in("--test clients"))
+        .then(replay())
+}
+
+fn ignored_in(selection: &str) -> Plan {
+    let requirements = suites().map(|(_, _, plan)| plan.without_steps());
+    // These start browsers and API servers, which keep a core busy.
+    let command = format!("cargo test {selection} --no-fail-fast -- --ignored --test-threads=3");
     requirements
         .into_iter()
-        .chain(others)
-        .chain([with_ipv6, ignored])
-        .fold(Plan::default(), Plan::then)
+        .fold(Plan::of(&command), Plan::then)
+}
+
+fn replay() -> Plan {
+    Plan::requiring(&[CXX]).then(cargo_test(
+        "-p portcullis-fuzz -p portcullis-features --test replay",
+    ))
 }
 
 pub fn on_newest_kubernetes() -> Plan {
@@ -162,13 +194,7 @@ fn suites() -> [Suite; 6] {
 
 fn outside_the_default_members() -> [Suite; 2] {
     [
-        (
-            "replay",
-            "each fuzz target with its seeds",
-            Plan::requiring(&[CXX]).then(cargo_test(
-                "-p portcullis-fuzz -p portcullis-features --test replay",
-            )),
-        ),
+        ("replay", "each fuzz target with its seeds", replay()),
         ("xtask", "this task runner", cargo_test("-p xtask")),
     ]
 }

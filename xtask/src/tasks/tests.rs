@@ -150,6 +150,8 @@ fn each_suite_in_the_tests_folder_has_a_name() {
             choices("test").contains(&suite),
             "add {suite} to xtask/src/tasks/test.rs"
         );
+        let ignored = commands("test --ignored").concat();
+        assert!(ignored.contains(&format!("--test {suite} ")), "{suite}");
     }
 }
 
