@@ -19,7 +19,7 @@ jobs:
   checks:
     # Without such a runner, the job would wait for a day and then fail.
     if: vars.SELF_HOSTED_RUNNER == 'true'
-    # GitHub's own runners have neither Debian 12 nor the cgroup v1 that the node suite requires.
+    # GitHub's own runners do not have the Debian 12 that several suites require.
     runs-on: [self-hosted, linux, portcullis-ci]
     timeout-minutes: 120
     steps:
