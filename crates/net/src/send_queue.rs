@@ -172,6 +172,7 @@ mod tests {
         }
         drop(receiver);
         sender.readable().await.unwrap();
-        assert!(sender.is_lost() && sender.unsent() > 0);
+        crate::testing::eventually("the reset", || sender.is_lost());
+        assert!(sender.unsent() > 0);
     }
 }

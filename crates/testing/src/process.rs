@@ -139,3 +139,50 @@ pub fn own_memory(process: Pid) -> u64 {
         .and_then(|value| value.parse().ok())
         .expect("a running process")
 }
+
+// These are not in `net`, because a new process briefly keeps the sockets of other tests open.
+#[cfg(test)]
+mod tests {
+    use std::panic::catch_unwind;
+    use std::process::{Child, Command};
+
+    use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+
+    use crate::eventually;
+
+    fn exited(script: &str) -> Child {
+        let child = Command::new("sh").args(["-c", script]).spawn().unwrap();
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(Pid::from_child(&child)), options).unwrap();
+        child
+    }
+
+    fn wait_for_second_check() {
+        let mut results = [false, true].into_iter();
+        eventually("the second check", || results.next().unwrap());
+    }
+
+    #[test]
+    fn a_failed_process_ends_a_wait_at_once() {
+        for (script, status) in [("exit 3", "exit status: 3"), ("kill -9 $$", "signal: 9")] {
+            let mut child = exited(script);
+            let outcome = catch_unwind(wait_for_second_check);
+            child.wait().unwrap();
+
+            let message = outcome.unwrap_err().downcast::<String>().unwrap();
+            assert!(message.contains(&format!("(sh) has failed with {status}")));
+        }
+    }
+
+    #[test]
+    fn a_wait_outlasts_a_success_and_a_failure_that_the_test_expects() {
+        let mut successful = exited("exit 0");
+        let mut failed = exited("exit 3");
+
+        let status = eventually("the exit", || failed.try_wait().unwrap());
+        wait_for_second_check();
+
+        assert_eq!(status.code(), Some(3));
+        assert!(successful.wait().unwrap().success());
+    }
+}
