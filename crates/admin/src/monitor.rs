@@ -26,7 +26,7 @@ pub mod reasons;
 mod rejected_secrets;
 pub mod rejections;
 pub mod relays;
-pub(crate) mod repairs;
+pub mod repairs;
 pub mod rotations;
 pub mod series;
 pub mod survey;

@@ -1,8 +1,16 @@
 //! Diagnostics about objects, settings and files, for `check`, the admin API, metrics and Events.
 //! They never contain the value of a Secret.
+//!
+//! Code decides on their values. The message is rendered from those, and is only for people
+//! (ADR 97).
 
 mod catalog;
+mod effect;
+mod finding;
+mod json;
+mod repair;
 mod set;
+mod text;
 
 use std::fmt;
 use std::ops::Deref;
@@ -12,9 +20,17 @@ use std::sync::Arc;
 use serde::Serialize;
 
 pub use self::catalog::Reason;
+pub use self::effect::Effect;
+pub use self::finding::Finding;
+pub use self::repair::{Alternative, CertificateWriter, Grant, NginxPart, Repair, Replacement};
 pub use self::set::DiagnosticSet;
-use crate::names::kind::Kind;
+pub use self::text::Detail;
+use crate::names::HostPattern;
+use crate::names::kind::{Kind, Traffic};
 use crate::names::object::{NameParts, ObjectName};
+
+/// An object can have thousands of hosts, and a hundred problems.
+const MAX_HOSTS: usize = 20;
 
 /// How serious a diagnostic is. Only errors make `check` fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -26,30 +42,22 @@ pub enum Severity {
 }
 
 /// A problem in the configuration, with the file, object and field that it concerns.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Diagnostic {
     pub severity: Severity,
     /// The manifest that contains the object. Only the directory source sets it.
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_text")]
     pub file: Option<Arc<PathBuf>>,
     /// `None` if the file is invalid.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub object: Option<ObjectRef>,
     /// Such as `spec.rules[0].http.paths[1].path`. Empty for the whole object.
     pub field: String,
     pub reason: Reason,
-    /// A sentence for users, which also says how to fix the problem if possible.
-    pub message: String,
-}
-
-/// Replaces invalid UTF-8 in a path, which serde would reject.
-fn as_text<S: serde::Serializer>(
-    file: &Option<Arc<PathBuf>>,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    file.as_ref()
-        .map(|file| file.to_string_lossy())
-        .serialize(serializer)
+    /// What is wrong, without what `effect` and `repair` add to the message.
+    pub detail: Detail,
+    pub effect: Effect,
+    pub repair: Repair,
+    /// The first hosts that the location applies to.
+    pub hosts: Box<[HostPattern]>,
 }
 
 /// Identifies an object by its kind, namespace and name.
@@ -80,8 +88,8 @@ impl ObjectRef {
 impl fmt::Display for ObjectRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &*self.namespace {
-            // A file or folder that stands in for a Secret.
-            "" if self.name.starts_with('/') => f.write_str(&self.name),
+            // A file, a folder or an issued certificate that stands in for a Secret.
+            "" if self.kind == Kind::Secret || self.id.is_path() => f.write_str(&self.name),
             "" => write!(f, "{} {}", self.kind, self.name),
             namespace => write!(f, "{} {namespace}/{}", self.kind, self.name),
         }
@@ -94,16 +102,9 @@ impl Diagnostic {
         object: ObjectRef,
         field: impl Into<String>,
         reason: Reason,
-        message: impl Into<String>,
+        detail: impl Into<Detail>,
     ) -> Self {
-        Self {
-            severity,
-            file: None,
-            object: Some(object),
-            field: field.into(),
-            reason,
-            message: message.into(),
-        }
+        Finding::new(severity, reason, detail).at(object, field)
     }
 
     /// The name of the annotation in `field`, without its prefix.
@@ -120,15 +121,74 @@ impl Diagnostic {
         severity: Severity,
         field: impl Into<String>,
         reason: Reason,
-        message: impl Into<String>,
+        detail: impl Into<Detail>,
     ) -> Self {
-        Self {
-            severity,
-            file: None,
-            object: None,
-            field: field.into(),
-            reason,
-            message: message.into(),
+        Finding::new(severity, reason, detail).located(None, field)
+    }
+
+    #[must_use]
+    pub fn with_effect(mut self, effect: Effect) -> Self {
+        self.set_effect(effect);
+        self
+    }
+
+    pub fn set_effect(&mut self, effect: Effect) {
+        self.effect = match self
+            .object
+            .as_ref()
+            .and_then(|object| object.kind.traffic())
+        {
+            None | Some(Traffic::Http) => effect,
+            // All kinds of routes share their checks, but only HTTP has a status.
+            Some(_) => effect.without_http(),
+        };
+    }
+
+    #[must_use]
+    pub fn with_repair(self, repair: Repair) -> Self {
+        Self { repair, ..self }
+    }
+
+    #[must_use]
+    pub fn with_hosts<'a>(mut self, hosts: impl IntoIterator<Item = &'a HostPattern>) -> Self {
+        self.set_hosts(hosts.into_iter().cloned());
+        self
+    }
+
+    pub fn set_hosts(&mut self, hosts: impl Iterator<Item = HostPattern>) {
+        self.hosts = hosts.take(MAX_HOSTS).collect();
+    }
+
+    /// The index of the item that contains the field, in a list such as `spec.rules`.
+    pub fn index_in(&self, list: &str) -> Option<usize> {
+        let (index, _) = self
+            .field
+            .strip_prefix(list)?
+            .strip_prefix('[')?
+            .split_once(']')?;
+        index.parse().ok()
+    }
+
+    /// Whether both report the same mistake. Its reach changes with the rest of the object.
+    pub fn is_same_mistake(&self, other: &Self) -> bool {
+        self.severity == other.severity
+            && self.reason == other.reason
+            && self.object == other.object
+            && self.field == other.field
+            && self.detail == other.detail
+            && self.repair == other.repair
+    }
+
+    /// The text for people: what is wrong, how to repair it, and how clients fail.
+    pub fn message(&self) -> String {
+        text::render(&self.detail, self.effect, &self.repair)
+    }
+
+    /// The message for output that shows commands on lines of their own.
+    pub fn message_without_commands(&self) -> String {
+        match self.repair {
+            Repair::Grant(_) => text::render(&self.detail, self.effect, &Repair::Correct),
+            _ => self.message(),
         }
     }
 }
@@ -144,7 +204,7 @@ impl fmt::Display for Diagnostic {
         if !self.field.is_empty() {
             write!(f, "{}: ", self.field)?;
         }
-        write!(f, "{} ({})", self.message, self.reason)
+        write!(f, "{} ({})", self.message(), self.reason)
     }
 }
 

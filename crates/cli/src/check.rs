@@ -235,7 +235,8 @@ fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: Colors) {
         text.push_colored(word, tone, colors);
         text.line(format!(
             "  {:<reason_width$}{gap}{subject:<subject_width$}  {}",
-            diagnostic.reason, diagnostic.message
+            diagnostic.reason,
+            diagnostic.message()
         ));
     }
 }

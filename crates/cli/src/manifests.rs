@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use portcullis_base::diagnostics::Repair;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::manifest::files::MAX_FILE_SIZE;
@@ -80,9 +81,11 @@ fn name_standard_input(batch: &mut Batch, copy: &Path) {
     for file in &mut batch.diagnostics {
         for found in &mut file.diagnostics {
             rename(&mut found.file);
-            found.message = found
-                .message
-                .replace(&*copy.to_string_lossy(), STANDARD_INPUT);
+            if let Repair::Deduplicate(first) = &mut found.repair
+                && first.as_path() == copy
+            {
+                *first = Arc::new(STANDARD_INPUT.into());
+            }
         }
     }
 }

@@ -129,12 +129,15 @@ fn preceding_change(problem: &Value) -> Option<String> {
 
 fn origin(diagnostic: &Value) -> String {
     let object = match ["kind", "namespace", "name"].map(|key| string(&diagnostic["object"], key)) {
+        ["Secret", "", name] => name.to_owned(),
         [kind, "", name] => format!("{kind} {name}"),
         [kind, namespace, name] => format!("{kind} {namespace}/{name}"),
     };
     let [file, field, reason] = ["file", "field", "reason"].map(|key| string(diagnostic, key));
     // The user wrote neither the Secret that a certificate file stands for, nor its fields.
-    if object.starts_with("Secret ") && !file.is_empty() && !has_manifest_extension(Path::new(file))
+    if diagnostic["object"]["kind"] == "Secret"
+        && !file.is_empty()
+        && !has_manifest_extension(Path::new(file))
     {
         return format!("{file}, {reason}");
     }

@@ -26,7 +26,7 @@ pub mod tls;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::{GenerateError, KeyPair};
 use portcullis_certs::map::{Binding, ServedCertificate};
@@ -243,12 +243,10 @@ impl Compiled {
             Ok(policy) => self.snapshot.tls = Arc::new(policy),
             Err(error) => {
                 let message = format!("{error}; the previous TLS policy stays in use");
-                found.push(Diagnostic::general(
-                    Severity::Error,
-                    "",
-                    Reason::InvalidTlsSettings,
-                    message,
-                ));
+                found.push(
+                    Diagnostic::general(Severity::Error, "", Reason::InvalidTlsSettings, message)
+                        .with_effect(Effect::KeptPrevious),
+                );
             }
         }
         self.report.set(Subject::Settings, found);
@@ -350,6 +348,7 @@ pub fn compile(
         out.snapshot.workloads.change_count += 1;
     }
 
+    next.report.add_hosts(&previous.report, store);
     next
 }
 

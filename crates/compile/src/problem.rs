@@ -3,45 +3,46 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::{Effect, Finding, Reason, Repair};
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::Store;
 use portcullis_store::objects::Secret;
 
 #[derive(Clone, Debug)]
 pub(super) struct Problem {
-    pub severity: Severity,
     pub annotation: &'static str,
-    pub reason: Reason,
-    pub message: String,
-    /// Serving the routes without the data could expose them.
-    pub closes: bool,
+    pub finding: Finding,
 }
 
 impl Problem {
-    pub fn error(annotation: &'static str, reason: Reason, message: String) -> Self {
+    pub fn ignored(annotation: &'static str, reason: Reason, message: String) -> Self {
+        let finding = Finding::error(reason, message).with_effect(Effect::Ignored);
         Self {
-            severity: Severity::Error,
             annotation,
-            reason,
-            message,
-            closes: false,
+            finding,
         }
     }
 
     pub fn warning(annotation: &'static str, reason: Reason, message: String) -> Self {
+        let finding = Finding::warning(reason, message);
         Self {
-            severity: Severity::Warning,
-            ..Self::error(annotation, reason, message)
+            annotation,
+            finding,
         }
     }
 
+    /// Closes the routes, because serving them without the data could expose them.
     pub fn closing(annotation: &'static str, reason: Reason, error: impl Display) -> Self {
-        let message = format!("{error}. Requests get 503 until this is corrected.");
+        let finding = Finding::error(reason, error.to_string()).with_effect(Effect::UNAVAILABLE);
         Self {
-            closes: true,
-            ..Self::error(annotation, reason, message)
+            annotation,
+            finding,
         }
+    }
+
+    pub fn with_repair(mut self, repair: Repair) -> Self {
+        self.finding.repair = repair;
+        self
     }
 }
 
@@ -58,6 +59,7 @@ pub(super) fn required_secret<'a>(
             absence.reason(),
             format!("Secret {name} {absence}"),
         )
+        .with_repair(absence.repair())
     };
     store.secret(name).ok_or_else(missing)
 }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::tls::expiries::Source;
+use portcullis_store::Store;
 
 /// A part of the snapshot whose diagnostics are replaced together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,39 +64,6 @@ pub enum Subject {
     Misplaced(ObjectRef),
 }
 
-/// A diagnostic that still lacks its object and field.
-pub(crate) struct Finding {
-    pub severity: Severity,
-    pub reason: Reason,
-    pub message: String,
-}
-
-impl Finding {
-    pub fn new(severity: Severity, reason: Reason, message: impl Into<String>) -> Self {
-        Self {
-            severity,
-            reason,
-            message: message.into(),
-        }
-    }
-
-    pub fn error(reason: Reason, message: impl Into<String>) -> Self {
-        Self::new(Severity::Error, reason, message)
-    }
-
-    pub fn warning(reason: Reason, message: impl Into<String>) -> Self {
-        Self::new(Severity::Warning, reason, message)
-    }
-
-    pub fn info(reason: Reason, message: impl Into<String>) -> Self {
-        Self::new(Severity::Info, reason, message)
-    }
-
-    pub fn at(self, object: ObjectRef, field: impl Into<String>) -> Diagnostic {
-        Diagnostic::new(self.severity, object, field, self.reason, self.message)
-    }
-}
-
 /// All current diagnostics, by the subject that they were found for.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
@@ -128,7 +96,11 @@ impl Report {
             .changes_since(before)
             .map(|(subject, found)| (before.about(subject), found));
         changed
-            .flat_map(|(old, found)| found.iter().filter(|new| !old.contains(new)))
+            .flat_map(|(old, found)| {
+                found
+                    .iter()
+                    .filter(|new| !old.iter().any(|old| old.is_same_mistake(new)))
+            })
             .collect()
     }
 
@@ -180,27 +152,33 @@ impl Report {
         }
     }
 
+    /// Adds their hosts to the diagnostics that were set since `before`.
+    pub(super) fn add_hosts(&mut self, before: &Self, store: &Store) {
+        let changed: Vec<_> = self
+            .changes_since(before)
+            .filter(|(_, found)| !found.is_empty())
+            .map(|(subject, found)| (subject.clone(), found.to_vec()))
+            .collect();
+        for (subject, mut found) in changed {
+            for diagnostic in &mut found {
+                store.add_hosts(diagnostic);
+            }
+            self.by_subject.insert(subject, found.into());
+        }
+    }
+
     pub(super) fn subjects(&self) -> impl Iterator<Item = &Subject> {
         self.by_subject.keys()
     }
 }
 
-type DisplayOrder<'a> = (
-    &'a Option<ObjectRef>,
-    &'a str,
-    Reverse<Severity>,
-    Reason,
-    &'a str,
-);
-
-fn display_order(diagnostic: &Diagnostic) -> DisplayOrder<'_> {
-    let Diagnostic {
-        severity,
-        file: _,
-        object,
-        field,
-        reason,
-        message,
-    } = diagnostic;
-    (object, field, Reverse(*severity), *reason, message)
+fn display_order(diagnostic: &Diagnostic) -> impl Ord {
+    (
+        &diagnostic.object,
+        &diagnostic.field,
+        Reverse(diagnostic.severity),
+        diagnostic.reason,
+        &diagnostic.detail,
+        diagnostic,
+    )
 }

@@ -9,12 +9,13 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use portcullis_admin::monitor::repairs::Mode;
 use portcullis_base::state_files;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-const PREFIX: &str = "portcullis-running-";
+const PREFIX: &str = Mode::PROXY_FOLDER;
 const RECORD: &str = "gateway.json";
 
 /// The record of a running gateway, which is stored in its folder.

@@ -219,7 +219,7 @@ impl Task {
     }
 
     fn report_outage(&self, cause: String) {
-        let message = cause + ". Each replica counts alone, and allows the full rate.";
+        let message = cause + ". Each instance counts alone, and allows the full rate.";
         self.status.health.send_if_modified(|health| {
             let since = match &*health {
                 Health::Down { message: known, .. } if *known == message => return false,

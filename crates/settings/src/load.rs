@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::{Effect, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 
@@ -198,7 +198,8 @@ impl Merge<'_> {
                     origin,
                     key,
                     message,
-                );
+                )
+                .effect = Effect::UNAVAILABLE;
             }
         }
     }
@@ -334,16 +335,18 @@ impl Merge<'_> {
             return;
         };
 
-        let (severity, outcome) = match self.fall_back(field) {
-            Fallback::Closed => (Severity::Error, CLOSED),
-            Fallback::Default => (Severity::Warning, "The default is used."),
+        let (severity, effect, outcome) = match self.fall_back(field) {
+            Fallback::Closed => (Severity::Error, Effect::UNAVAILABLE, CLOSED),
+            Fallback::Default => (Severity::Warning, Effect::Ignored, "The default is used."),
             Fallback::LastValue => (
                 Severity::Warning,
+                Effect::KeptPrevious,
                 "The last value stays in use, but a new pod will not have it.",
             ),
         };
         let message = format!("{fault}. {outcome}");
-        self.notice(severity, Reason::InvalidSetting, origin, key, message);
+        self.notice(severity, Reason::InvalidSetting, origin, key, message)
+            .effect = effect;
     }
 
     /// Replaces an invalid value with the one in force, or at the start with the default.
@@ -401,14 +404,17 @@ impl Merge<'_> {
         origin: &Origin,
         key: &str,
         message: String,
-    ) {
+    ) -> &mut Notice {
+        let position = self.notices.len();
         self.notices.push(Notice {
             severity,
             reason,
             origin: origin.clone(),
             key: key.into(),
             message,
+            effect: Effect::Unstated,
         });
+        &mut self.notices[position]
     }
 
     /// Does what needs the values of all sources: the snippets, and the rules between settings.
@@ -561,7 +567,7 @@ pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static s
         .collect()
 }
 
-const CLOSED: &str = "All requests get 503 until this is corrected.";
+const CLOSED: &str = "All routes are closed.";
 
 /// Whether Kubernetes set the variable: for a Service `portcullis-http`, containers in its
 /// namespace get variables such as `PORTCULLIS_HTTP_PORT=tcp://10.0.0.1:80`.

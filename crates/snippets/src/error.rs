@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use portcullis_base::diagnostics::quoted;
+use portcullis_base::diagnostics::{NginxPart, quoted};
 use portcullis_base::regex::RegexError;
 
 use crate::typos::meant_variable;
@@ -57,6 +57,14 @@ impl Causes {
         let more = self.has_more.then(|| "There are more.".to_owned());
         let all: Vec<_> = self.listed.iter().map(sentence).chain(more).collect();
         (!all.is_empty()).then(|| all.join(" "))
+    }
+
+    pub fn parts(&self) -> impl Iterator<Item = NginxPart> {
+        self.listed.iter().filter_map(|cause| match cause {
+            Cause::Directive { name, .. } => Some(NginxPart::Directive(name.clone())),
+            Cause::Variable { name, .. } => Some(NginxPart::Variable(name.clone())),
+            Cause::Pattern { .. } => None,
+        })
     }
 
     pub(super) fn add_directive(&mut self, name: &str, instead: &'static str) {

@@ -1,7 +1,7 @@
 //! Policies of other implementations of the Gateway API, such as the SecurityPolicy of Envoy
 //! Gateway. The gateway does not enforce them, so their targets are served without the restriction.
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity, quoted};
 use portcullis_base::document::Element;
 
 /// Kinds that attach to routes like a policy, and restrict nothing.
@@ -57,12 +57,10 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
         quoted(api_version),
         targets.join(", "),
     );
-    Some(Diagnostic::general(
-        Severity::Warning,
-        "",
-        Reason::UnenforcedPolicy,
-        message,
-    ))
+    Some(
+        Diagnostic::general(Severity::Warning, "", Reason::UnenforcedPolicy, message)
+            .with_effect(Effect::Unguarded),
+    )
 }
 
 fn has_routes(kind: &str) -> bool {

@@ -16,7 +16,7 @@ mod unexpanded;
 use std::hash::Hash;
 
 use portcullis_base::crash_marks::{self, Content, PROBATION, RefusedVersion};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName, entries};
 use serde::Deserialize;
 use serde_json::Value;
@@ -74,7 +74,8 @@ pub(crate) fn decode(
                 "spec",
                 Reason::OverBudget,
                 message,
-            ),
+            )
+            .with_effect(Effect::Refused),
             stand_in: stand_in(known, element),
         }));
     }
@@ -290,5 +291,5 @@ pub(crate) fn diagnostic(refusal: &RefusedVersion) -> Diagnostic {
     );
     let severity = Severity::Error;
     let reason = Reason::RefusedAfterCrash;
-    Diagnostic::general(severity, "", reason, message)
+    Diagnostic::general(severity, "", reason, message).with_effect(Effect::Refused)
 }

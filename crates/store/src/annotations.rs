@@ -57,11 +57,13 @@ pub use external_auth::{global_login, service_of_url};
 pub use health_check::{health_check, health_check_of_grpc};
 use mistakes::Annotated;
 pub use options::{AnnotationOptions, NGINX_PREFIX};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Repair, quoted,
+};
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snippets::places::Place;
 pub use row::Annotation;
-use row::{AnnotationValue, Invalid};
+use row::AnnotationValue;
 use service_row::ServiceAnnotation;
 pub(crate) use snippets::{ForeignVariables, foreign_variables};
 pub(crate) use spelling::may_restrict;
@@ -270,7 +272,7 @@ fn apply(
     }
     for (given, problem) in problems {
         read.diagnostics
-            .push(problem.about(annotated.object, given.key));
+            .push(problem.at(annotated.object.clone(), field_of_key(given.key)));
     }
     read
 }
@@ -292,41 +294,6 @@ fn prepare(given: &mut Vec<Given<'_>>) {
     let unknown = given.iter_mut().filter(|given| given.known.is_none());
     for given in unknown.take(MAX_SUGGESTIONS) {
         given.gets_suggestion = true;
-    }
-}
-
-/// A diagnostic about an annotation, without its object and key.
-struct Problem {
-    severity: Severity,
-    reason: Reason,
-    message: String,
-}
-
-impl Problem {
-    fn error(reason: Reason, message: String) -> Self {
-        Self {
-            severity: Severity::Error,
-            reason,
-            message,
-        }
-    }
-
-    fn warning(reason: Reason, message: String) -> Self {
-        Self {
-            severity: Severity::Warning,
-            reason,
-            message,
-        }
-    }
-
-    fn about(self, object: &ObjectRef, key: &str) -> Diagnostic {
-        Diagnostic::new(
-            self.severity,
-            object.clone(),
-            field_of_key(key),
-            self.reason,
-            self.message,
-        )
     }
 }
 
@@ -391,7 +358,7 @@ impl<'a> Given<'a> {
     }
 
     /// Writes the effect of the annotation to `stated`, and returns what must be reported.
-    fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
+    fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Finding> {
         match self.known {
             Some(Known::Row(_, row)) => self.apply_row(row, value, stated),
             Some(Known::WithoutEffect(name, treatment)) => {
@@ -406,17 +373,16 @@ impl<'a> Given<'a> {
                     .route
                     .refusal
                     .get_or_insert(Cause::Annotation("crl-urls"));
-                let message = format!(
-                    "The annotation is not read here: {}. {}.",
-                    crl_urls::MISPLACED,
-                    row::CLOSES
-                );
-                Some(Problem::error(Reason::InvalidAnnotation, message))
+                let message = format!("The annotation is not read here: {}.", crl_urls::MISPLACED);
+                Some(
+                    Finding::error(Reason::InvalidAnnotation, message)
+                        .with_effect(Effect::UNAVAILABLE),
+                )
             }
-            None => Some(Problem::warning(
-                Reason::UnknownAnnotation,
-                self.describe_unknown(),
-            )),
+            None => Some(
+                Finding::warning(Reason::UnknownAnnotation, self.describe_unknown())
+                    .with_effect(Effect::Ignored),
+            ),
         }
     }
 
@@ -426,27 +392,25 @@ impl<'a> Given<'a> {
         row: &Annotation,
         value: &mut AnnotationValue<'_>,
         stated: &mut Stated,
-    ) -> Option<Problem> {
+    ) -> Option<Finding> {
         if let Err(invalid) = (row.apply)(value, stated) {
             row.refuse(&invalid, stated);
-            let reason = match invalid {
-                Invalid::Snippet(_) => Reason::SnippetRefused,
-                Invalid::Value
-                | Invalid::Entry(_)
-                | Invalid::Unsupported
-                | Invalid::Refused(_)
-                | Invalid::Regex(_) => Reason::InvalidAnnotation,
-            };
-            return Some(Problem::error(reason, row.complaint(value, &invalid)));
+            return Some(row.complaint(value, &invalid));
         }
 
         // A valid value can have parts without effect, such as a variable that is not set there.
         if let Some(place) = Place::of_annotation(row.name) {
             let gaps = place.gaps(self.text, value.variables);
-            value.without_effect.extend(gaps.sentences());
+            value.report_gaps(&gaps);
         }
-        let message = value.without_effect.join(" ");
-        (!message.is_empty()).then(|| Problem::warning(Reason::UnsupportedAnnotation, message))
+        if value.without_effect.is_empty() {
+            return None;
+        }
+        let finding = Finding::warning(
+            Reason::UnsupportedAnnotation,
+            value.without_effect.join(" "),
+        );
+        Some(finding.with_repair(Repair::remove(value.ignored_parts.clone())))
     }
 
     /// The message about an annotation that is not known, with the likely mistake.

@@ -96,6 +96,8 @@ pub struct WatchState {
     pub is_requested: bool,
     /// `None` while the watch works.
     pub last_error: Option<String>,
+    /// The API server answered the last failed request with 403.
+    pub is_forbidden: bool,
     /// When the state last changed.
     pub since: Timestamp,
     /// Set while objects come from the on-disk cache: the time at which they were last current.

@@ -23,7 +23,7 @@ mod routes;
 mod version;
 
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 
 pub use self::closed::all_paths as closed_on_all_paths;
 use self::cost::Cost;
@@ -161,26 +161,36 @@ impl Store {
 
         let displaced = self.ledger.displaced.get(key);
         let missing_guard = displaced.map(|displaced| &displaced.missing_guard);
-        let consequence = match (missing_guard, self.version(key)) {
-            (Some(guard), _) => &format!("It adds or changes {guard}, so its requests get 503."),
+        let (consequence, effect) = match (missing_guard, self.version(key)) {
+            (Some(guard), _) => (
+                &*format!("It adds or changes {guard}."),
+                Effect::UNAVAILABLE,
+            ),
             (_, Some(version)) if version.is_closed() => {
-                "The object is refused, and its requests get 503."
+                ("The object is refused.", Effect::UNAVAILABLE)
             }
-            (_, Some(_)) => "This version is refused, and the last good one stays in use.",
+            (_, Some(_)) => (
+                "This version is refused, and the last good one stays in use.",
+                Effect::KeptPrevious,
+            ),
             // `version` knows only Ingresses and routes, so another kind may still be in use.
-            (_, None) => {
-                "This version is refused. The last good one stays in use, if there is one."
-            }
+            (_, None) => (
+                "This version is refused. The last good one stays in use, if there is one.",
+                Effect::Refused,
+            ),
         };
 
         let message = format!("{message} {consequence}");
-        Some(Diagnostic::new(
-            Severity::Error,
-            ObjectRef::new(key.0, &key.1),
-            *field,
-            *reason,
-            message,
-        ))
+        Some(
+            Diagnostic::new(
+                Severity::Error,
+                ObjectRef::new(key.0, &key.1),
+                *field,
+                *reason,
+                message,
+            )
+            .with_effect(effect),
+        )
     }
 
     /// The budget of the file of an object, if that has objects of several namespaces.

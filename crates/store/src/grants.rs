@@ -5,15 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Finding, Grant, Reason, Repair};
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{is_label, is_subdomain};
 
 use crate::Store;
 use crate::objects::ObjectName;
-
-/// These enclose the command in a message.
-const COMMAND_START: &str = " (to grant it: `";
-const COMMAND_END: &str = "`)";
 
 /// What the Kubernetes source has found out about its rights on Secrets.
 #[derive(Clone, Debug, Default)]
@@ -111,71 +108,57 @@ impl Grants {
             }
         }
     }
-
-    /// The command that grants one Secret. Valid names need no quotes in a shell.
-    fn command(&self, secret: &ObjectName) -> String {
-        let namespace = &secret.namespace;
-        let name = &secret.name;
-        let (role, account) = match &self.account {
-            Some(account) => (
-                format!("{}-reads-{name}", account.name),
-                format!("{}:{}", account.namespace, account.name),
-            ),
-            None => (format!("portcullis-reads-{name}"), "NAMESPACE:NAME".into()),
-        };
-
-        // The binding is created even if the Role is left from an earlier grant.
-        format!(
-            "kubectl -n {namespace} create role {role} --verb=get,list,watch --resource=secrets \
-             --resource-name={name}; kubectl -n {namespace} create rolebinding {role} \
-             --role={role} --serviceaccount={account}"
-        )
-    }
 }
 
 /// Why the store lacks a Secret. It is displayed as the words after "Secret NAME".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
-    NotFound,
+    NotFound(ObjectName),
     NotGranted {
-        command: String,
+        grant: Grant,
         lacks_only_watch: bool,
     },
     /// The reference is new, such as that of an Ingress which the webhook reviews.
     NotRead {
-        command: String,
+        grant: Grant,
     },
 }
 
 impl Absence {
+    /// The error of a reference to the Secret.
+    pub fn error(&self, detail: String) -> Finding {
+        Finding::error(self.reason(), detail).with_repair(self.repair())
+    }
+
+    pub fn repair(&self) -> Repair {
+        match self {
+            Self::NotFound(secret) => Repair::create(Kind::Secret, secret),
+            Self::NotGranted { grant, .. } | Self::NotRead { grant } => {
+                Repair::Grant(grant.clone().into())
+            }
+        }
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::NotGranted { .. } => Reason::SecretNotGranted,
-            Self::NotFound | Self::NotRead { .. } => Reason::SecretNotFound,
+            Self::NotFound(_) | Self::NotRead { .. } => Reason::SecretNotFound,
         }
     }
 }
 
 impl fmt::Display for Absence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (state, command) = match self {
-            Self::NotFound => return f.write_str("does not exist"),
+        f.write_str(match self {
+            Self::NotFound(_) => "does not exist",
             Self::NotGranted {
-                command,
                 lacks_only_watch: true,
-            } => ("is granted to the gateway without the verb watch", command),
-            Self::NotGranted { command, .. } => ("is not granted to the gateway", command),
-            Self::NotRead { command } => ("is not read yet, and may not be granted", command),
-        };
-        write!(f, "{state}{COMMAND_START}{command}{COMMAND_END}")
+                ..
+            } => "is granted to the gateway without the verb watch",
+            Self::NotGranted { .. } => "is not granted to the gateway",
+            Self::NotRead { .. } => "is not read yet, and may not be granted",
+        })
     }
-}
-
-/// Takes the command of an [`Absence`] out of a message. Returns the rest, and the command.
-pub fn split_command(message: &str) -> Option<(String, &str)> {
-    let (before, rest) = message.split_once(COMMAND_START)?;
-    let (command, after) = rest.split_once(COMMAND_END)?;
-    Some((format!("{before}{after}"), command))
 }
 
 /// Whether an API server can have an object of this name. References are not always validated.
@@ -214,16 +197,19 @@ impl Store {
     pub fn absence_of(&self, name: &ObjectName) -> Absence {
         let is_granted = self.grants.is_granted(name);
         if is_granted == Some(true) || !is_api_name(name) {
-            return Absence::NotFound;
+            return Absence::NotFound(name.clone());
         }
 
-        let command = self.grants.command(name);
+        let grant = Grant {
+            secret: name.clone(),
+            account: self.grants.account.clone(),
+        };
         match is_granted {
             Some(_) => Absence::NotGranted {
-                command,
+                grant,
                 lacks_only_watch: self.grants.without_watch.contains(name),
             },
-            None => Absence::NotRead { command },
+            None => Absence::NotRead { grant },
         }
     }
 }

@@ -9,6 +9,7 @@
 //! store, [`ingress`] and [`annotations`] translate an Ingress into [`routes`], and [`budget`]
 //! decides which version of an object is served.
 
+mod affected_hosts;
 pub mod annotations;
 pub mod batch;
 pub mod budget;

@@ -100,7 +100,7 @@ fn clients_count_by_a_header_or_by_their_address() {
     assert!(
         gateway
             .admin("/api/v1/diagnostics")
-            .contains("Each replica counts alone, although global-rate-limit")
+            .contains("Each instance counts alone, although global-rate-limit")
     );
     let explained = gateway.api("explain?url=http://c.example/").to_string();
     assert!(

@@ -173,7 +173,7 @@ fn three_replicas_allow_the_rate_and_one_burst_each_also_across_restarts() {
     eventually("the client to be allowed again", || {
         burst(&gateways[0], "fast", "ann") > 0
     });
-    let text = "global-rate-limit allows 5 requests in 86400 s for each value of $http_x_client. All replicas count";
+    let text = "global-rate-limit allows 5 requests in 86400 s for each value of $http_x_client. All instances count";
     assert!(
         explained(&gateways[0]).contains(text),
         "{}",
@@ -288,12 +288,12 @@ fn a_silent_or_stopped_server_costs_no_request_and_is_reported() {
     });
     let text = explained(&patient);
     assert!(
-        text.contains("$http_x_client. Each replica counts alone")
+        text.contains("$http_x_client. Each instance counts alone")
             && text.contains("is unavailable"),
         "{text}"
     );
     eventually("the log", || {
-        patient.log().contains("Each replica counts alone")
+        patient.log().contains("Each instance counts alone")
     });
     eventually("the lost counts", || {
         patient

@@ -149,7 +149,7 @@ fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Re
         } else {
             rejected
                 .diagnostics
-                .push(format!("{}: {}", diagnostic.field, diagnostic.message))
+                .push(format!("{}: {}", diagnostic.field, diagnostic.message()))
         }
         if diagnostic.reason == Reason::NameTaken {
             rejected.in_force = "compiled";

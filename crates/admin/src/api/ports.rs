@@ -361,7 +361,7 @@ impl<'a> Row<'a> {
                     Some(listener.hosts.values().count() + listener.backends.values().count());
                 json.message = configuration
                     .listener_error(&listener.id)
-                    .map(|error| sentence(&error.message));
+                    .map(|error| sentence(&error.message()));
             }
             Self::Relay(relay) => {
                 let lists = match relay.port.transport {

@@ -20,7 +20,7 @@ use super::query::{Query, Rejection, Search};
 use crate::monitor::changes::Change;
 use crate::monitor::checks::clock::depends_on_clock;
 use crate::monitor::preceding::preceding_change;
-use crate::monitor::problem::{Problem, Repair, State, is_underlying};
+use crate::monitor::problem::{Instructions, Problem, State, is_underlying};
 use crate::monitor::relays::Port;
 use crate::monitor::repairs::Mode;
 use crate::monitor::survey::Survey;
@@ -38,7 +38,7 @@ pub struct ProblemJson<'a> {
     symptom: &'static str,
     object: Option<&'a ObjectRef>,
     message: &'a str,
-    repair: &'a Repair,
+    repair: &'a Instructions,
     since: Time,
     hosts: Vec<&'a HostPattern>,
     more_hosts: usize,

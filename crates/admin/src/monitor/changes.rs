@@ -48,6 +48,9 @@ pub struct Change {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     pub detail: String,
+    /// The Service that a changed route forwards to, in the form of `object`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backend: Option<String>,
     /// The first affected hosts.
     pub hosts: Vec<String>,
     pub more_hosts: usize,

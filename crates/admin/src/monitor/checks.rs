@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -200,13 +200,16 @@ impl<'a> Checks<'a> {
             (Some(_), None) => return None,
         };
 
-        let fallback = (
-            Reason::ClientCaMissing,
-            "Client certificates cannot be verified.".into(),
-        );
-        let action = "Provide a valid CA for client certificates, or correct the reference to it";
-        let problem =
-            self.object_problem(&route.owner(), "Rejected clients", error, fallback, action);
+        let symptom = "Rejected clients";
+        let problem = match error {
+            Some(error) => self.object_problem(error, &route.owner(), symptom),
+            None => self.unexplained(
+                &route.owner(),
+                Reason::ClientCaMissing,
+                "Client certificates cannot be verified.",
+                symptom,
+            ),
+        };
         Some(Problem { state, ..problem })
     }
 
@@ -235,34 +238,17 @@ impl<'a> Checks<'a> {
 
     /// The problem of a route that was closed because of an error in its configuration.
     fn closed(&self, Closure { cause, object }: &Closure) -> Problem {
-        let error = self
-            .configuration
-            .about(object)
-            .find(|diagnostic| cause.is_explained_by(diagnostic));
-        let action = match cause {
-            Cause::Object => "Correct the refused object".into(),
-            Cause::RequiresHttp(name) => format!("Remove {name}"),
-            Cause::Annotation(name) if name.ends_with('*') => {
-                "Correct the name of the annotation".into()
-            }
-            Cause::Path | Cause::Annotation(_) | Cause::Setting(_) => {
-                format!("Correct or remove {}", cause.name())
-            }
-        };
-
-        let fallback = (
-            Reason::RouteClosed,
-            format!("The route is closed, because {cause}."),
-        );
-        let problem = self.object_problem(object, "503 response", error, fallback, &action);
-        if let Cause::Setting(key) = cause {
-            Problem {
-                repair: self.repairs.setting(key),
-                ..problem
-            }
-        } else {
-            problem
+        let mut diagnostics = self.configuration.about(object);
+        if let Some(error) = diagnostics.find(|found| cause.is_explained_by(found)) {
+            return self.object_problem(error, object, "503 response");
         }
+
+        let message = format!("The route is closed, because {cause}.");
+        let mut problem = self.unexplained(object, Reason::RouteClosed, &message, "503 response");
+        if let Cause::Setting(key) = cause {
+            problem.repair = self.repairs.setting(key);
+        }
+        problem
     }
 
     /// The error of the first listener of `host` that serves nothing.
@@ -273,15 +259,7 @@ impl<'a> Checks<'a> {
             .filter(|listener| listener.certificates.is_empty())
             .find_map(|listener| self.configuration.listener_error(&listener.id))?;
         let gateway = error.object.as_ref()?;
-        Some(Problem {
-            state: State::Fails,
-            reason: error.reason,
-            symptom: "Closed listener",
-            message: sentence(&error.message),
-            repair: self.repairs.edit(gateway, "Correct the listener"),
-            object: Some(gateway.clone()),
-            since: self.now,
-        })
+        Some(self.stated(error, gateway, State::Fails, "Closed listener"))
     }
 
     /// `services` are those that the rule names, but does not forward to.
@@ -291,42 +269,72 @@ impl<'a> Checks<'a> {
         services: &[ObjectName],
         symptom: &'static str,
     ) -> Problem {
+        // The object can have other errors, which close nothing.
         let error = self
             .configuration
             .about(owner)
-            .find(|diagnostic| is_error(diagnostic))
-            .or_else(|| self.configuration.tls_policy_error(services));
-        let fallback = (
-            Reason::InvalidBackend,
-            "A rule has no valid backend.".into(),
-        );
-        self.object_problem(owner, symptom, error, fallback, "Correct the backend")
+            .find(|found| found.effect.closes())
+            .or_else(|| self.configuration.tls_policy_error(services))
+            .or_else(|| {
+                self.configuration
+                    .about(owner)
+                    .find(|found| is_error(found))
+            });
+        match error {
+            Some(error) => self.object_problem(error, owner, symptom),
+            None => self.unexplained(
+                owner,
+                Reason::InvalidBackend,
+                "A rule has no valid backend.",
+                symptom,
+            ),
+        }
     }
 
-    /// A failure with the reason and message of `diagnostic`, or else of `fallback`.
-    fn object_problem(
+    /// The problem that `found` states, with its reason, message and repair. `owner` stands in if
+    /// it has no object.
+    fn stated(
         &self,
+        found: &Diagnostic,
         owner: &ObjectRef,
+        state: State,
         symptom: &'static str,
-        diagnostic: Option<&Diagnostic>,
-        fallback: (Reason, String),
-        action: &str,
     ) -> Problem {
-        let object = diagnostic
-            .and_then(|found| found.object.clone())
-            .unwrap_or_else(|| owner.clone());
-        let (reason, message) =
-            diagnostic.map_or(fallback, |found| (found.reason, sentence(&found.message)));
+        let object = found.object.as_ref().unwrap_or(owner);
         Problem {
-            state: State::Fails,
-            reason,
+            state,
+            reason: found.reason,
             symptom,
-            message: format!("{object}: {message}"),
-            repair: self.repairs.edit(&object, action),
-            object: Some(object),
+            object: Some(object.clone()),
+            message: sentence(&found.message_without_commands()),
+            repair: self.repairs.of(found, object),
             since: self.now,
         }
-        .with_grant_as_repair()
+    }
+
+    /// A failure that `found` explains. The message names its object.
+    fn object_problem(
+        &self,
+        found: &Diagnostic,
+        owner: &ObjectRef,
+        symptom: &'static str,
+    ) -> Problem {
+        let mut problem = self.stated(found, owner, State::Fails, symptom);
+        let object = found.object.as_ref().unwrap_or(owner);
+        problem.message = format!("{object}: {}", problem.message);
+        problem
+    }
+
+    /// A failure without a diagnostic, whose number is limited for each object.
+    fn unexplained(
+        &self,
+        owner: &ObjectRef,
+        reason: Reason,
+        detail: &str,
+        symptom: &'static str,
+    ) -> Problem {
+        let found = Finding::error(reason, detail).at(owner.clone(), "");
+        self.object_problem(&found, owner, symptom)
     }
 }
 

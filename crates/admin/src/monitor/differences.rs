@@ -217,7 +217,12 @@ impl<'a> Differences<'a> {
                 Short(&route.route.path),
                 destination(route)
             );
-            self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
+            let change = self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
+            if change.backend.is_none()
+                && let Some(key) = route.backend()
+            {
+                change.backend = Some(ObjectRef::new(Kind::Service, &key.service).to_string());
+            }
         };
         for (route, position) in new.iter().zip(positions(new, old)) {
             match position.and_then(|position| old.get(position)) {

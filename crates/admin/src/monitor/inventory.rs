@@ -5,24 +5,23 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::shared_map::SharedMap;
 use portcullis_compile::not_ready_endpoints;
-use portcullis_compile::report::{Report, Subject};
+
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::objects::BackendTlsPolicy;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::{Changes, Store};
 
-/// Endpoints that are not ready, the Secrets that hosts name, and where listeners are defined.
+/// Endpoints that are not ready, who writes certificates, and where listeners are defined.
 #[derive(Clone, Default)]
 pub struct Inventory {
     not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
-    /// Only for hosts with a diagnostic about their certificate.
-    secrets: SharedMap<HostPattern, ObjectName>,
+
     /// The Certificate of cert-manager that owns a Secret, by that Secret.
     certificates: SharedMap<ObjectName, Arc<str>>,
     pub files: CertificateFiles,
@@ -56,12 +55,11 @@ pub struct ListenerSource {
     pub owner: ObjectRef,
     pub field: String,
     pub host: HostPattern,
-    pub secret: Option<ObjectName>,
 }
 
 impl Inventory {
-    /// Reads the facts about the changed objects again. `report` must include `changes`.
-    pub fn update(&mut self, store: &Store, changes: &Changes, report: &Report) {
+    /// Reads the facts about the changed objects again.
+    pub fn update(&mut self, store: &Store, changes: &Changes) {
         for key in &changes.clusters {
             let addresses = not_ready_endpoints(store, key);
             if addresses.is_empty() {
@@ -70,28 +68,6 @@ impl Inventory {
                 self.not_ready
                     .insert(key.clone(), addresses.into_iter().collect());
             }
-        }
-
-        // The name of a Secret is only kept while a problem has to name it.
-        let all = changes.all_hosts.then(|| store.hosts());
-        for host in changes
-            .hosts
-            .iter()
-            .chain(&changes.certificates)
-            .chain(all.iter().flatten())
-        {
-            let has_problem = !report
-                .about(&Subject::Certificates(host.clone()))
-                .is_empty();
-            let secret = if has_problem {
-                secret_for(store, host)
-            } else {
-                None
-            };
-            match secret {
-                Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
-                None => self.secrets.remove(host),
-            };
         }
 
         for name in &changes.secrets {
@@ -160,16 +136,11 @@ impl Inventory {
 
         let mut sources = Vec::with_capacity(listeners.len());
         for (index, listener) in listeners.iter().enumerate() {
-            let secret = listener
-                .tls
-                .as_ref()
-                .and_then(|tls| Some(tls.certificates.first()?.name.clone()));
             sources.push(ListenerSource {
                 spec: listener.clone(),
                 owner: owner.clone(),
                 field: format!("spec.listeners[{index}]"),
                 host: listener.host.clone(),
-                secret,
             });
         }
         sources.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
@@ -192,14 +163,9 @@ impl Inventory {
         self.not_ready.get(key).map_or(&[], |addresses| addresses)
     }
 
-    /// The Secret that an Ingress names for a host whose certificate has a problem.
-    pub fn secret_of(&self, host: &HostPattern) -> Option<&ObjectName> {
-        self.secrets.get(host)
-    }
-
-    /// The name of the Certificate from which cert-manager writes `secret`.
-    pub fn certificate_of(&self, secret: &ObjectName) -> Option<&str> {
-        self.certificates.get(secret).map(Arc::as_ref)
+    pub fn writer_of(&self, secret: &ObjectName) -> CertificateWriter {
+        let certificate = self.certificates.get(secret).map(Arc::as_ref);
+        CertificateWriter::of(secret, self.files.0.get(secret), certificate)
     }
 
     /// Like [`Store::source_of`], for the threads that have no store.
@@ -220,20 +186,4 @@ impl Inventory {
             sources.get(position.ok()?)
         })
     }
-}
-
-/// Prefers an entry of `spec.tls` with exactly this host to one with a wildcard or without hosts.
-fn secret_for<'a>(store: &'a Store, host: &HostPattern) -> Option<&'a ObjectName> {
-    let sets = store.routes_for(host);
-    let wildcard = host.wildcard();
-    let named = sets.iter().find_map(|set| set.tls.naming(host).next());
-    let implied = || {
-        sets.iter().find_map(|set| {
-            let names = wildcard.iter().chain([&HostPattern::Any]);
-            names
-                .filter_map(|name| set.tls.naming(name).next())
-                .min_by_key(|entry| entry.index)
-        })
-    };
-    named.or_else(implied)?.secret.name()
 }

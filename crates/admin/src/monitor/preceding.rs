@@ -31,10 +31,7 @@ pub fn preceding_change<'a>(
 
 fn is_relevant(change: &Change, problem: &Problem, hosts: &[&HostPattern]) -> bool {
     if change.kind == ChangeKind::Setting {
-        return problem
-            .message
-            .split([' ', ',', '.'])
-            .any(|word| word == change.object);
+        return can_cause(&change.object, problem.reason);
     }
 
     let Some(object) = &problem.object else {
@@ -50,13 +47,23 @@ fn is_relevant(change: &Change, problem: &Problem, hosts: &[&HostPattern]) -> bo
         _ if change.object == object.to_string() => true,
         // Another path of the host does not explain the fault of this Service.
         ChangeKind::Route if object.kind == Kind::Service => {
-            let destination = format!(" to {}/{}:", object.namespace, object.name);
-            change.detail.contains(&destination)
+            change.backend == Some(object.to_string())
         }
         ChangeKind::Route => is_of_host && problem.reason == Reason::SecretNotFound,
         ChangeKind::Endpoint => is_of_host && problem.is_of_responses(),
         ChangeKind::Certificate => {
             is_of_host && (object.kind == Kind::Secret || problem.reason == Reason::HandshakesFail)
         }
+    }
+}
+
+fn can_cause(setting: &str, reason: Reason) -> bool {
+    match reason {
+        Reason::UnenforcedRestriction => true,
+        Reason::RouteClosed => setting.starts_with("global-auth-"),
+        Reason::MemoryLimit => setting == "memory-limit",
+        Reason::LimitServerUnavailable => setting.starts_with("rate-limit-server"),
+        Reason::ServerErrors => setting.starts_with("proxy-") && setting.ends_with("-timeout"),
+        _ => false,
     }
 }

@@ -2,7 +2,7 @@
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
-use portcullis_store::grants::split_command;
+
 use serde::{Deserialize, Serialize};
 use time::macros::format_description;
 
@@ -28,34 +28,19 @@ pub struct Problem {
     /// The object to repair.
     pub object: Option<ObjectRef>,
     pub message: String,
-    pub repair: Repair,
+    pub repair: Instructions,
     pub since: Timestamp,
 }
 
-/// The next step that an operator should take.
+/// A repair in the words and commands that suit how the gateway was started.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
-pub struct Repair {
+pub struct Instructions {
     pub text: String,
     /// Commands or a manifest to copy.
     pub code: String,
 }
 
 impl Problem {
-    /// If a Secret is not granted, makes the command in the message the repair.
-    #[must_use]
-    pub fn with_grant_as_repair(mut self) -> Self {
-        if self.reason == Reason::SecretNotGranted
-            && let Some((message, command)) = split_command(&self.message)
-        {
-            self.repair = Repair {
-                text: "Let the gateway read the Secret".into(),
-                code: command.replace("; ", "\n"),
-            };
-            self.message = message;
-        }
-        self
-    }
-
     /// Sort key: the worst first, and a cause before its symptoms.
     pub fn rank(&self) -> (State, bool) {
         (self.state, !is_underlying(self.reason))

@@ -12,8 +12,9 @@ mod tests;
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Repair};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_proxy::exchange::providers::OutageCause;
 use portcullis_settings::{Settings, schema};
@@ -22,7 +23,7 @@ use portcullis_snapshot::backends::connect_history::ConnectFault;
 
 pub use self::mode::Mode;
 use super::configuration::Configuration;
-use super::problem::Repair;
+use super::problem::Instructions;
 use super::relays::Transport;
 
 const DEFAULT_ADMIN_PORT: u16 = 10254;
@@ -30,16 +31,55 @@ const DEFAULT_ADMIN_PORT: u16 = 10254;
 /// The most severe diagnostics, among which the file of a setting is searched.
 const MAX_SEARCHED: usize = 200;
 
-/// Writes the [`Repair`] for each kind of problem, to suit the given configuration.
+/// Writes the [`Instructions`] for each kind of problem, to suit the given configuration.
 #[derive(Clone, Copy)]
 pub struct Repairs<'a>(pub &'a Configuration);
 
 impl<'a> Repairs<'a> {
-    pub fn endpoints(self, service: &ObjectName) -> Repair {
+    /// The repair that `found` states. `place` is the object with the mistake or the reference.
+    pub fn of(self, found: &Diagnostic, place: &ObjectRef) -> Instructions {
+        match &found.repair {
+            Repair::Create(missing) => self.edit(
+                place,
+                &format!("Provide {missing}, or correct the reference"),
+            ),
+            Repair::CorrectOther(other, field) => self.edit(other, &format!("Correct {field}")),
+            Repair::AddEndpoint(service) => self.endpoints(service),
+            Repair::Grant(grant) => Instructions {
+                text: "Let the gateway read the Secret".into(),
+                code: grant.commands().join("\n"),
+            },
+            Repair::AddCertificate {
+                secret,
+                can_be_file,
+            } => self.missing_certificate(secret, *can_be_file),
+            Repair::ReplaceCertificate(replacement) => {
+                self.replacement(&replacement.secret, &replacement.writer)
+            }
+            Repair::UnblockOrder => match (place.kind, found.hosts.first()) {
+                (Kind::Ingress, Some(host)) => self.not_issued(host),
+                _ => self.edit(
+                    place,
+                    "Remove the cause of this error, or add certificateRefs",
+                ),
+            },
+            Repair::RestoreWatch(_) => Self::api_server(),
+            Repair::Correct | Repair::Remove(_) | Repair::Deduplicate(_) => {
+                let action = match found.annotation() {
+                    Some(name) => format!("Correct or remove {name}"),
+                    None if found.field.is_empty() => "Correct the error".into(),
+                    None => format!("Correct {}", found.field),
+                };
+                self.edit(place, &action)
+            }
+        }
+    }
+
+    pub fn endpoints(self, service: &ObjectName) -> Instructions {
         let namespace = quote(&service.namespace);
         let name = quote(&service.name);
         if self.is_cluster() {
-            return Repair {
+            return Instructions {
                 text: format!(
                     "Start pods for Service {service}, or find out why they are not ready"
                 ),
@@ -49,7 +89,7 @@ impl<'a> Repairs<'a> {
             };
         }
 
-        Repair {
+        Instructions {
             text: format!(
                 "Give Service {service} a ready endpoint, with the port name of the Service"
             ),
@@ -66,11 +106,11 @@ impl<'a> Repairs<'a> {
         service: &ObjectName,
         endpoint: &Endpoint,
         relayed: Option<Transport>,
-    ) -> Repair {
+    ) -> Instructions {
         let address = endpoint.to_string();
         let code = match (endpoint, relayed, address.rsplit_once(':')) {
             (Endpoint::Unix(path), ..) => {
-                return Repair {
+                return Instructions {
                     text: format!(
                         "Start the backend at {endpoint}, and let the user of the gateway write \
                          to that socket. To check it"
@@ -110,7 +150,7 @@ impl<'a> Repairs<'a> {
         } else {
             "its port"
         };
-        Repair {
+        Instructions {
             text: format!("Start the backend at {endpoint}, or correct {place}. To check it"),
             code,
         }
@@ -123,7 +163,7 @@ impl<'a> Repairs<'a> {
         endpoint: &Endpoint,
         relayed: Option<Transport>,
         fault: Option<ConnectFault>,
-    ) -> Repair {
+    ) -> Instructions {
         let general = self.backend(service, endpoint, relayed);
         let text = match fault {
             None | Some(ConnectFault::NeverListened) => return general,
@@ -134,26 +174,26 @@ impl<'a> Repairs<'a> {
                 format!("Check that the machine of {endpoint} runs, and that no firewall blocks it")
             }
         };
-        Repair { text, ..general }
+        Instructions { text, ..general }
     }
 
-    pub fn api_server() -> Repair {
-        Repair {
+    pub fn api_server() -> Instructions {
+        Instructions {
             text: "Restore this replica's access to the API server. To compare the replicas".into(),
             code: "portcullis status --cluster".into(),
         }
     }
 
-    pub fn unreadable(path: &str) -> Repair {
-        Repair {
+    pub fn unreadable(path: &str) -> Instructions {
+        Instructions {
             text: "Correct the path or its permissions. To check them".into(),
             code: format!("namei -l -- {}", quote(path)),
         }
     }
 
-    pub fn name(self, name: &str) -> Repair {
+    pub fn name(self, name: &str) -> Instructions {
         if self.is_cluster() {
-            return Repair {
+            return Instructions {
                 text: "Correct the name, or repair the DNS server of the cluster. To read its log"
                     .into(),
                 code: "kubectl -n kube-system logs -l k8s-app=kube-dns".into(),
@@ -167,14 +207,15 @@ impl<'a> Repairs<'a> {
             } else {
                 "the name"
             };
-            return Repair {
+            return Instructions {
                 text: format!(
-                    "Start {name} in the network of the gateway, or correct {place}. With Compose"
+                    "Correct {place}, or if {name} is a container, start it in the network of the \
+                     gateway. With Compose"
                 ),
                 code: format!("docker compose up -d -- {}", quote(name)),
             };
         }
-        Repair {
+        Instructions {
             text: "Correct the name, add it to /etc/hosts, or repair the servers in \
                    /etc/resolv.conf. To check them"
                 .into(),
@@ -182,9 +223,9 @@ impl<'a> Repairs<'a> {
         }
     }
 
-    pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Repair {
+    pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Instructions {
         let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
-        Repair {
+        Instructions {
             text,
             ..self.backend(service, endpoint, None)
         }
@@ -192,9 +233,9 @@ impl<'a> Repairs<'a> {
 
     /// How to edit `object`, wherever it is defined. `action` is the start of a sentence, such as
     /// `Correct the backend`.
-    pub fn edit(self, object: &ObjectRef, action: &str) -> Repair {
+    pub fn edit(self, object: &ObjectRef, action: &str) -> Instructions {
         if self.mode() == Mode::Proxy {
-            return Repair {
+            return Instructions {
                 text: format!(
                     "{action} in the arguments of portcullis proxy. For more options, save its \
                      manifests and edit them"
@@ -215,14 +256,14 @@ impl<'a> Repairs<'a> {
         } else {
             self.find_in_manifests(&object.name)
         };
-        Repair {
+        Instructions {
             text: format!("{action} in {object}"),
             code,
         }
     }
 
     /// An identity provider fails. `prefix` starts the names of its annotations.
-    pub fn provider(self, owner: &ObjectRef, prefix: &str, cause: OutageCause) -> Repair {
+    pub fn provider(self, owner: &ObjectRef, prefix: &str, cause: OutageCause) -> Instructions {
         if matches!(cause, OutageCause::UnknownCa) {
             let action = format!(
                 "Add the CA of the provider to the trust store of the system and restart, or name \
@@ -244,7 +285,7 @@ impl<'a> Repairs<'a> {
         self.edit(owner, &format!("{check}, or correct {options}"))
     }
 
-    pub fn memory(self) -> Repair {
+    pub fn memory(self) -> Instructions {
         let action = if self.is_cluster() {
             "Add replicas, or raise memory-limit"
         } else {
@@ -253,29 +294,29 @@ impl<'a> Repairs<'a> {
         self.in_settings(action, "memory-limit")
     }
 
-    pub fn policies(self) -> Repair {
+    pub fn policies(self) -> Instructions {
         let code = if self.is_cluster() {
             "kubectl get authorizationpolicy,peerauthentication --all-namespaces".into()
         } else {
             self.find_in_manifests("security.istio.io")
         };
-        Repair {
+        Instructions {
             text: "Allow clients without a mesh identity in the policies of the backend".into(),
             code,
         }
     }
 
-    pub fn setting(self, key: &str) -> Repair {
+    pub fn setting(self, key: &str) -> Instructions {
         self.in_settings(&format!("Correct or remove the setting {key}"), key)
     }
 
     /// How to change the setting `key`, wherever it is set. `action` is a sentence without its full
     /// stop.
-    pub fn in_settings(self, action: &str, key: &str) -> Repair {
+    pub fn in_settings(self, action: &str, key: &str) -> Instructions {
         if self.mode() == Mode::Proxy
             && let Some(field) = schema::field(key)
         {
-            return Repair {
+            return Instructions {
                 text: format!("{action}, in the environment of the command"),
                 code: format!("{}=VALUE portcullis proxy HOST TARGET", field.env()),
             };
@@ -305,21 +346,21 @@ impl<'a> Repairs<'a> {
                 let text = format!(
                     "{action}, in the settings file, the flags or the environment. For details"
                 );
-                return Repair {
+                return Instructions {
                     text,
                     code: self.command("problems"),
                 };
             }
         };
-        Repair {
+        Instructions {
             text: action.into(),
             code,
         }
     }
 
-    pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Repair {
+    pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Instructions {
         match service {
-            Some(service) if self.is_cluster() => Repair {
+            Some(service) if self.is_cluster() => Instructions {
                 text: "Read the log of the backend".into(),
                 code: format!(
                     "kubectl -n {} logs service/{}",
@@ -327,7 +368,7 @@ impl<'a> Repairs<'a> {
                     quote(&service.name)
                 ),
             },
-            _ => Repair {
+            _ => Instructions {
                 text: "Read the log of the backend. To see where requests go".into(),
                 code: self.command(&format!("explain {}", quote(&example_name(host)))),
             },

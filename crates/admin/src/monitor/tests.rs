@@ -63,7 +63,7 @@ impl Gateway {
         let Compiled {
             snapshot, report, ..
         } = &self.compiled;
-        self.inventory.update(&self.store, &changes, report);
+        self.inventory.update(&self.store, &changes);
         let affected = || Affected::by(&self.store, &changes, &before.snapshot, &self.compiled);
         let found = [(&self.partial, affected()), (&self.complete, Affected::All)].map(
             |(monitor, affected)| {

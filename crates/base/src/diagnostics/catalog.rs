@@ -86,7 +86,7 @@ topics! {
     }
     "Objects and fields" {
         EmptyIngress: "The Ingress has neither a rule nor a default backend.", "Add one.";
-        EmptyRule: "A rule has no paths.", "Add a path.";
+        EmptyRule: "A rule has no paths, so it matches no request.", "Add a path.";
         EncodedTwice: "PEM in a Secret has one layer of base64 too many.",
             "Use plain text in `stringData`, or base64 in `data`.";
         GuardNotApplied: "An invalid version adds or changes an access rule, so the requests of the object get 503.",

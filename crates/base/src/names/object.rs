@@ -32,10 +32,16 @@ impl ObjectName {
         self.namespace.is_empty() && self.name.starts_with('/')
     }
 
-    /// Names the source of a certificate in a message: `Secret shop/tls` or `file /certs/tls.crt`.
+    /// Names the source of a certificate in a message: `Secret shop/tls`, `file /certs/tls.crt` or
+    /// `issued:shop.example`.
     pub fn as_source(&self) -> String {
-        let kind = if self.is_path() { "file" } else { "Secret" };
-        format!("{kind} {self}")
+        if self.is_path() {
+            format!("file {self}")
+        } else if self.namespace.is_empty() {
+            self.to_string()
+        } else {
+            format!("Secret {self}")
+        }
     }
 }
 

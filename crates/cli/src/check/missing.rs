@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use clap::ValueEnum;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Repair, Severity};
+use portcullis_base::names::kind::Kind;
 
 /// A kind of object that the manifests may lack, named as in kubectl.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
@@ -23,21 +24,17 @@ pub enum MissingKind {
 impl MissingKind {
     /// The kind of the object whose absence `diagnostic` reports.
     fn of(diagnostic: &Diagnostic) -> Option<Self> {
-        match diagnostic.reason {
-            Reason::SecretNotFound => return Some(Self::Secrets),
-            Reason::ServiceNotFound => return Some(Self::Services),
-            Reason::ConfigMapNotFound => return Some(Self::ConfigMaps),
-            Reason::NoEndpoints => return Some(Self::EndpointSlices),
-            _ => {}
-        }
-
-        // The Gateway API prescribes one reason for a missing and for an unusable object, so only
-        // the message distinguishes them.
-        let (object, _advice) = diagnostic.message.split_once(" does not exist")?;
-        match object.split(' ').collect::<Vec<_>>()[..] {
-            ["Secret", _name] => Some(Self::Secrets),
-            ["Service", _name] => Some(Self::Services),
-            ["ConfigMap", _name] => Some(Self::ConfigMaps),
+        let kind = match &diagnostic.repair {
+            Repair::Create(object) => object.kind,
+            Repair::AddCertificate { .. } => Kind::Secret,
+            Repair::AddEndpoint(_) => Kind::EndpointSlice,
+            _ => return None,
+        };
+        match kind {
+            Kind::Secret => Some(Self::Secrets),
+            Kind::Service => Some(Self::Services),
+            Kind::ConfigMap => Some(Self::ConfigMaps),
+            Kind::EndpointSlice => Some(Self::EndpointSlices),
             _ => None,
         }
     }
@@ -49,6 +46,8 @@ pub fn allow(diagnostics: &mut [Diagnostic], allowed: &[MissingKind]) {
     for diagnostic in diagnostics {
         if MissingKind::of(diagnostic).is_some_and(|kind| allowed.contains(&kind)) {
             diagnostic.severity = Severity::Info;
+            // With the object, no client will notice anything.
+            diagnostic.effect = Effect::Unstated;
         }
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::{fs, io};
 
+use portcullis_admin::monitor::repairs::Mode;
 use portcullis_base::state_files;
 use tempfile::TempDir;
 
@@ -36,7 +37,7 @@ impl DemoFiles {
     ) -> anyhow::Result<Self> {
         let files = Self {
             folder: tempfile::Builder::new()
-                .prefix("portcullis-demo-")
+                .prefix(Mode::DEMO_FOLDER)
                 .tempdir()?,
         };
         fs::create_dir_all(files.manifests().join("secrets"))?;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
 use portcullis_store::objects::Ingress;
 
 use super::served::{annotation, short};
@@ -97,20 +97,25 @@ pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bo
     }
 }
 
-/// The messages to a guest and to the owner about a path that an older Ingress has with the same
+/// The reports to a guest and to the owner about a path that an older Ingress has with the same
 /// spelling. ingress-nginx does not serve that path either.
-pub(super) fn about_repeated_paths(diagnostics: &[Diagnostic]) -> HashSet<&str> {
+pub(super) fn about_repeated_paths(diagnostics: &[Diagnostic]) -> HashSet<&Diagnostic> {
     let with_reason = |reason| {
         diagnostics
             .iter()
             .filter(move |found| found.reason == reason)
     };
     let repeated: HashSet<_> = with_reason(Reason::PathConflict)
-        .filter_map(|found| Some((&found.object, found.field.strip_suffix(".path")?)))
+        .filter_map(|found| Some((found.object.as_ref()?, found.field.strip_suffix(".path")?)))
         .collect();
+    let is_repeated = |found: &&Diagnostic| match (&found.repair, &found.object) {
+        (Repair::CorrectOther(guest, field), _) => repeated.contains(&(guest, &**field)),
+        (_, Some(guest)) => repeated.contains(&(guest, found.field.as_str())),
+        (_, None) => false,
+    };
     with_reason(Reason::HostNotOwned)
-        .filter(|found| repeated.contains(&(&found.object, found.field.as_str())))
-        .map(|found| found.message.as_str())
+        .chain(with_reason(Reason::HostContested))
+        .filter(is_repeated)
         .collect()
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::diagnostics::{Diagnostic, NginxPart, Repair, Short};
 use serde::Serialize;
 
 use super::served::short;
@@ -44,25 +44,11 @@ pub(super) fn count(ingresses: &[IngressReport]) -> Vec<CountedCause> {
 /// Each directive and variable that the diagnostic names, or else its field without indexes.
 pub(super) fn of_diagnostic(diagnostic: &Diagnostic) -> Vec<Cause> {
     let mut subjects = Vec::new();
-    for kind in ["directive", "variable"] {
-        let start = format!("{kind} \"");
-        let names = diagnostic
-            .message
-            .split(&start)
-            .skip(1)
-            .filter_map(|rest| rest.split('"').next());
-        subjects.extend(names.map(|name| format!("{kind} {name}")));
-    }
-    if let Some((_, names)) = diagnostic
-        .message
-        .split_once("directives are not supported and have no effect: ")
-    {
-        subjects.extend(
-            names
-                .trim_end_matches('.')
-                .split(", ")
-                .map(|name| format!("directive {name}")),
-        );
+    if let Repair::Remove(parts) = &diagnostic.repair {
+        subjects.extend(parts.iter().map(|part| match part {
+            NginxPart::Directive(name) => format!("directive {}", Short(name)),
+            NginxPart::Variable(name) => format!("variable {}", Short(name)),
+        }));
     }
 
     if subjects.is_empty() {

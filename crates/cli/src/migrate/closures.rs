@@ -122,20 +122,10 @@ fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
             .all(|endpoint| denial(snapshot, cluster, endpoint, None).is_some())
 }
 
-/// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no
-/// route.
-pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
+/// Whether a diagnostic means that something which ingress-nginx serves has no route.
+pub(super) fn drops_route(diagnostic: &Diagnostic) -> bool {
     let field = short(&diagnostic.field);
-    let is_login = field != "mirror-target"
-        && matches!(
-            diagnostic.reason,
-            Reason::SubrequestLoop
-                | Reason::SubrequestRouteIgnored
-                | Reason::SubrequestToApplication
-                | Reason::SubrequestToFixedResponse
-                | Reason::SubrequestToOtherNamespace
-                | Reason::SubrequestWithoutRoute
-        );
+
     // The ports of a stream, and an alias such as a regular expression, have no example request.
     let drops_server = match field {
         "server-alias" => matches!(
@@ -147,7 +137,7 @@ pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
     };
     drops_server
         || diagnostic.reason == Reason::CanaryOfOtherNamespace
-        || diagnostic.severity == Severity::Error && (field.starts_with("spec") || is_login)
+        || diagnostic.severity == Severity::Error && field.starts_with("spec")
 }
 
 /// The hosts and paths of all routes.

@@ -11,7 +11,7 @@ use portcullis_store::routes::{Class, RouteSet};
 use serde::Serialize;
 
 use super::alike::{about_repeated_paths, is_alike};
-use super::closures::{Closure, ServedPaths, prevents_requests};
+use super::closures::{Closure, ServedPaths, drops_route};
 use super::controller::Controller;
 use super::differences::{Case, OF_INGRESSES};
 use super::examples::losses::Losses;
@@ -56,7 +56,7 @@ impl<'a> Judge<'a> {
                 kind: Kind::Ingress,
                 id,
             }) = &diagnostic.object
-                && !alike.contains(diagnostic.message.as_str())
+                && !alike.contains(diagnostic)
             {
                 diagnostics.entry(id.clone()).or_default().push(diagnostic);
             }
@@ -195,13 +195,11 @@ impl<'a> Judge<'a> {
         let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
         let mut found = Vec::new();
         for diagnostic in different {
-            // A route records only one of the annotations that close it.
-            let closes_too =
-                diagnostic.severity == Severity::Error && diagnostic.message.contains(" 503");
-            let refuses = prevents_requests(diagnostic)
+            let refuses = diagnostic.effect.closes() && !case.routes.is_empty()
+                || drops_route(diagnostic)
                 || closed
                     .keys()
-                    .any(|closure| closes_too || closure.is_explained_by(diagnostic));
+                    .any(|closure| closure.is_explained_by(diagnostic));
             let row = ReportedDifference {
                 verdict: if refuses { Refused } else { Differs },
                 ..reported(diagnostic)
@@ -346,13 +344,8 @@ fn without_route(mut requests: Vec<String>) -> Option<ReportedDifference> {
 }
 
 fn reported(diagnostic: &Diagnostic) -> ReportedDifference {
-    let Diagnostic {
-        reason,
-        field,
-        message,
-        ..
-    } = diagnostic;
-    let row = ReportedDifference::new(Differs, reason.as_str(), short(field), message.clone());
+    let Diagnostic { reason, field, .. } = diagnostic;
+    let row = ReportedDifference::new(Differs, reason.as_str(), short(field), diagnostic.message());
     ReportedDifference {
         causes: causes::of_diagnostic(diagnostic),
         ..row

@@ -167,7 +167,7 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
                 for state in batch.states {
                     let error = if state.synced { None } else { state.last_error };
                     if let Some(error) = &error
-                        && error.ends_with("(HTTP 403)")
+                        && state.is_forbidden
                         && REQUIRED.contains(&&*state.name)
                     {
                         bail!("cannot list {}: {error}: grant this right", state.name);

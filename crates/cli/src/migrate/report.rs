@@ -127,7 +127,7 @@ impl Report {
         let settings = self
             .settings
             .iter()
-            .map(|setting| format!("{}: {}", code(&setting.field), escaped(&setting.message)));
+            .map(|setting| format!("{}: {}", code(&setting.field), escaped(&setting.message())));
         section(&mut out, "Settings", settings);
 
         let skipped = self.skipped_classes();

@@ -76,11 +76,10 @@ impl ReportedDifference {
         }
     }
 
-    /// The message, with the annotation if it does not name it.
+    /// The message, with the annotation unless that stands in place of a request.
     pub fn text(&self) -> String {
-        let is_clear = self.requests.is_empty()
-            || self.field.starts_with("spec")
-            || self.message.contains(&self.field);
+        let is_clear =
+            self.requests.is_empty() || self.field.starts_with("spec") || self.field.is_empty();
         if is_clear {
             self.message.clone()
         } else {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Reason, Repair};
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::external_auth::ExternalAuth;
 use portcullis_snapshot::backends::clusters::Endpoint;
@@ -27,6 +27,13 @@ impl LoginError {
         match self {
             Self::Server(_) => "auth-url",
             Self::Fields(_) => "auth-proxy-set-headers",
+        }
+    }
+
+    pub fn repair(&self) -> Repair {
+        match self {
+            Self::Server(_) => Repair::Correct,
+            Self::Fields(error) => error.repair(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::diagnostics::{Finding, ObjectRef, Reason};
 use portcullis_certs::keys::KeyPairError;
 use portcullis_settings::Settings;
 use portcullis_settings::server_url::ServerUrl;
@@ -15,7 +15,7 @@ use portcullis_tls::client_auth::AuthoritiesError;
 use portcullis_tls::policy::TlsPolicyError;
 
 use crate::phase::{Input, Output};
-use crate::report::{Finding, Subject};
+use crate::report::Subject;
 
 /// Limit for the certificates between that of the server and the CA in the Secret.
 const MAX_INTERMEDIATES: usize = 4;
@@ -37,10 +37,10 @@ enum SecretError {
 }
 
 impl SecretError {
-    fn reason(&self) -> Reason {
+    fn finding(&self, detail: String) -> Finding {
         match self {
-            Self::Absent(absence) => absence.reason(),
-            _ => Reason::InvalidServerSecret,
+            Self::Absent(absence) => absence.error(detail),
+            _ => Finding::error(Reason::InvalidServerSecret, detail),
         }
     }
 }
@@ -58,10 +58,10 @@ pub(crate) fn compile(input: Input<'_>, server: &mut ConfiguredServer, out: &mut
         (Some(Ok(usable)), _) => ConfiguredServer::Usable(Arc::new(usable)),
         (Some(Err(error)), Some(name)) => {
             let message = format!(
-                "Secret {name} of rate-limit-server-secret {error}. Each replica counts alone."
+                "Secret {name} of rate-limit-server-secret {error}. Each instance counts alone."
             );
             let object = ObjectRef::new(Kind::Secret, name);
-            found.push(Finding::error(error.reason(), message).at(object, ""));
+            found.push(error.finding(message).at(object, ""));
             ConfiguredServer::UnusableSecret(name.clone())
         }
         // Only a Secret can cause an error.

@@ -66,7 +66,7 @@ pub(crate) fn resolve(
         } else {
             "oidc-issuer"
         };
-        Problem::closing(annotation, error.reason(), error)
+        Problem::closing(annotation, error.reason(), &error).with_repair(error.repair())
     })?;
 
     let lifetime = stated.lifetime.unwrap_or(DEFAULT_LIFETIME);

@@ -17,7 +17,7 @@ use detours::Detour;
 use examples::Example;
 use guarded::{GuardedHost, SAME_RULES, guards, has_guards, warning};
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work::{self, Allowance};
@@ -300,13 +300,16 @@ impl Check<'_> {
             );
             let object = object(route);
             let field = self.field(route);
-            self.found.insert(Diagnostic::new(
-                Severity::Warning,
-                object,
-                field,
-                Reason::GuardOutranked,
-                message,
-            ));
+            self.found.insert(
+                Diagnostic::new(
+                    Severity::Warning,
+                    object,
+                    field,
+                    Reason::GuardOutranked,
+                    message,
+                )
+                .with_effect(Effect::Unguarded),
+            );
         }
     }
 

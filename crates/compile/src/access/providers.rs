@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Reason, Repair};
 use portcullis_base::names::http_url::{HttpUrl, UrlError};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::providers::{KeySource, Provider};
 use portcullis_store::Store;
+use portcullis_store::grants::Absence;
 use portcullis_store::routes::effects::StatedProvider;
 use portcullis_store::routes::references::SecretNameError;
 use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
@@ -30,7 +31,7 @@ pub(crate) enum ProviderError {
     #[error("The name of the Secret {0}")]
     CaName(SecretNameError),
     #[error("Secret {0} {1}")]
-    CaNotFound(ObjectName, String, Reason),
+    CaNotFound(ObjectName, String, Absence),
     #[error("Secret {0} has no ca.crt to verify the issuer with")]
     CaMissing(ObjectName),
     #[error("{0}")]
@@ -42,12 +43,19 @@ pub(crate) enum ProviderError {
 }
 
 impl ProviderError {
+    pub fn repair(&self) -> Repair {
+        match self {
+            Self::CaNotFound(.., absence) => absence.repair(),
+            _ => Repair::Correct,
+        }
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::Url(_) | Self::Tls(_) => Reason::InvalidAnnotation,
             Self::Server(_) => Reason::ExternalNameRefused,
             Self::CaName(_) => Reason::InvalidSecretName,
-            Self::CaNotFound(.., reason) => *reason,
+            Self::CaNotFound(.., absence) => absence.reason(),
             Self::CaMissing(_) | Self::CaIsKeyPair(_) => Reason::BackendCaMissing,
             Self::Ca(..) => Reason::InvalidBackendCa,
         }
@@ -105,7 +113,7 @@ fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> 
         ProviderError::CaNotFound(
             name.clone(),
             store.absence_of_ca(name),
-            store.absence_of(name).reason(),
+            store.absence_of(name),
         )
     })?;
     if secret.is_file() {

@@ -25,10 +25,9 @@ pub(super) fn add_advice_for_waypoints(found: &mut [Diagnostic], settings: &Sett
     }
     for diagnostic in found {
         if diagnostic.reason == Reason::MisplacedAnnotation {
-            diagnostic.message = format!(
-                "{}. A waypoint applies neither routes nor their annotations: restrict access \
-                 there with an AuthorizationPolicy.",
-                diagnostic.message.trim_end_matches('.')
+            diagnostic.detail.add_sentence(
+                "A waypoint applies neither routes nor their annotations: restrict access there \
+                 with an AuthorizationPolicy.",
             );
         }
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Reason, Repair};
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::providers::KeySource;
@@ -66,6 +67,15 @@ pub(crate) enum TokenError {
 }
 
 impl TokenError {
+    pub fn repair(&self) -> Repair {
+        match self {
+            Self::SecretNotFound(_, absence) => absence.repair(),
+            Self::ConfigMapNotFound(name) => Repair::create(Kind::ConfigMap, name),
+            Self::Provider(error) => error.repair(),
+            _ => Repair::Correct,
+        }
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::SecretNotFound(_, absence) => absence.reason(),
@@ -107,7 +117,7 @@ pub(crate) fn resolve(
             } else {
                 error.annotation(stated)
             };
-            Problem::closing(annotation, error.reason(), error)
+            Problem::closing(annotation, error.reason(), &error).with_repair(error.repair())
         };
         let issuer = resolve_one(stated, store, settings).map_err(problem)?;
 

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{ObjectRef, Reason, Repair};
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
@@ -71,8 +72,9 @@ pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         }
         Some(Ok(name)) => {
             let secret = store.ca_secret(name).ok_or_else(|| {
-                let reason = store.absence_of(name).reason();
-                unusable(name, reason, &store.absence_of_ca(name))
+                let absence = store.absence_of(name);
+                unusable(name, absence.reason(), &store.absence_of_ca(name))
+                    .with_repair(absence.repair())
             })?;
             Some((name, &**secret))
         }
@@ -146,5 +148,6 @@ fn backend_trust(
 }
 
 fn unusable(secret: &ObjectName, reason: Reason, why: &str) -> Problem {
-    Problem::closing(PROXY_SSL_SECRET, reason, format!("Secret {secret} {why}"))
+    let repair = Repair::CorrectOther(ObjectRef::new(Kind::Secret, secret), "data".into());
+    Problem::closing(PROXY_SSL_SECRET, reason, format!("Secret {secret} {why}")).with_repair(repair)
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub(crate) use endpoints::tcp_service_port;
 use endpoints::{find_endpoints, find_port, is_scaled_to_zero};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::{Balancing, SharedByIngresses};
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
@@ -35,27 +35,24 @@ const MAX_DIAGNOSTICS: usize = 100;
 /// Why a backend cannot serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BackendProblem {
-    severity: Severity,
-    reason: Reason,
+    /// Its effect is that on a rule which has no other backend.
+    finding: Finding,
     /// Text for error pages and logs.
     unavailable: &'static str,
-    /// Text for the diagnostic.
-    message: String,
 }
 
 impl BackendProblem {
     fn error(reason: Reason, unavailable: &'static str, message: String) -> Self {
+        let finding = Finding::error(reason, message).with_effect(Effect::UNAVAILABLE);
         Self {
-            severity: Severity::Error,
-            reason,
+            finding,
             unavailable,
-            message,
         }
     }
 
     /// The diagnostic for a TCP or UDP service with this backend.
     pub fn of_service(&self, listed: &StreamServices, service: &StreamService) -> Diagnostic {
-        listed.about(service, self.severity, self.reason, self.message.clone())
+        listed.about(service, self.finding.clone())
     }
 }
 
@@ -136,7 +133,8 @@ fn report_to_ingresses<'a>(
     if more > 0
         && let Some(last) = diagnostics.last_mut()
     {
-        last.message += &format!(" {more} more Ingresses are affected.");
+        last.detail
+            .add_sentence(&format!("{more} more Ingresses are affected."));
     }
 }
 
@@ -163,15 +161,11 @@ pub fn of_settings(
 
 fn about_setting(setting: &str, problem: &BackendProblem) -> Option<Diagnostic> {
     // A Service of `global-auth-url` that the gateway does not watch is reached by DNS.
-    if setting == "global-auth-url" && problem.reason == Reason::ServiceNotFound {
+    if setting == "global-auth-url" && problem.finding.reason == Reason::ServiceNotFound {
         return None;
     }
-    Some(Diagnostic::general(
-        problem.severity,
-        setting,
-        problem.reason,
-        problem.message.clone(),
-    ))
+    let finding = problem.finding.clone().with_effect(Effect::Unstated);
+    Some(finding.located(None, setting))
 }
 
 /// The TCP services that use a backend.
@@ -329,27 +323,36 @@ fn problem_of(
     // Autoscalers and delivery controllers remove all pods on purpose, so the Ingress has no
     // mistake. The monitor reports the routes whose clients get 503.
     let is_resting = matches!(&set.role, Role::Canary(rules) if rules.is_resting());
-    let is_intended = problem.reason == Reason::NoEndpoints
+    let is_intended = problem.finding.reason == Reason::NoEndpoints
         && matches!(mention, Mention::Rule(_))
         && (is_resting || is_scaled_to_zero(store, &key.service));
-    let severity = if is_intended {
-        Severity::Info
-    } else {
-        problem.severity
-    };
+    let mut finding = problem.finding.clone();
+    if is_intended {
+        finding.severity = Severity::Info;
+    }
+    finding.effect = effect_on(set, &mention, finding.effect, settings);
 
     let field = match mention {
         Mention::Annotation(name) => annotations::field_in(set, name, settings),
         Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
         Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
     };
-    Some(Diagnostic::new(
-        severity,
-        set.object(),
-        field,
-        problem.reason,
-        problem.message.clone(),
-    ))
+    Some(finding.at(set.object(), field))
+}
+
+/// What a problem of the backend means for the clients of `set`, given its `usual` effect.
+fn effect_on(set: &RouteSet, mention: &Mention, usual: Effect, settings: &Settings) -> Effect {
+    let is_passed_through =
+        settings.enable_ssl_passthrough && set.host_effects.passthrough.is_some();
+    match mention {
+        Mention::Annotation(_) => Effect::Unstated,
+        Mention::Rule(_) if is_passed_through => usual.without_http(),
+        // Only a backend without endpoints is replaced by another.
+        Mention::Rule(_) if usual != Effect::UNAVAILABLE => usual,
+        Mention::Rule(_) if set.is_canary() => Effect::Ignored,
+        Mention::Rule(_) if set.effects.backend.fallback.is_some() => Effect::Unstated,
+        Mention::Rule(_) => usual,
+    }
 }
 
 enum Mention {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
@@ -102,18 +102,22 @@ impl ClosedBackends {
         };
 
         let message = format!(
-            "STRICT also applies to clients of the public ports, which get 403 for {named}{more}; \
+            "STRICT also applies to clients of the public ports, which closes {named}{more}; \
              to serve them, set PERMISSIVE for the namespace or the port (portLevelMtls) of their \
              backends"
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);
-        Some(Diagnostic::new(
-            Severity::Warning,
-            object,
-            "spec.mtls.mode",
-            Reason::PublicHostsClosed,
-            message,
-        ))
+        Some(
+            Diagnostic::new(
+                Severity::Warning,
+                object,
+                "spec.mtls.mode",
+                Reason::PublicHostsClosed,
+                message,
+            )
+            .with_effect(Effect::FORBIDDEN)
+            .with_hosts(closed),
+        )
     }
 
     fn closes(&self, route: &Route) -> bool {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub use authorization::Acceptance;
 pub use peer::Transport;
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_snapshot::mesh::policies::{
     Authorization, PolicySet, SharedGraphs, WorkloadPolicies,
 };
@@ -31,8 +31,6 @@ use portcullis_store::objects::{
 use selections::Selections;
 pub(crate) use targeted::unenforced;
 pub use targeted::{Target, TargetedPolicy};
-
-use crate::report::Finding;
 
 /// The settings of the mesh that give its policies their meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -190,7 +188,9 @@ impl Policies {
                 let object = ObjectRef::new(Kind::Authorization, &metadata.name);
                 let message = "a policy with this name is compiled from other objects, so this \
                                document is ignored";
-                let taken = Finding::error(Reason::NameTaken, message).at(object, "name");
+                let taken = Finding::error(Reason::NameTaken, message)
+                    .with_effect(Effect::Ignored)
+                    .at(object, "name");
                 self.diagnostics.push(taken);
             } else {
                 added.push((metadata.name.clone(), policy.clone()));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_store::Store;
@@ -16,7 +16,6 @@ use super::affected_backends::{AffectedBackends, addresses};
 use super::policies::Policies;
 use crate::backends::clusters::tcp_service_port;
 use crate::phase::Input;
-use crate::report::Finding;
 
 /// The warnings, by the backend whose port is named.
 #[derive(Clone, Default)]
@@ -98,7 +97,11 @@ fn diagnose(store: &Store, policies: &Policies, cluster: &Cluster) -> Vec<Diagno
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, policy);
         let field = format!("spec.portLevelMtls.{port}");
-        found.push(Finding::warning(Reason::InvalidValue, message).at(object, field));
+        found.push(
+            Finding::warning(Reason::InvalidValue, message)
+                .with_effect(Effect::Ignored)
+                .at(object, field),
+        );
     }
     found
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_settings::locations::TrustLocation;
@@ -16,7 +16,6 @@ use portcullis_tls::hbone::identity_of;
 use portcullis_tls::hbone_client::HboneClient;
 use portcullis_tls::mesh::{MeshTrust, MeshTrustError, TrustBundle};
 
-use crate::report::Finding;
 use crate::tls::certificates::validity_at;
 
 /// Whether the settings refer to this Secret for the mesh.
@@ -56,11 +55,15 @@ pub(crate) fn compile_trust(
             (None, Some(Finding::error(error.reason(), message)))
         }
         Err(error) => {
-            let mut message = error.to_string();
-            if previous.is_some() {
-                message.push_str("; the last valid ones stay in use");
+            let mut finding = Finding::error(error.reason(), error.to_string());
+            if let RootsError::NotGranted(absence) = &error {
+                finding.repair = absence.repair();
             }
-            (previous, Some(Finding::error(error.reason(), message)))
+            if previous.is_some() {
+                finding.detail.append("; the last valid ones stay in use");
+                finding.effect = Effect::KeptPrevious;
+            }
+            (previous, Some(finding))
         }
     };
 
@@ -206,31 +209,30 @@ pub(crate) fn compile_own_certificate(
     };
     let about_secret = |finding: Finding| finding.at(ObjectRef::new(Kind::Secret, &name), "");
 
-    let (reason, problem) = match store.secret(&name).map(|secret| &secret.pair) {
+    let subject = "the mesh certificate of the gateway";
+    let mut finding = match store.secret(&name).map(|secret| &secret.pair) {
         Some(Some(Ok(pair))) => {
             let found = check_identity(pair).map(about_secret);
             return (Some(pair.clone()), Vec::from_iter(found));
         }
-        Some(Some(Err(error))) => (error.reason(), format!("is invalid: {error}")),
-        Some(None) => (
+        Some(Some(Err(error))) => {
+            Finding::error(error.reason(), format!("{subject} is invalid: {error}"))
+        }
+        Some(None) => Finding::error(
             Reason::NoCertificate,
-            format!("is missing: the {source} has no certificate and key"),
+            format!("{subject} is missing: the {source} has no certificate and key"),
         ),
         None => {
             let absence = store.absence_of(&name);
-            (
-                absence.reason(),
-                format!("is missing: the {source} {absence}"),
-            )
+            absence.error(format!("{subject} is missing: the {source} {absence}"))
         }
     };
 
-    let mut message = format!("the mesh certificate of the gateway {problem}");
     if previous.is_some() {
-        message.push_str("; the last valid one stays in use");
+        finding.detail.append("; the last valid one stays in use");
+        finding.effect = Effect::KeptPrevious;
     }
-    let found = about_secret(Finding::error(reason, message));
-    (previous, vec![found])
+    (previous, vec![about_secret(finding)])
 }
 
 fn check_identity(pair: &KeyPair) -> Option<Finding> {
@@ -254,7 +256,9 @@ pub(crate) fn validity_of_own(
 
     let validity = validity_at(pair, now);
     let found = validity.finding.map(|mut finding| {
-        finding.message += "; it is the identity of the gateway in the mesh, so check its issuer";
+        finding
+            .detail
+            .append("; it is the identity of the gateway in the mesh, so check its issuer");
         finding.at(ObjectRef::new(Kind::Secret, &place.object()), "")
     });
     (found, validity.next_change)

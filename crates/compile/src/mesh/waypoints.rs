@@ -9,7 +9,7 @@ mod unenforced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_snapshot::mesh::mesh_services::{Waypoint, WaypointRoutes};
@@ -438,7 +438,7 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
 
 fn closed_to_routes(service: &ObjectName) -> Diagnostic {
     let message = format!(
-        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service get 403 \
+        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service close \
          instead of bypassing its waypoint: restrict them with annotations, then set the label to \
          false on the Service"
     );
@@ -450,4 +450,5 @@ fn closed_to_routes(service: &ObjectName) -> Diagnostic {
         Reason::IngressBypassesWaypoint,
         message,
     )
+    .with_effect(Effect::FORBIDDEN)
 }

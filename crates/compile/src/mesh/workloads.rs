@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::shared_map::SharedMap;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
@@ -328,6 +328,7 @@ pub(crate) fn outdated<'a>(
             Reason::LastGoodStays,
             message,
         )
+        .with_effect(Effect::KeptPrevious)
     };
     names.map(diagnostic).collect()
 }

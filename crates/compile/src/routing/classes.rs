@@ -1,13 +1,11 @@
 //! Which route sets the gateway serves, and diagnostics for the others.
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, quoted};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::classes::{ClassFilter, NotServed};
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::{Class, RouteSet};
-
-use crate::report::Finding;
 
 /// Decides by its class whether the gateway serves an Ingress.
 pub(crate) struct Classes<'a> {
@@ -71,7 +69,11 @@ impl<'a> Classes<'a> {
                 Finding::info(Reason::NoIngressClass, message)
             }
         };
-        Some(finding.at(set.object(), "spec.ingressClassName"))
+        Some(
+            finding
+                .with_effect(Effect::Ignored)
+                .at(set.object(), "spec.ingressClassName"),
+        )
     }
 }
 

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::access::external_auth::ExternalAuth;
@@ -268,17 +268,24 @@ fn add_external_auth(
     };
 
     let auth = external_auth::resolve(login, store, Author::Tenant(settings));
-    let auth = auth.map_err(|error| Problem::closing(error.annotation(), error.reason(), error))?;
+    let auth = auth.map_err(|error| {
+        Problem::closing(error.annotation(), error.reason(), &error).with_repair(error.repair())
+    })?;
     policy.authentication.set(AuthRule::Service(auth));
 
     if let Some(name) = &login.request_fields
-        && let Some(message) = header_fields::gaps(name, Place::Request, &login.variables, store)
-    {
-        return warn(
-            "auth-proxy-set-headers",
+        && let Some(finding) = header_fields::gaps(
             Reason::UnsupportedAnnotation,
-            message,
-        );
+            name,
+            Place::Request,
+            &login.variables,
+            store,
+        )
+    {
+        return Err(Problem {
+            annotation: "auth-proxy-set-headers",
+            finding,
+        });
     }
     Ok(())
 }
@@ -389,12 +396,13 @@ fn check_shared_limits(
         };
         let remedy = "if you run several, name a Valkey or Redis server in the setting \
                       rate-limit-server";
-        let message = format!("Each replica counts alone, although {annotation} is set: {remedy}.");
+        let message =
+            format!("Each instance counts alone, although {annotation} is set: {remedy}.");
         return warn(annotation, Reason::LimitNotShared, message);
     }
 
     if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
-        let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica \
+        let message = "limit-shared has no effect without limit-rps or limit-rpm. Each instance \
                        counts limit-connections alone.";
         return warn("limit-shared", Reason::LimitNotShared, message);
     }
@@ -442,11 +450,12 @@ fn add_response_fields(
     variables.extend_from_slice(&effects.response_variables);
     variables.retain(|name| is_custom(name));
     let fields = header_fields::resolve(config_map, &variables, store).map_err(|error| {
-        Problem::error(
+        Problem::ignored(
             "custom-headers",
             error.reason(),
             format!("{error}. Responses do not get its fields."),
         )
+        .with_repair(error.repair())
     })?;
 
     let allowed = &settings.global_allowed_response_headers;
@@ -484,7 +493,7 @@ fn add_mirror(
     let server =
         external_auth::server(&stated.server, Author::Tenant(settings)).map_err(|error| {
             let message = format!("The server is not allowed: {error}. It gets no requests.");
-            Problem::error("mirror-target", Reason::ExternalNameRefused, message)
+            Problem::ignored("mirror-target", Reason::ExternalNameRefused, message)
         })?;
 
     let mirror = Mirror {
@@ -508,7 +517,7 @@ pub(crate) fn resolve(
     let mut resolved = policy.clone();
     for step in STEPS {
         if let Err(problem) = step(effects, store, settings, &mut resolved)
-            && problem.closes
+            && problem.finding.effect.closes()
         {
             return Err(problem.annotation);
         }
@@ -534,14 +543,9 @@ pub(crate) fn global_auth(
 pub(crate) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
     let mut found = header_fields::diagnose(store, settings);
     if let Some(Err((setting, problem))) = global_auth(store, settings) {
-        let message =
-            format!("{problem}. Requests are refused (503) rather than served without it.");
-        found.push(Diagnostic::general(
-            Severity::Error,
-            setting,
-            Reason::InvalidSetting,
-            message,
-        ));
+        let finding =
+            Finding::error(Reason::InvalidSetting, problem).with_effect(Effect::UNAVAILABLE);
+        found.push(finding.located(None, setting));
     }
     found
 }
@@ -573,13 +577,7 @@ pub(crate) fn diagnose_under(
     for step in STEPS {
         if let Err(problem) = step(effects, store, settings, &mut discarded) {
             let field = annotations::field_in(set, problem.annotation, settings);
-            found.push(Diagnostic::new(
-                problem.severity,
-                set.object(),
-                field,
-                problem.reason,
-                problem.message,
-            ));
+            found.push(problem.finding.at(set.object(), field));
         }
     }
     found

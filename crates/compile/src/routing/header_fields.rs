@@ -1,7 +1,8 @@
 //! Header fields from a ConfigMap, with one key for each field.
 
 use http::HeaderName;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, Reason, Repair, Severity};
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snippets::error::Causes;
@@ -31,6 +32,13 @@ pub(crate) enum FieldsError {
 }
 
 impl FieldsError {
+    pub fn repair(&self) -> Repair {
+        match self {
+            Self::NotFound(name) => Repair::create(Kind::ConfigMap, name),
+            Self::Invalid(..) | Self::TooLarge(_) => Repair::Correct,
+        }
+    }
+
     pub fn reason(&self) -> Reason {
         match self {
             Self::NotFound(_) => Reason::ConfigMapNotFound,
@@ -95,10 +103,8 @@ pub(crate) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
         let Some(name) = name else { continue };
         match read(name, own, store) {
             Ok(_) => {
-                if let Some(message) = gaps(name, place, own, store) {
-                    let reason = Reason::UnsupportedSetting;
-                    found.push(Diagnostic::general(Severity::Warning, key, reason, message));
-                }
+                let gaps = gaps(Reason::UnsupportedSetting, name, place, own, store);
+                found.extend(gaps.map(|finding| finding.located(None, key)));
             }
             Err(error) => {
                 let consequence = match (key, &error) {
@@ -108,12 +114,10 @@ pub(crate) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
                     _ => "Its fields are not set.",
                 };
                 let message = format!("{error}. {consequence}");
-                found.push(Diagnostic::general(
-                    Severity::Error,
-                    key,
-                    error.reason(),
-                    message,
-                ));
+                found.push(
+                    Diagnostic::general(Severity::Error, key, error.reason(), message)
+                        .with_repair(error.repair()),
+                );
             }
         }
     }
@@ -124,16 +128,18 @@ type Fields = Box<[(HeaderName, RequestText)]>;
 
 /// The variables in the values of a ConfigMap that lack their value in `place`.
 pub(crate) fn gaps(
+    reason: Reason,
     name: &ObjectName,
     place: Place,
     own: &[Box<str>],
     store: &Store,
-) -> Option<String> {
+) -> Option<Finding> {
     let mut causes = Causes::default();
     for value in store.config_map(name)?.data.values() {
         place.add_gaps(value, own, &mut causes);
     }
-    Some(format!("In ConfigMap {name}: {}", causes.sentences()?))
+    let detail = format!("In ConfigMap {name}: {}", causes.sentences()?);
+    Some(Finding::warning(reason, detail).with_repair(Repair::remove(causes.parts().collect())))
 }
 
 /// Reads a ConfigMap that an annotation names. `own` are the variables that snippets assign.

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use ahash::HashSet;
 use aliases::Aliases;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_store::routes::{RouteSet, Rule};
 use portcullis_store::{Store, annotations};
 
 use super::classes::Classes;
-use super::ownership::Ownership;
+use super::ownership::{GuestOutcome, Ownership};
 
 type Sets<'a> = Vec<&'a Arc<RouteSet>>;
 
@@ -179,12 +179,12 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         &self,
         guest: &RouteSet,
         field: String,
-        severity: Severity,
+        outcome: GuestOutcome,
         what: &str,
     ) -> Vec<Diagnostic> {
         match self.ownership() {
             Some(ownership) => ownership
-                .report(guest.object(), field, severity, what)
+                .report(guest.object(), field, outcome, what)
                 .into(),
             None => Vec::new(),
         }
@@ -209,7 +209,7 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
             for set in &self.unredirected {
                 let field = annotations::field_in(set, "from-to-www-redirect", settings);
                 let consequence = "has no effect there: remove it";
-                found.extend(self.report(set, field, Severity::Warning, consequence));
+                found.extend(self.report(set, field, GuestOutcome::Limited, consequence));
             }
         }
 

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::{Settings, openssl};
@@ -28,7 +28,7 @@ use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
 
 use self::locations::Forwarding;
-use super::ownership::{CLOSES, Ownership};
+use super::ownership::{CLOSES, GuestOutcome, Ownership};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
 use crate::tls::client_auth::ClientAuths;
@@ -78,7 +78,7 @@ struct GuestOptions {
 /// An annotation of a guest that does not apply as written.
 struct GuestLimit {
     annotation: &'static str,
-    severity: Severity,
+    outcome: GuestOutcome,
     consequence: &'static str,
 }
 
@@ -128,7 +128,7 @@ impl HostWide {
                 found.extend(ownership.report(
                     guest.object(),
                     field,
-                    limit.severity,
+                    limit.outcome,
                     limit.consequence,
                 ));
             }
@@ -183,7 +183,7 @@ impl HostWide {
         if stated.suites.is_empty() {
             return Some(GuestLimit {
                 annotation: "ssl-prefer-server-ciphers",
-                severity: Severity::Warning,
+                outcome: GuestOutcome::Limited,
                 consequence: "has no effect: remove it",
             });
         }
@@ -198,7 +198,7 @@ impl HostWide {
         if unwanted.is_empty() {
             return Some(GuestLimit {
                 annotation: "ssl-ciphers",
-                severity: Severity::Warning,
+                outcome: GuestOutcome::Limited,
                 consequence: "has no effect. The host offers only suites of that list: remove it",
             });
         }
@@ -215,7 +215,7 @@ impl HostWide {
         }
         Some(GuestLimit {
             annotation: "ssl-ciphers",
-            severity: Severity::Error,
+            outcome: GuestOutcome::Impaired,
             consequence: REFUSES_SUITES,
         })
     }
@@ -224,7 +224,7 @@ impl HostWide {
         self.close(Cause::Annotation(annotation).of(guest.object()));
         GuestLimit {
             annotation,
-            severity: Severity::Error,
+            outcome: GuestOutcome::Closed,
             consequence: CLOSES,
         }
     }
@@ -268,14 +268,14 @@ impl HostWide {
             known.push(snippet.clone());
         }
 
-        let severity = if guest_snippets::concerns_owner(snippet, own) {
-            Severity::Error
+        let outcome = if guest_snippets::concerns_owner(snippet, own) {
+            GuestOutcome::Impaired
         } else {
-            Severity::Warning
+            GuestOutcome::Limited
         };
         Some(GuestLimit {
             annotation: SERVER_SNIPPET,
-            severity,
+            outcome,
             consequence: if snippet.services.is_empty() {
                 LIMITED
             } else {

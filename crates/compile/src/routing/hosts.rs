@@ -24,7 +24,7 @@ use paths::Patterns;
 use policies::{PolicyDefaults, RoutePolicies};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_base::work;
@@ -43,7 +43,7 @@ use syntax::Syntax;
 use super::classes::Classes;
 use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
-use super::ownership::Ownership;
+use super::ownership::{GuestOutcome, Ownership};
 use crate::access::reserved_fields;
 use crate::derived::Identity;
 use crate::tls::client_auth::ClientAuths;
@@ -319,7 +319,7 @@ impl<'a> Hosts<'a> {
             found.extend(ingresses.report(
                 guest,
                 "spec.tls".into(),
-                Severity::Warning,
+                GuestOutcome::Limited,
                 consequence,
             ));
         }
@@ -375,7 +375,7 @@ impl<'a> Hosts<'a> {
             for guest in stating.clone().filter(|set| !may_redirect(set)) {
                 let field = annotations::field_in(guest, "app-root", self.settings);
                 let consequence = "has no effect there: remove it";
-                found.extend(ingresses.report(guest, field, Severity::Warning, consequence));
+                found.extend(ingresses.report(guest, field, GuestOutcome::Limited, consequence));
             }
             stating.find(may_redirect)
         } else {

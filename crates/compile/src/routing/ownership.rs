@@ -8,15 +8,27 @@
 
 pub(crate) mod reservations;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Repair, Severity,
+};
 use portcullis_base::names::HostPattern;
 use portcullis_store::routes::Owner;
 
-use crate::report::Finding;
-
 /// Consequence of an annotation that cannot be limited to paths.
 pub(crate) const CLOSES: &str = "does not apply to the host, and the paths of its own namespace \
-                                 get 503. Move it to an object of the owner, or remove it";
+                                 close. Move it to an object of the owner, or remove it";
+
+/// What becomes of a guest's field, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum GuestOutcome {
+    /// It applies differently than it would for the owner.
+    Limited,
+    /// Like `Limited`, and some requests go wrong because of that.
+    Impaired,
+    NotServed,
+    /// It restricts access and cannot be enforced.
+    Closed,
+}
 
 /// A host, with the object whose namespace owns it.
 #[derive(Clone, Copy)]
@@ -36,7 +48,7 @@ impl Ownership<'_> {
         self,
         guest: ObjectRef,
         field: impl Into<String>,
-        severity: Severity,
+        outcome: GuestOutcome,
         consequence: &str,
     ) -> [Diagnostic; 2] {
         let field = field.into();
@@ -51,17 +63,25 @@ impl Ownership<'_> {
             short(&field)
         );
 
-        [
-            Finding::new(severity, Reason::HostNotOwned, &message).at(guest, field),
-            Finding::warning(Reason::HostContested, message).at(oldest, "spec"),
-        ]
+        let (severity, effect) = match outcome {
+            GuestOutcome::Limited => (Severity::Warning, Effect::Unstated),
+            GuestOutcome::Impaired => (Severity::Error, Effect::Unstated),
+            GuestOutcome::NotServed => (Severity::Error, Effect::Ignored),
+            GuestOutcome::Closed => (Severity::Error, Effect::UNAVAILABLE),
+        };
+
+        let to_guest = Finding::new(severity, Reason::HostNotOwned, &message).with_effect(effect);
+        let to_owner = Finding::warning(Reason::HostContested, message)
+            .with_repair(Repair::CorrectOther(guest.clone(), field.as_str().into()));
+        [to_guest.at(guest, field), to_owner.at(oldest, "spec")]
+            .map(|found| found.with_hosts([self.host]))
     }
 
     /// Reports a guest that the setting `allow-shared-hosts` excludes. `field` has the host.
     pub fn report_excluded(self, guest: &Owner, field: &str) -> [Diagnostic; 2] {
         let consequence = "is not served for it: allow-shared-hosts is false. Use another host, \
                            or move the object to that namespace";
-        self.report(guest.object(), field, Severity::Error, consequence)
+        self.report(guest.object(), field, GuestOutcome::NotServed, consequence)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_store::Store;
@@ -137,7 +137,12 @@ fn diagnose_ingress(input: Input<'_>, name: &ObjectName) -> Vec<Diagnostic> {
     let key = (Kind::Ingress, name.clone());
     let mut found = set.diagnostics.to_vec();
     found.extend(store.refusal(&key).or_else(|| store.removed_guard(&key)));
-    if !set.is_canary() {
+    if set.is_canary() {
+        // Whatever would close its routes, the requests belong to the main Ingress.
+        for diagnostic in found.iter_mut().filter(|found| found.effect.closes()) {
+            diagnostic.effect = Effect::Ignored;
+        }
+    } else {
         found.extend(contents::diagnose(set, store, settings));
     }
     found.extend(passthrough::diagnose(set, settings));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
@@ -84,7 +84,10 @@ fn tcp_services(
                 "Port {} is already used by the setting {setting}.",
                 service.port
             );
-            found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
+            found.push(listed.about(
+                service,
+                Finding::error(Reason::PortConflict, message).with_effect(Effect::Ignored),
+            ));
             continue;
         }
 
@@ -115,7 +118,10 @@ fn udp_services(
                 "UDP port {} serves HTTP/3: see the setting use-http3.",
                 service.port
             );
-            found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
+            found.push(listed.about(
+                service,
+                Finding::error(Reason::PortConflict, message).with_effect(Effect::Ignored),
+            ));
             continue;
         }
 

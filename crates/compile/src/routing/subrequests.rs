@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use http::{Method, Uri};
 use imbl::{OrdMap, OrdSet};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, Short};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Severity, Short,
+};
 use portcullis_base::fields::Fields;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostName, HostPattern};
@@ -32,7 +34,7 @@ use portcullis_store::{Store, annotations};
 
 use super::gateways::GatewayState;
 use crate::phase::Output;
-use crate::report::{Finding, Subject};
+use crate::report::Subject;
 
 /// Longer URLs, in bytes, are not checked, because the check runs for each route.
 const MAX_CHECKED_URL: usize = 1024;
@@ -221,17 +223,19 @@ impl Check<'_> {
             return;
         }
         if let Some((resolution, application)) = resolution
-            && let Some(finding) = diagnose(&resolution, purpose, server).or(application)
+            && let Some(mut finding) = diagnose(&resolution, purpose, server).or(application)
         {
             let (object, field) = self.origin(&visit.route, purpose);
-            self.found.push(Diagnostic {
-                severity: finding.severity,
-                file: None,
-                object,
-                field,
-                reason: finding.reason,
-                message: finding.message,
-            });
+            if finding.severity == Severity::Error {
+                match purpose {
+                    Purpose::Login(_) => finding.effect = Effect::SERVER_ERROR,
+                    Purpose::Mirror(_) => {
+                        finding.effect = Effect::Ignored;
+                        finding.detail.add_sentence("No copies are sent.");
+                    }
+                }
+            }
+            self.found.push(finding.located(object, field));
         }
     }
 
@@ -353,30 +357,26 @@ fn example_url(purpose: Purpose<'_>, host: &str, path: &str) -> Option<Uri> {
 
 /// Explains why a subrequest fails, or goes to another route than its URL suggests.
 fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> Option<Finding> {
-    let (consequence, loop_repair) = match purpose {
-        Purpose::Login(_) => (
-            "Requests get 500.",
+    let loop_repair = match purpose {
+        Purpose::Login(_) => {
             "Give the path of the URL a route without authentication; with global-auth-url, set \
-             enable-global-auth to \"false\" on it.",
-        ),
-        Purpose::Mirror(_) => (
-            "No copies are sent.",
-            "Give the path of the URL a route without mirror-target.",
-        ),
+             enable-global-auth to \"false\" on it."
+        }
+        Purpose::Mirror(_) => "Give the path of the URL a route without mirror-target.",
     };
 
     let route = resolution.route.as_deref();
     if resolution.reach == Reach::Dns
         && let Some(route) = route
     {
-        return diagnose_other_namespace(resolution, route, server, consequence);
+        return diagnose_other_namespace(resolution, route, server);
     }
 
     match (&resolution.target, route, resolution.ignored.as_deref()) {
         (Err(ResolutionError::Loop), Some(route), _) => {
             let message = format!(
                 "The URL leads to {}, which needs the same subrequest or a chain of more than \
-                 {MAX_DEPTH}. {consequence} {loop_repair}",
+                 {MAX_DEPTH}. {loop_repair}",
                 describe(route)
             );
             Some(Finding::error(Reason::SubrequestLoop, message))
@@ -387,7 +387,7 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
                     Severity::Warning,
                     format!("The request goes to {}.", describe(route)),
                 ),
-                Err(_) => (Severity::Error, consequence.to_owned()),
+                Err(_) => (Severity::Error, "The subrequest fails.".to_owned()),
             };
             let message = format!(
                 "The URL matches {}, which is in another namespace and younger than {}. {effect} \
@@ -403,8 +403,7 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
             ))
         }
         (Err(_), ..) => {
-            let message =
-                format!("No route serves the URL. {consequence} Add a rule for its path.");
+            let message = "No route serves the URL. Add a rule for its path.";
             Some(Finding::error(Reason::SubrequestWithoutRoute, message))
         }
         (Ok(_), Some(route), _)
@@ -412,7 +411,7 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
         {
             let message = format!(
                 "The URL leads to {}, whose fixed response would allow every client. \
-                 {consequence} Point the URL to the authentication service.",
+                 Point the URL to the authentication service.",
                 describe(route)
             );
             Some(Finding::error(Reason::SubrequestToFixedResponse, message))
@@ -426,7 +425,6 @@ fn diagnose_other_namespace(
     resolution: &Resolution,
     route: &Route,
     server: &Server,
-    consequence: &str,
 ) -> Option<Finding> {
     if let (Err(ResolutionError::Displaced), Some(ignored)) =
         (&resolution.target, &resolution.ignored)
@@ -442,7 +440,7 @@ fn diagnose_other_namespace(
     }
 
     let (severity, effect) = match (server, &route.host) {
-        (Server::Variable, _) => (Severity::Error, consequence),
+        (Server::Variable, _) => (Severity::Error, "The subrequest fails."),
         (_, HostPattern::Exact(_)) => (
             Severity::Warning,
             "The request goes where DNS says, so the name needs a record.",

@@ -1,6 +1,6 @@
 //! Tracing options of Ingresses.
 
-use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
@@ -25,5 +25,8 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
 
     let field = field_in(set, "enable-opentelemetry", settings);
     let message = "enable-opentelemetry has no effect without the setting otlp-collector-host.";
-    Some(set.warning(field, Reason::UnsupportedAnnotation, message))
+    Some(
+        set.warning(field, Reason::UnsupportedAnnotation, message)
+            .with_effect(Effect::Ignored),
+    )
 }

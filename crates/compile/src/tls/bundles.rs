@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_certs::lifetime::Dated;
@@ -133,7 +133,7 @@ fn misplaced_list(source: &Source) -> Diagnostic {
         "",
         Reason::MisplacedCrl,
         "The revocation list among the certificates revokes nothing: move it to ca.crl of a Secret.",
-    )
+    ).with_effect(Effect::Unguarded)
 }
 
 /// An unchanged entry keeps its `Arc`.

@@ -6,7 +6,6 @@
 //! [`RenewalGate`] holds, or a younger Ingress. Only deleting the Secret removes it, after a grace
 //! period.
 
-mod advice;
 mod claims;
 mod entries;
 pub mod gate;
@@ -16,6 +15,7 @@ mod predecessors;
 mod preview;
 mod rejected;
 pub mod renewal_warnings;
+mod repairs;
 mod served;
 #[cfg(test)]
 mod tests;
@@ -33,7 +33,9 @@ pub use gate::RenewalGate;
 use handover::Handover;
 pub(crate) use handover::wants_issued;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Repair, Severity,
+};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
@@ -430,9 +432,13 @@ fn report_conflicts(
                 format!("{host} uses the certificate of Ingress {by}, not the one in secretName")
             }
         };
-        resolver
-            .diagnostics
-            .push(loser.set.warning("spec.tls", Reason::HostConflict, message));
+        resolver.diagnostics.push(
+            loser
+                .set
+                .warning("spec.tls", Reason::HostConflict, message)
+                .with_effect(Effect::Ignored)
+                .with_hosts([host]),
+        );
     }
 }
 
@@ -448,7 +454,13 @@ fn report_replaced(
             "{host} uses {successor}, not the certificate in secretName: remove secretName, \
              unless another host needs it"
         );
-        diagnostics.push(offer.set.warning("spec.tls", Reason::HostConflict, message));
+        diagnostics.push(
+            offer
+                .set
+                .warning("spec.tls", Reason::HostConflict, message)
+                .with_effect(Effect::Ignored)
+                .with_hosts([host]),
+        );
     }
 }
 
@@ -481,7 +493,13 @@ fn report_duplicates(
             "{host} uses the certificate of {}, which comes first and has the same key algorithm",
             store.source_of(first)
         );
-        diagnostics.push(winner.set.warning(field, Reason::HostConflict, message));
+        diagnostics.push(
+            winner
+                .set
+                .warning(field, Reason::HostConflict, message)
+                .with_effect(Effect::Ignored)
+                .with_hosts([host]),
+        );
     }
 }
 
@@ -509,7 +527,18 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
             "no entry has the host {host} and no certificate covers it, so it uses the default \
              certificate"
         );
-        diagnostics.push(offer.set.warning("spec.tls", Reason::HostMismatch, message));
+        let mut finding = Finding::warning(Reason::HostMismatch, message)
+            .with_effect(Effect::UntrustedCertificate);
+        let implied = offer.set.tls.iter().find(|entry| entry.implies(host));
+        if let Some(secret) = implied.and_then(|entry| entry.secret.name()) {
+            finding.repair =
+                Repair::CorrectOther(ObjectRef::new(Kind::Secret, secret), "data".into());
+        }
+        diagnostics.push(
+            finding
+                .at(offer.set.object(), "spec.tls")
+                .with_hosts([host]),
+        );
     }
 }
 
@@ -580,15 +609,19 @@ fn report_unused_files(
         .filter(|binding| binding.ingress.is_none())
         .collect();
     for (winner, loser) in duplicates(&files) {
-        diagnostics.push(Diagnostic::new(
-            Severity::Warning,
-            ObjectRef::new(Kind::Secret, loser),
-            "",
-            Reason::HostConflict,
-            format!(
-                "{host} uses the certificate of {}, not this one",
-                store.source_of(winner)
-            ),
-        ));
+        diagnostics.push(
+            Diagnostic::new(
+                Severity::Warning,
+                ObjectRef::new(Kind::Secret, loser),
+                "",
+                Reason::HostConflict,
+                format!(
+                    "{host} uses the certificate of {}, not this one",
+                    store.source_of(winner)
+                ),
+            )
+            .with_effect(Effect::Ignored)
+            .with_hosts([host]),
+        );
     }
 }

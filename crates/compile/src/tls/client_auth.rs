@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
@@ -22,12 +22,13 @@ use portcullis_store::{Store, annotations};
 use portcullis_tls::client_auth::ClientAuthorities;
 use portcullis_tls::policy::TlsPolicy;
 
-use crate::report::Finding;
-use crate::routing::ownership::{CLOSES, Ownership};
+use crate::routing::ownership::{CLOSES, GuestOutcome, Ownership};
 
 const AUTH_TLS_SECRET: &str = "auth-tls-secret";
-const HOST_CLOSED: &str = "all requests to the host get 403";
-const GUEST_CLOSED: &str = "the paths of its namespace get 503";
+/// The effect on all paths of the host, if its owner's requirement cannot be enforced.
+const HOST_CLOSED: Effect = Effect::FORBIDDEN;
+/// The effect on the paths of a guest's namespace.
+const GUEST_CLOSED: Effect = Effect::UNAVAILABLE;
 
 /// The client certificate authentication of one host, and its consequences for guests.
 #[derive(Default)]
@@ -162,12 +163,17 @@ impl Builder<'_> {
 
             let consequence = "requires client certificates for the paths of the owner too. If \
                                that is intended, move it to an object of the owner";
-            self.report_guest(guest, AUTH_TLS_SECRET, Severity::Warning, consequence);
+            self.report_guest(guest, AUTH_TLS_SECRET, GuestOutcome::Limited, consequence);
 
             // It would send the clients of the owner to a page of the guest.
             if check.error_page.take().is_some() {
                 let consequence = "has no effect: move it to an object of the owner";
-                self.report_guest(guest, "auth-tls-error-page", Severity::Warning, consequence);
+                self.report_guest(
+                    guest,
+                    "auth-tls-error-page",
+                    GuestOutcome::Limited,
+                    consequence,
+                );
             }
             return Some((guest, check));
         }
@@ -203,7 +209,8 @@ impl Builder<'_> {
             first.object(),
             ownership.host
         );
-        let finding = Finding::warning(Reason::ClientAuthConflict, message);
+        let finding =
+            Finding::warning(Reason::ClientAuthConflict, message).with_effect(Effect::Ignored);
         self.report(other, name_of(required), finding);
     }
 
@@ -217,25 +224,24 @@ impl Builder<'_> {
             return;
         }
 
-        let (severity, name, consequence) = match required.protection() {
+        let (severity, name, effect) = match required.protection() {
             Some(name) if self.ownership.is_guest(&set.owner) => {
                 self.close_guest(set, name);
                 (Severity::Error, name, GUEST_CLOSED)
             }
-            Some(name) => (Severity::Error, name, "all requests to its hosts get 403"),
-            None => (Severity::Warning, name_of(required), "it has no effect"),
+            Some(name) => (Severity::Error, name, HOST_CLOSED),
+            None => (Severity::Warning, name_of(required), Effect::Ignored),
         };
 
-        let message = format!(
-            "{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}."
-        );
-        let finding = Finding::new(severity, Reason::ClientCaMissing, message);
+        let message =
+            format!("{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has.");
+        let finding = Finding::new(severity, Reason::ClientCaMissing, message).with_effect(effect);
         self.report(set, name, finding);
     }
 
     /// Returns `None` if the requirement of `set` cannot be enforced. `closed` describes the
     /// consequence, for diagnostics.
-    fn compile_check(&mut self, set: &RouteSet, closed: &str) -> Option<ClientCheck> {
+    fn compile_check(&mut self, set: &RouteSet, closed: Effect) -> Option<ClientCheck> {
         let required = certificates_of(set);
 
         // The subject is checked even without usable CAs, so that both problems are reported.
@@ -245,9 +251,10 @@ impl Builder<'_> {
             Err(error) => {
                 let message = format!(
                     "auth-tls-match-cn must be a regular expression without lookaround and \
-                     backreferences: {error}; {closed}."
+                     backreferences: {error}."
                 );
-                let finding = Finding::error(Reason::InvalidAnnotation, message);
+                let finding =
+                    Finding::error(Reason::InvalidAnnotation, message).with_effect(closed);
                 self.report(set, "auth-tls-match-cn", finding);
                 return None;
             }
@@ -285,26 +292,27 @@ impl Builder<'_> {
     }
 
     /// Reads the CA certificates in `auth-tls-secret`, or reports why there are none.
-    fn authorities(&mut self, set: &RouteSet, closed: &str) -> Option<Arc<ClientAuthorities>> {
+    fn authorities(&mut self, set: &RouteSet, closed: Effect) -> Option<Arc<ClientAuthorities>> {
         if certificates_of(set).is_without_ca() {
             return ClientAuthorities::none().map(Arc::new);
         }
 
         let store = self.context.store;
-        let mut refuse = |reason, why: String| {
-            let message = format!("{why}; {closed}.");
-            self.report(set, AUTH_TLS_SECRET, Finding::error(reason, message));
-        };
+        let mut refuse =
+            |finding: Finding| self.report(set, AUTH_TLS_SECRET, finding.with_effect(closed));
         let name = match certificates_of(set).secret.as_ref()? {
             Ok(name) => name,
             Err(error) => {
-                refuse(Reason::InvalidSecretName, format!("The value {error}"));
+                refuse(Finding::error(
+                    Reason::InvalidSecretName,
+                    format!("The value {error}"),
+                ));
                 return None;
             }
         };
         let Some(secret) = store.ca_secret(name) else {
             let why = format!("Secret {name} {}", store.absence_of_ca(name));
-            refuse(store.absence_of(name).reason(), why);
+            refuse(store.absence_of(name).error(why));
             return None;
         };
 
@@ -314,14 +322,14 @@ impl Builder<'_> {
             } else {
                 format!("Secret {name} has no ca.crt, which is required to verify clients")
             };
-            refuse(Reason::ClientCaMissing, why);
+            refuse(Finding::error(Reason::ClientCaMissing, why));
             return None;
         };
         let authorities = match authorities {
             Ok(authorities) => authorities,
             Err(error) => {
                 let why = format!("The CA certificates in Secret {name} are invalid: {error}");
-                refuse(Reason::InvalidClientCa, why);
+                refuse(Finding::error(Reason::InvalidClientCa, why));
                 let object = ObjectRef::new(Kind::Secret, name);
                 let finding = Finding::error(Reason::InvalidClientCa, error.to_string());
                 self.outcome.found.push(finding.at(object, error.field()));
@@ -389,20 +397,20 @@ impl Builder<'_> {
     fn close_guest(&mut self, guest: &RouteSet, annotation: &'static str) {
         let closure = Cause::Annotation(annotation).of(guest.object());
         self.outcome.closed.push(closure);
-        self.report_guest(guest, annotation, Severity::Error, CLOSES);
+        self.report_guest(guest, annotation, GuestOutcome::Closed, CLOSES);
     }
 
     fn report_guest(
         &mut self,
         guest: &RouteSet,
         annotation: &str,
-        severity: Severity,
+        outcome: GuestOutcome,
         consequence: &str,
     ) {
         let field = annotations::field_in(guest, annotation, self.context.settings);
         let found = self
             .ownership
-            .report(guest.object(), field, severity, consequence);
+            .report(guest.object(), field, outcome, consequence);
         self.outcome.found.extend(found);
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, Hold, HostCertificates};
@@ -26,6 +26,7 @@ use crate::phase::{Input, Output};
 use crate::report::Subject;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
+use crate::routing::ownership::GuestOutcome;
 use crate::same;
 use crate::scope::Scope;
 
@@ -202,6 +203,7 @@ impl<'a> CertificateCompiler<'a> {
             || needs_fallback_key
             || rejected.is_some()
             || denial.is_some()
+            || (own.is_none() && !outcome.diagnostics.is_empty())
         {
             self.state.hosts_using_fallback.insert(host.clone());
         } else if self.state.hosts_using_fallback.contains(host) {
@@ -267,7 +269,7 @@ impl<'a> CertificateCompiler<'a> {
     fn publish(
         &mut self,
         host: &HostPattern,
-        outcome: Outcome,
+        mut outcome: Outcome,
         leaves: &mut LeafChanges,
         out: &mut Output<'_>,
     ) {
@@ -277,6 +279,18 @@ impl<'a> CertificateCompiler<'a> {
         let subject = Subject::Certificates(host.clone());
         let before = out.snapshot.certificates.get(host).cloned();
         let after = outcome.certificates;
+
+        // A claim without a certificate harms no client if something else covers the host.
+        let presented = || {
+            after
+                .as_ref()
+                .unwrap_or_else(|| fallback_of(self.gate, &out.snapshot.certificates, host))
+        };
+        for found in &mut outcome.diagnostics {
+            if found.effect == Effect::UntrustedCertificate && covers(presented(), host) {
+                found.effect = Effect::Ignored;
+            }
+        }
 
         if !same(&before, &after) {
             leaves.replace(before.as_deref(), after.as_deref());
@@ -424,5 +438,5 @@ fn report_unused(
     }
 
     let consequence = "does not provide the certificate: remove secretName";
-    ingresses.report(guest, "spec.tls".into(), Severity::Warning, consequence)
+    ingresses.report(guest, "spec.tls".into(), GuestOutcome::Limited, consequence)
 }

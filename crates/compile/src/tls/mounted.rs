@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -20,7 +20,6 @@ use portcullis_store::objects::Secret;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Changes, Store};
 
-use crate::report::Finding;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
 
@@ -177,6 +176,7 @@ fn not_allowed(folder: &Path, namespace: &str, host: &HostPattern) -> Finding {
         folder.display()
     );
     Finding::warning(Reason::CertificateNotAllowed, message)
+        .with_effect(Effect::UntrustedCertificate)
 }
 
 /// Whether `host` can be served from `secret`: by the Ingresses of `namespace`, or without one, by

@@ -1,18 +1,22 @@
 //! Diagnostics about the revocation verdict of a certificate, and about its checks that fail.
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::{Effect, Finding, Reason, Repair, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::CertificateMap;
 use portcullis_certs::revocation::{RevocationStatus, Verdict};
 
-use crate::report::Finding;
 use crate::tls::certificates::date;
 
 /// What to report about the revocation status of `pair`: the verdict, and the checks that failed.
-pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> Vec<Finding> {
+pub(crate) fn findings(
+    map: &CertificateMap,
+    pair: &KeyPair,
+    replacement: impl Fn() -> Repair,
+) -> Vec<Finding> {
     let verdict = map.verdict(pair);
     let status = map.revocation(pair);
-    let mut findings = Vec::from_iter(of_verdict(verdict, status));
+    let mut findings =
+        Vec::from_iter(of_verdict(verdict, status).map(|found| found.with_repair(replacement())));
 
     // `OcspFailed` is the warning for a certificate with a responder.
     let is_only_warning = verdict == Verdict::Unknown && pair.ocsp_responder.is_none();
@@ -50,11 +54,9 @@ fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Fin
                     entry.reason_name()
                 )
             });
-            let message = format!(
-                "the certificate is revoked{}: replace it",
-                entry.unwrap_or_default()
-            );
+            let message = format!("the certificate is revoked{}", entry.unwrap_or_default());
             Finding::error(Reason::CertificateRevoked, message)
+                .with_effect(Effect::UntrustedCertificate)
         }
         Verdict::RevocationAnnounced => {
             let see = ari?
@@ -64,16 +66,12 @@ fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Fin
                 .unwrap_or_default();
             let message = format!(
                 "the CA requests an early renewal, so it has revoked the certificate or is about \
-                 to{see}: replace it now"
+                 to{see}"
             );
             Finding::error(Reason::RevocationAnnounced, message)
         }
         Verdict::RenewalOverdue => {
-            let message = format!(
-                "the CA requested a renewal by {}: renew the certificate, and check its ACME \
-                 client",
-                date(ari?.window.end)
-            );
+            let message = format!("the CA requested a renewal by {}", date(ari?.window.end));
             Finding::warning(Reason::RenewalOverdue, message)
         }
         Verdict::Unchecked | Verdict::Unknown | Verdict::Good => return None,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::map::{CertificateMap, HostCertificates, ServedCertificate, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
@@ -21,7 +21,7 @@ use super::revocation;
 use crate::Compiled;
 use crate::phase::{Input, Output};
 use crate::rechecks::earliest;
-use crate::report::{Finding, Subject};
+use crate::report::Subject;
 
 /// Difference to the certificates of the previous compile.
 #[derive(Clone, Debug, Default)]
@@ -352,7 +352,8 @@ impl LeafChange<'_> {
                 continue;
             };
 
-            let mut findings = revocation::findings(map, pair);
+            let replacement = || gate.replacement(secret, None);
+            let mut findings = revocation::findings(map, pair, replacement);
             if let Some(stapling) = map.stapling(pair) {
                 findings.extend(staple_finding(used, &stapling.status));
             }
@@ -360,16 +361,25 @@ impl LeafChange<'_> {
             if used.served > 0 {
                 let validity = validity_at(pair, gate.now);
                 recheck_at = earliest(recheck_at, validity.next_change);
-                findings.extend(validity.finding);
+                if let Some(mut finding) = validity.finding {
+                    if finding.severity == Severity::Error {
+                        finding.repair = replacement();
+                    }
+                    findings.push(finding);
+                }
                 findings.extend(gate.check_for_clients(secret, pair, warning));
                 if completed_chain(gate, used).is_some() {
                     findings.push(gate.completed_chain_warning(secret));
                 }
             }
 
-            for finding in findings {
+            for mut finding in findings {
+                if used.served == 0 {
+                    finding.effect = Effect::Unstated;
+                }
                 let object = ObjectRef::new(Kind::Secret, secret);
-                found.push(finding.at(object, gate.store.certificate_field(secret)));
+                let field = gate.store.certificate_field(secret);
+                found.push(finding.at(object, field).with_hosts(pair.names.iter()));
             }
         }
 

@@ -1,7 +1,7 @@
 //! Session ticket keys that all replicas share, from a Secret. Invalid or missing keys keep the
 //! last good ones in use.
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, TICKET_KEYS_TYPE};
@@ -28,39 +28,36 @@ fn read_keys(
         return (None, Vec::new());
     };
 
-    let (field, reason, problem) = match store.secret(name) {
+    let (field, mut finding) = match store.secret(name) {
         Some(secret) => match &secret.ticket_keys {
             Some(keys) if !keys.is_empty() => return (Some(keys.clone()), Vec::new()),
             Some(_) => (
                 "data",
-                Reason::NoTicketKeys,
-                "the Secret has no valid session ticket key".to_owned(),
+                Finding::error(
+                    Reason::NoTicketKeys,
+                    "the Secret has no valid session ticket key",
+                ),
             ),
             None => {
                 let problem = format!(
                     "the Secret with session ticket keys must have the type {TICKET_KEYS_TYPE}"
                 );
-                ("type", Reason::WrongSecretType, problem)
+                ("type", Finding::error(Reason::WrongSecretType, problem))
             }
         },
         None => {
             let absence = store.absence_of(name);
             let problem = format!("Secret {name} with session ticket keys {absence}");
-            ("", absence.reason(), problem)
+            ("", absence.error(problem))
         }
     };
 
     let meanwhile = match previous {
         Some(_) => "the last valid keys stay in use",
-        None => "replicas cannot resume TLS sessions of each other",
+        None => "other instances cannot resume the TLS sessions of this one",
     };
     let object = ObjectRef::new(Kind::Secret, name);
-    let found = Diagnostic::new(
-        Severity::Error,
-        object,
-        field,
-        reason,
-        format!("{problem}; {meanwhile}"),
-    );
+    finding.detail.append(&format!("; {meanwhile}"));
+    let found = finding.at(object, field);
     (previous, vec![found])
 }

@@ -10,11 +10,11 @@ mod secrets;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Repair, Severity};
 use portcullis_compile::{Compiled, compile, is_served};
 use portcullis_settings::Settings;
 use portcullis_store::annotations::AnnotationOptions;
-use portcullis_store::grants::split_command;
+
 use portcullis_store::ingress::translate;
 use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries,
@@ -143,7 +143,10 @@ fn judge_ingress(
         .copied()
         .filter(|diagnostic| denies(diagnostic, &about));
     let undecodable = decoding.iter().filter(|diagnostic| {
-        diagnostic.severity == Severity::Error && !decoding_before.contains(diagnostic)
+        diagnostic.severity == Severity::Error
+            && !decoding_before
+                .iter()
+                .any(|old| old.is_same_mistake(diagnostic))
     });
     let refused: Vec<&Diagnostic> = invalid.chain(undecodable).collect();
 
@@ -158,21 +161,23 @@ fn judge_ingress(
         })
         .collect();
     AdmissionDecision {
-        refusals: sentences(refused, &about),
-        warnings: with_separate_commands(sentences(warned, &about)),
+        refusals: distinct(refused)
+            .map(|diagnostic| sentence(diagnostic, &about))
+            .collect(),
+        warnings: warnings(warned, &about),
     }
 }
 
-/// Makes each command for a grant a warning of its own, because long warnings are cut.
-fn with_separate_commands(sentences: Vec<String>) -> Vec<String> {
+/// Each command for a grant is a warning of its own, because long warnings are cut.
+fn warnings(diagnostics: Vec<&Diagnostic>, about: &ObjectRef) -> Vec<String> {
     let mut warnings = Vec::new();
-    for sentence in sentences {
-        match split_command(&sentence) {
-            Some((problem, commands)) => {
-                warnings.push(format!("{problem} To grant it:"));
-                warnings.extend(commands.split("; ").map(str::to_owned));
-            }
-            None => warnings.push(sentence),
+    for diagnostic in distinct(diagnostics) {
+        let problem = sentence(diagnostic, about);
+        if let Repair::Grant(grant) = &diagnostic.repair {
+            warnings.push(format!("{problem} To grant it:"));
+            warnings.extend(grant.commands());
+        } else {
+            warnings.push(problem);
         }
     }
     warnings
@@ -188,13 +193,10 @@ fn denies(diagnostic: &Diagnostic, ingress: &ObjectRef) -> bool {
         && INVALID.contains(&diagnostic.reason)
 }
 
-fn sentences(mut diagnostics: Vec<&Diagnostic>, about: &ObjectRef) -> Vec<String> {
+fn distinct(mut diagnostics: Vec<&Diagnostic>) -> impl Iterator<Item = &Diagnostic> {
     diagnostics.sort();
-    diagnostics.dedup();
-    diagnostics
-        .into_iter()
-        .map(|diagnostic| sentence(diagnostic, about))
-        .collect()
+    diagnostics.dedup_by(|one, other| one.is_same_mistake(other));
+    diagnostics.into_iter()
 }
 
 /// `None` if nothing in the Ingress is usable.
@@ -226,20 +228,12 @@ fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
         "" => String::new(),
         field => format!("{field}: "),
     };
-    let end = if diagnostic.message.ends_with('.') {
-        ""
-    } else {
-        "."
-    };
+    let message = diagnostic.message_without_commands();
+    let message = message.trim_end_matches('.');
 
     match &diagnostic.object {
-        Some(object) if object != about => {
-            format!(
-                "{} {}/{}: {field}{}{end}",
-                object.kind, object.namespace, object.name, diagnostic.message
-            )
-        }
-        _ => format!("{field}{}{end}", diagnostic.message),
+        Some(object) if object != about => format!("{object}: {field}{message}."),
+        _ => format!("{field}{message}."),
     }
 }
 

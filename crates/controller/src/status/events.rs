@@ -388,8 +388,8 @@ fn namespace_of(about: &ObjectRef) -> Arc<str> {
 
 fn note(diagnostic: &Diagnostic) -> String {
     let note = match diagnostic.field.as_str() {
-        "" => diagnostic.message.clone(),
-        field => format!("{field}: {}", diagnostic.message),
+        "" => diagnostic.message(),
+        field => format!("{field}: {}", diagnostic.message()),
     };
     if note.len() <= MAX_NOTE_LENGTH {
         return note;
@@ -511,7 +511,7 @@ mod tests {
     fn notes_are_limited_in_bytes() {
         let note = |message: String| {
             let mut diagnostic = problem(Reason::SecretNotFound, Severity::Error);
-            (diagnostic.field, diagnostic.message) = (String::new(), message);
+            (diagnostic.field, diagnostic.detail) = (String::new(), message.into());
             made(&diagnostic).note.unwrap()
         };
         assert_eq!(note("ü".repeat(512)), "ü".repeat(512), "exactly 1024 bytes");

@@ -63,9 +63,7 @@ impl Reporting {
         let Config {
             store, compiled, ..
         } = config;
-        self.admin
-            .inventory
-            .update(store, changes, &compiled.report);
+        self.admin.inventory.update(store, changes);
         self.admin
             .affected
             .add(Affected::by(store, changes, &before.snapshot, compiled));

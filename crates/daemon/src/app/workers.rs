@@ -166,7 +166,7 @@ impl Workers {
         {
             tracing::error!(
                 %error,
-                "cannot start the thread for shared rate limits: this replica counts alone"
+                "cannot start the thread for shared rate limits: this instance counts alone"
             );
         }
     }

@@ -132,6 +132,9 @@ pub struct SocketRequest {
     /// Another gateway may listen on the address too.
     #[serde(default)]
     pub is_shared: bool,
+    /// An object asks for the address, so `port` is only a placeholder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_object: bool,
 }
 
 /// The purpose of a port, named after its setting.

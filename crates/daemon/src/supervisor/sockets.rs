@@ -46,18 +46,25 @@ pub struct SavedSockets {
 
 /// A port that cannot be opened. Its message says what to do about it.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen on {address} ({}): {source}{}", port.as_str(), advice(*port, address, source))]
+#[error("cannot listen on {address}{}: {source}{}", setting(*port), advice(*port, address, source))]
 pub struct OpenError {
-    port: Port,
+    /// `None` if no setting names the address.
+    port: Option<Port>,
     address: SocketAddr,
     source: std::io::Error,
 }
 
+fn setting(port: Option<Port>) -> String {
+    port.map_or_else(String::new, |port| format!(" ({})", port.as_str()))
+}
+
 /// The end of an [`OpenError`]'s message, which says what to do. It is empty for unusual errors.
-fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
+fn advice(port: Option<Port>, address: &SocketAddr, error: &std::io::Error) -> String {
     let number = address.port();
     let flag = match port {
-        Port::HttpPort | Port::HttpsPort | Port::AdminPort => format!(" with --{}", port.as_str()),
+        Some(port @ (Port::HttpPort | Port::HttpsPort | Port::AdminPort)) => {
+            format!(" with --{}", port.as_str())
+        }
         _ => String::new(),
     };
 
@@ -258,7 +265,7 @@ impl Sockets {
 impl OpenError {
     fn new(listener: &SocketRequest, source: std::io::Error) -> Self {
         Self {
-            port: listener.port,
+            port: (!listener.is_of_object).then_some(listener.port),
             address: listener.address,
             source,
         }
@@ -326,6 +333,7 @@ mod tests {
             address,
             sockets,
             is_shared: false,
+            is_of_object: false,
         }
     }
 
@@ -427,7 +435,7 @@ mod tests {
             std::io::ErrorKind::PermissionDenied.into(),
         );
         let error = OpenError {
-            port: Port::HttpsPort,
+            port: Some(Port::HttpsPort),
             address,
             source,
         }

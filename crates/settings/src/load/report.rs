@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text::printable;
@@ -36,6 +36,7 @@ pub struct Notice {
     /// Settings key or unknown name.
     pub key: String,
     pub message: String,
+    pub effect: Effect,
 }
 
 /// Why no settings were loaded.
@@ -148,13 +149,10 @@ impl Notice {
         };
 
         let field = self.origin.format_key(&self.key);
+        let finding = Finding::new(self.severity, self.reason, message).with_effect(self.effect);
         Diagnostic {
-            severity: self.severity,
             file,
-            object,
-            field,
-            reason: self.reason,
-            message,
+            ..finding.located(object, field)
         }
     }
 }
@@ -167,6 +165,10 @@ impl fmt::Display for Notice {
             self.origin.prefix(),
             self.origin.format_key(&self.key),
             self.message
-        )
+        )?;
+        match self.effect.sentence() {
+            Some(sentence) => write!(f, " {sentence}"),
+            None => Ok(()),
+        }
     }
 }

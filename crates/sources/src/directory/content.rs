@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{self, RefusedVersion};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
@@ -63,7 +63,8 @@ impl Content {
         {
             diagnostic.severity = Severity::Info;
             diagnostic.reason = Reason::SettingsFile;
-            diagnostic.message =
+            diagnostic.effect = Effect::Ignored;
+            diagnostic.detail =
                 "this is no manifest; its settings apply only if serve has it as --settings".into();
         }
     }
@@ -309,7 +310,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             );
             self.diagnostics.push(Diagnostic {
                 severity: Severity::Info,
-                ..file_error(Reason::UnknownKind, message)
+                ..file_error(Reason::UnknownKind, message).with_effect(Effect::Ignored)
             });
         }
         Content {
@@ -320,7 +321,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     fn refuse_text(&mut self, line: u64, text: &str, refusal: RefusedVersion) {
         let mut diagnostic = refusals::diagnostic(&refusal);
-        diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+        diagnostic.detail = format!("document at line {line}: {}", diagnostic.detail).into();
         self.refuse_outline(text, Some(refusal), diagnostic);
     }
 
@@ -330,6 +331,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         refusal: Option<RefusedVersion>,
         mut diagnostic: Diagnostic,
     ) {
+        diagnostic.effect = Effect::Refused;
         let stand_ins = refusals::stand_ins_of_text(text);
         if let [object] = &stand_ins[..] {
             diagnostic.object = Some(ObjectRef::new(object.kind(), &object.metadata().name));
@@ -427,7 +429,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     /// Reports a document that cannot be identified, for example because it is truncated.
     fn reject(&mut self, reason: Reason, message: String) {
-        self.diagnostics.push(file_error(reason, message));
+        self.diagnostics
+            .push(file_error(reason, message).with_effect(Effect::Refused));
         self.content.broken = true;
     }
 
@@ -507,7 +510,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     fn report(&mut self, line: u64, diagnostics: Diagnostics) {
         for mut diagnostic in diagnostics.into_list() {
             if diagnostic.object.is_none() {
-                diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+                diagnostic.detail =
+                    format!("document at line {line}: {}", diagnostic.detail).into();
             }
             self.diagnostics.push(diagnostic);
         }
@@ -518,13 +522,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         if !self.seen.insert(id.clone()) {
             let message = format!("the document at line {line} defines it again and is ignored");
             let object = ObjectRef::new(id.0, &id.1);
-            self.diagnostics.push(Diagnostic::new(
-                Severity::Error,
-                object,
-                "",
-                Reason::Duplicate,
-                message,
-            ));
+            self.diagnostics.push(
+                Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message)
+                    .with_effect(Effect::Ignored),
+            );
             return;
         }
         self.content.objects.push(defined);
@@ -546,6 +547,7 @@ fn unknown_kind_warning(
     Some(Diagnostic {
         severity: Severity::Warning,
         ..file_error(Reason::UnknownKind, format!("line {line}: {message}"))
+            .with_effect(Effect::Ignored)
     })
 }
 /// Maximum depth of nested lists.

@@ -17,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Detail, Diagnostic, Effect, Reason, Severity};
 use portcullis_store::manifest::files::MAX_DEPTH;
 
 use super::diagnostics::file_error;
@@ -81,7 +81,7 @@ enum Skipped {
     NotHere,
     /// It is read through another path.
     Elsewhere(Identity),
-    Problem(Diagnostic),
+    Problem(Box<Diagnostic>),
 }
 
 /// The folders that are read, with their watches and their problems.
@@ -196,7 +196,7 @@ impl Folders {
                     continue;
                 }
                 Err(Skipped::Problem(problem)) => {
-                    self.set_problem(&folder, problem);
+                    self.set_problem(&folder, *problem);
                     continue;
                 }
             };
@@ -370,12 +370,12 @@ impl Folders {
     }
 
     /// The error of an unreadable folder.
-    pub fn why_unreadable(&self, path: &Path) -> Option<&str> {
+    pub fn why_unreadable(&self, path: &Path) -> Option<&Detail> {
         let problem = self
             .problems
             .get(path)
             .filter(|problem| problem.reason == Reason::Unreadable)?;
-        Some(&problem.message)
+        Some(&problem.detail)
     }
 
     pub fn has_problem(&self, path: &Path) -> bool {
@@ -419,7 +419,7 @@ impl Folders {
         let identity = match found(fs::metadata(folder)) {
             Ok(Some(metadata)) if metadata.is_dir() => identity(&metadata),
             Ok(_) => return Err(Skipped::NotHere),
-            Err(error) => return Err(Skipped::Problem(unreadable(&error))),
+            Err(error) => return Err(Skipped::Problem(unreadable(&error).into())),
         };
         if folder
             .strip_prefix(top)
@@ -427,7 +427,11 @@ impl Folders {
         {
             let message =
                 format!("the folder is ignored: it is more than {MAX_DEPTH} levels below the root");
-            return Err(Skipped::Problem(file_error(Reason::TooDeep, message)));
+            return Err(Skipped::Problem(
+                file_error(Reason::TooDeep, message)
+                    .with_effect(Effect::Ignored)
+                    .into(),
+            ));
         }
 
         let around = folder.parent().and_then(|parent| self.known.get(parent));
@@ -591,6 +595,7 @@ fn unreadable(error: &io::Error) -> Diagnostic {
             with_repair(error)
         ),
     )
+    .with_effect(Effect::KeptPrevious)
 }
 
 fn is_still(path: &Path, identity: Identity) -> bool {

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use memchr::memmem;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity, quoted};
 
 use super::diagnostics::file_error;
 use super::read::read_file;
@@ -26,7 +26,7 @@ pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
 pub fn revocation_list() -> Diagnostic {
     let message = "a list in a file revokes no certificate: use a Secret with ca.crt \
                    and ca.crl, and keep the file outside the folder";
-    warning(Reason::MisplacedCrl, message.into())
+    warning(Reason::MisplacedCrl, message.into()).with_effect(Effect::Unguarded)
 }
 
 /// A CSI driver names a file after its object in the vault, such as `shop` or `shop.example.com`.
@@ -46,7 +46,7 @@ fn unread_pem(file: &Path) -> Option<Diagnostic> {
         "the file is not read because of its name: mount it as {}",
         quoted(&meant)
     );
-    Some(warning(Reason::MisnamedFile, message))
+    Some(warning(Reason::MisnamedFile, message).with_effect(Effect::Ignored))
 }
 
 fn mistyped(file: &Path) -> Option<Diagnostic> {
@@ -57,13 +57,16 @@ fn mistyped(file: &Path) -> Option<Diagnostic> {
         "yam" | "ymal" | "yalm" | "yamll" | "ylm" | "yaml " | "yml " => format!("{stem}.yaml"),
         _ => return None,
     };
-    Some(warning(
-        Reason::MisnamedFile,
-        format!(
-            "the file is not read because of its name: rename it to {}",
-            quoted(&meant)
-        ),
-    ))
+    Some(
+        warning(
+            Reason::MisnamedFile,
+            format!(
+                "the file is not read because of its name: rename it to {}",
+                quoted(&meant)
+            ),
+        )
+        .with_effect(Effect::Ignored),
+    )
 }
 
 pub fn no_manifests() -> Diagnostic {

@@ -25,7 +25,7 @@ use std::time::Instant;
 
 use ahash::AHashMap;
 use portcullis_base::crash_marks::RefusedVersion;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason};
 use portcullis_base::few::Few;
 use portcullis_base::text::SecretText;
 use portcullis_store::objects::{Kind, ObjectName, Unknown};
@@ -260,8 +260,10 @@ impl Tree {
         let unit = Unit::of(path);
         if unit.is_none() {
             let message = "the name is not that of a manifest (.yaml, .yml, .json) or a PEM pair";
-            self.folders
-                .set_problem(path, file_error(Reason::NotAManifest, message.into()));
+            self.folders.set_problem(
+                path,
+                file_error(Reason::NotAManifest, message.into()).with_effect(Effect::Ignored),
+            );
         }
         unit.map(|unit| Arc::new(Place { root, unit }))
     }

@@ -102,6 +102,7 @@ pub(super) async fn follow(
 
 fn watch_state(last_error: Option<String>) -> WatchState {
     WatchState {
+        is_forbidden: false,
         name: "the keys for ServiceAccount tokens".into(),
         synced: true,
         absent: false,

@@ -77,6 +77,7 @@ impl Feed {
             // The kinds of the mesh are only watched if a setting asks for them.
             is_requested: target.resource.mesh,
             last_error: None,
+            is_forbidden: false,
             since,
             stale_since: None,
         };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::Balancing;
@@ -76,13 +76,16 @@ fn read<T>(
     let parsed = reader(value).ok();
     if parsed.is_none() {
         let message = row.invalid(value, "It is ignored");
-        problems.push(problem(
-            service,
-            Severity::Error,
-            row.name,
-            Reason::InvalidAnnotation,
-            message,
-        ));
+        problems.push(
+            problem(
+                service,
+                Severity::Error,
+                row.name,
+                Reason::InvalidAnnotation,
+                message,
+            )
+            .with_effect(Effect::Ignored),
+        );
     }
     parsed
 }

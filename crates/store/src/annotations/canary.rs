@@ -6,7 +6,7 @@ use portcullis_snapshot::routing::closure::Cause;
 
 use super::readers::{SWITCH, WHOLE, field_value, token};
 use super::row::OnInvalid::Ignored;
-use super::row::{Annotation, CLOSES, Invalid, OnInvalid, Reader, annotations};
+use super::row::{Annotation, Invalid, OnInvalid, Reader, annotations};
 
 const FIELD: Reader<HeaderName> = Reader {
     expects: "a header name",
@@ -39,13 +39,10 @@ const LEGACY: Reader<bool> = Reader {
 
 /// If the Ingress became a main Ingress, it could take over paths without their access
 /// restrictions.
-const TAKES_NO_PATH: OnInvalid = OnInvalid::Narrows {
-    apply: |stated| {
-        stated.route.refusal = Some(Cause::Annotation("canary"));
-        stated.canary.is_unreadable = true;
-    },
-    consequence: CLOSES,
-};
+const TAKES_NO_PATH: OnInvalid = OnInvalid::ClosesWith(|stated| {
+    stated.route.refusal = Some(Cause::Annotation("canary"));
+    stated.canary.is_unreadable = true;
+});
 
 pub const ROWS: &[Annotation] = annotations! {
     /// `true`: the Ingress is a canary. Its backends get a share of the requests for the same paths

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use portcullis_base::text::wrap_markdown;
 
-use super::row::{Annotation, CLOSES, OnInvalid};
+use super::row::{Annotation, OnInvalid};
 use super::service_row::ServiceAnnotation;
 use super::without_effect::{Treatment, WITHOUT_EFFECT};
 use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS, service_rows};
@@ -111,7 +111,9 @@ fn write_section(page: &mut String, annotation: &Annotation) {
 
     let consequence = match on_invalid {
         OnInvalid::Ignored => None,
-        OnInvalid::Closes => Some(CLOSES),
+        OnInvalid::Closes | OnInvalid::ClosesWith(_) => {
+            Some("Requests get 503 until this is corrected")
+        }
         OnInvalid::Narrows { consequence, .. } => Some(*consequence),
     };
     if let Some(consequence) = consequence {

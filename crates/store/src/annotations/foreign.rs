@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 
 use super::spelling::{is_meant_as_prefix, read_name};
-use super::{MAX_SUGGESTIONS, OWN_PREFIX, Problem, row_named};
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
 
 /// Annotations of one object that are examined.
 const MAX_EXAMINED: usize = 5 * MAX_SUGGESTIONS;
@@ -54,7 +54,11 @@ pub(super) fn unread(
         .take(MAX_EXAMINED)
         .filter_map(|(key, _)| {
             let message = advice(key, annotations, prefix)?;
-            Some(Problem::warning(Reason::ForeignAnnotation, message).about(object, key))
+            Some(
+                Finding::warning(Reason::ForeignAnnotation, message)
+                    .with_effect(Effect::Ignored)
+                    .at(object.clone(), field_of_key(key)),
+            )
         })
         .filter(|new| reported.iter().all(|old| old.field != new.field))
         .take(MAX_SUGGESTIONS)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 
@@ -120,6 +120,7 @@ fn without_effect(service: &ObjectName, name: &str, message: String) -> Diagnost
         Reason::UnsupportedAnnotation,
         message,
     )
+    .with_effect(Effect::Ignored)
 }
 
 pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {

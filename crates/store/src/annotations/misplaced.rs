@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, Short};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity, Short};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 
@@ -88,6 +88,11 @@ pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<It
         .take(MAX_REPORTED)
         .map(|key| {
             let field = format!("metadata.labels[{}]", Short(key));
+            let effect = if spelling::may_restrict(key) {
+                Effect::Unguarded
+            } else {
+                Effect::Ignored
+            };
             let message = "a label has no effect: move it to metadata.annotations";
             Diagnostic::new(
                 Severity::Warning,
@@ -96,6 +101,7 @@ pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<It
                 Reason::MisplacedAnnotation,
                 message,
             )
+            .with_effect(effect)
         })
 }
 
@@ -109,13 +115,16 @@ pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<
         .filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
     let others = others.filter_map(|key| {
         let (reason, message) = other_on_service(key)?;
-        Some(Diagnostic::new(
-            Severity::Warning,
-            object.clone(),
-            field_of_key(key),
-            reason,
-            message,
-        ))
+        Some(
+            Diagnostic::new(
+                Severity::Warning,
+                object.clone(),
+                field_of_key(key),
+                reason,
+                message,
+            )
+            .with_effect(Effect::Ignored),
+        )
     });
     found.extend(others.take(MAX_REPORTED));
     found
@@ -219,6 +228,7 @@ fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
         Reason::MisplacedAnnotation,
         message,
     )
+    .with_effect(Effect::Unguarded)
 }
 
 #[cfg(test)]

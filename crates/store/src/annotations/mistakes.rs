@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, quoted};
 
-use super::row::{Access, Annotation, CLOSES, OnInvalid};
+use super::row::{Access, Annotation, OnInvalid};
 use super::spelling::{self, NearMiss};
-use super::{MAX_SUGGESTIONS, OWN_PREFIX, Problem, row_named};
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
 
 /// The annotations of an object, which are read under `prefix` and [`OWN_PREFIX`].
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ impl<'a> Annotated<'a> {
     }
 
     pub fn warning(self, key: &str, reason: Reason, message: String) -> Diagnostic {
-        Problem::warning(reason, message).about(self.object, key)
+        Finding::warning(reason, message).at(self.object.clone(), field_of_key(key))
     }
 
     /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set
@@ -84,10 +84,13 @@ impl<'a> Annotated<'a> {
             if is_canary {
                 let message =
                     format!("{unknown} Access rules belong on the main Ingress of a canary.");
-                return self.warning(key, Reason::UnknownAnnotation, message);
+                return self
+                    .warning(key, Reason::UnknownAnnotation, message)
+                    .with_effect(Effect::Unguarded);
             }
-            let message = format!("{unknown} {CLOSES}.");
-            Problem::error(Reason::InvalidAnnotation, message).about(self.object, key)
+            Finding::error(Reason::InvalidAnnotation, unknown)
+                .with_effect(Effect::UNAVAILABLE)
+                .at(self.object.clone(), field_of_key(key))
         };
 
         misses.iter().take(MAX_SUGGESTIONS).map(report).collect()
@@ -108,6 +111,7 @@ impl<'a> Annotated<'a> {
                 row.default
             );
             self.warning(key, Reason::EmptyAnnotation, message)
+                .with_effect(Effect::Unguarded)
         })
     }
 
@@ -127,7 +131,10 @@ impl<'a> Annotated<'a> {
                 let message = format!(
                     "{option} has no effect without {guards}: set that, or remove the annotation."
                 );
-                Some(self.warning(key, Reason::IncompleteAnnotation, message))
+                Some(
+                    self.warning(key, Reason::IncompleteAnnotation, message)
+                        .with_effect(Effect::Ignored),
+                )
             })
     }
 }

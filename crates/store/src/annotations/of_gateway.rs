@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, quoted};
 
-use super::row::{Annotation, CLOSES, OnInvalid};
-use super::{NGINX_PREFIX, OWN_PREFIX, Problem, TOPICS, readers, row_named, spelling};
+use super::row::{Annotation, OnInvalid};
+use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS, field_of_key, readers, row_named, spelling};
 use crate::near_misses::words::nearest;
 
 /// Without it, the annotations of a Gateway have no effect.
@@ -81,7 +81,7 @@ pub struct Selected {
 
 impl Selected {
     /// Takes one annotation of the Gateway, or returns why it cannot apply.
-    fn add(&mut self, key: &str, text: &str) -> Result<(), Problem> {
+    fn add(&mut self, key: &str, text: &str) -> Result<(), Finding> {
         let row = match key.split_once('/') {
             Some((OWN_PREFIX, name)) => row_named(name),
             _ => None,
@@ -90,9 +90,10 @@ impl Selected {
             && let Some(meant) = mistaken_guard(key, text)
         {
             self.refusal.get_or_insert(meant);
-            let message =
-                format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}. {CLOSES}.");
-            return Err(Problem::error(Reason::InvalidAnnotation, message));
+            let message = format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}.");
+            return Err(
+                Finding::error(Reason::InvalidAnnotation, message).with_effect(Effect::UNAVAILABLE)
+            );
         }
 
         if let Some(row) = row
@@ -111,15 +112,16 @@ impl Selected {
     }
 
     /// An annotation that a Gateway cannot have closes the routes if it may restrict access.
-    fn reject_unsupported(&mut self, row: &Annotation) -> Problem {
+    fn reject_unsupported(&mut self, row: &Annotation) -> Finding {
         let advice = format!("A Gateway cannot have {}: set it on the routes.", row.name);
         let reason = Reason::UnsupportedAnnotation;
         if !row.is_guard() && matches!(row.on_invalid, OnInvalid::Ignored) {
-            return Problem::warning(reason, format!("{advice} It has no effect."));
+            return Finding::warning(reason, format!("{advice} It has no effect."))
+                .with_effect(Effect::Ignored);
         }
 
         self.refusal.get_or_insert(row.name);
-        Problem::error(reason, format!("{advice} {CLOSES}."))
+        Finding::error(reason, advice).with_effect(Effect::UNAVAILABLE)
     }
 }
 
@@ -144,15 +146,20 @@ pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Op
         )),
     };
     if let Some(mistake) = mistake {
-        let message = format!("{mistake}. {CLOSES}.");
-        let problem = Problem::error(Reason::InvalidAnnotation, message);
-        selected.diagnostics.push(problem.about(gateway, switch));
+        let message = format!("{mistake}.");
+        let problem =
+            Finding::error(Reason::InvalidAnnotation, message).with_effect(Effect::UNAVAILABLE);
+        selected
+            .diagnostics
+            .push(problem.at(gateway.clone(), field_of_key(switch)));
         selected.refusal = Some("apply-to-routes");
     }
 
     for (key, text) in annotations.iter().filter(|(key, _)| *key != switch) {
         if let Err(problem) = selected.add(key, text) {
-            selected.diagnostics.push(problem.about(gateway, key));
+            selected
+                .diagnostics
+                .push(problem.at(gateway.clone(), field_of_key(key)));
         }
     }
     Some(selected)

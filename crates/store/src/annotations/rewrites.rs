@@ -11,7 +11,7 @@ use portcullis_snippets::request_text::RequestText;
 use super::external_auth::FIELD_MAP;
 use super::readers::SWITCH;
 use super::row::OnInvalid::Ignored;
-use super::row::{Annotation, CLOSES, Invalid, OnInvalid, Reader, annotations};
+use super::row::{Annotation, Invalid, OnInvalid, Reader, annotations};
 use crate::routes::backend_host::{BackendHost, BackendHostError};
 use crate::routes::effects::PathSyntax;
 
@@ -115,13 +115,10 @@ const BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
 };
 
 /// The closed routes must cover the paths in both syntaxes.
-const CLOSES_BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
-    apply: |stated| {
-        stated.route.refusal = Some(Cause::Annotation("rewrite-target"));
-        stated.host.paths = PathSyntax::Unreadable;
-    },
-    consequence: CLOSES,
-};
+const CLOSES_BOTH_SYNTAXES: OnInvalid = OnInvalid::ClosesWith(|stated| {
+    stated.route.refusal = Some(Cause::Annotation("rewrite-target"));
+    stated.host.paths = PathSyntax::Unreadable;
+});
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Paths are regular expressions. Like in ingress-nginx, this applies to all paths of the

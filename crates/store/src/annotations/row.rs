@@ -1,9 +1,10 @@
 //! Rows for annotations, with documentation, parser, effect and the handling of invalid values.
 
-use portcullis_base::diagnostics::quoted;
+use portcullis_base::diagnostics::{Effect, Finding, NginxPart, Reason, Repair, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::regex::RegexError;
 use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snippets::error::Causes;
 use portcullis_snippets::places::Place;
 use portcullis_snippets::request_text::{UnknownVariable, replace_variables};
 use portcullis_snippets::{SnippetError, places};
@@ -71,15 +72,14 @@ pub enum OnInvalid {
     Ignored,
     /// The annotation restricts access, so the routes of the object respond with 503.
     Closes,
+    /// Like `Closes`, by a function that has more to record.
+    ClosesWith(fn(&mut Stated)),
     /// `apply` sets a restrictive value.
     Narrows {
         apply: fn(&mut Stated),
         consequence: &'static str,
     },
 }
-
-/// Consequence of an invalid value for [`OnInvalid::Closes`].
-pub(super) const CLOSES: &str = "Requests get 503 until this is corrected";
 
 /// Why the value of an annotation cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -117,6 +117,8 @@ pub struct AnnotationValue<'a> {
     pub references: Vec<Reference>,
     /// Messages about parts of the value that have no effect.
     pub without_effect: Vec<String>,
+    /// The directives and variables among those parts.
+    pub ignored_parts: Vec<NginxPart>,
     /// The variables that snippets assign for the object.
     pub variables: &'a [Box<str>],
 }
@@ -129,8 +131,15 @@ impl<'a> AnnotationValue<'a> {
             allows_other_namespaces: false,
             references: Vec::new(),
             without_effect: Vec::new(),
+            ignored_parts: Vec::new(),
             variables: &[],
         }
+    }
+
+    /// Records variables that have no value where they are used.
+    pub(super) fn report_gaps(&mut self, gaps: &Causes) {
+        self.without_effect.extend(gaps.sentences());
+        self.ignored_parts.extend(gaps.parts());
     }
 
     pub fn namespaces(&self) -> Namespaces {
@@ -191,43 +200,56 @@ impl Annotation {
         !text.is_empty()
     }
 
-    /// Returns the message about an invalid value.
-    pub(super) fn complaint(&self, value: &AnnotationValue<'_>, invalid: &Invalid) -> String {
-        let consequence = match self.handling(invalid) {
-            OnInvalid::Ignored => format!("It is ignored. Default: {}", self.default),
-            OnInvalid::Closes => CLOSES.to_owned(),
-            OnInvalid::Narrows { consequence, .. } => consequence.to_owned(),
-        };
+    /// The error about an invalid value.
+    pub(super) fn complaint(&self, value: &AnnotationValue<'_>, invalid: &Invalid) -> Finding {
+        let mut finding = self.describe(value, invalid);
+        match self.handling(invalid) {
+            OnInvalid::Ignored => {
+                finding
+                    .detail
+                    .add_sentence(&format!("It is ignored. Default: {}.", self.default));
+                finding.effect = Effect::Ignored;
+            }
+            OnInvalid::Closes | OnInvalid::ClosesWith(_) => finding.effect = Effect::UNAVAILABLE,
+            OnInvalid::Narrows { consequence, .. } => {
+                finding.detail.add_sentence(&format!("{consequence}."))
+            }
+        }
+        finding
+    }
+
+    fn describe(&self, value: &AnnotationValue<'_>, invalid: &Invalid) -> Finding {
+        let name = self.name;
+        let expected = format!("{name} must be {}", self.expects);
 
         // The error of a snippet names the rejected directives, so the value is not quoted.
-        if let Invalid::Snippet(_) = invalid {
-            return format!(
-                "{} must be {}; {invalid}. {consequence}.",
-                self.name, self.expects
-            );
+        if let Invalid::Snippet(error) = invalid {
+            let mut finding =
+                Finding::error(Reason::SnippetRefused, format!("{expected}; {error}."));
+            if let SnippetError::Unsupported(causes) = error {
+                finding.repair = Repair::remove(causes.parts().collect());
+            }
+            return finding;
         }
 
-        let name = self.name;
         let text = match invalid {
             Invalid::Entry(entry) => entry,
             _ => value.text,
         };
-        let complaint = format!(
-            "{name} must be {}; {} is {invalid}. {consequence}.",
-            self.expects,
-            quoted(text)
-        );
+        let detail = format!("{expected}; {} is {invalid}.", quoted(text));
+        let mut finding = Finding::error(Reason::InvalidAnnotation, detail);
         if matches!(invalid, Invalid::Refused(_) | Invalid::Regex(_)) {
-            return complaint;
+            return finding;
         }
 
         // Only the start of the value is quoted, so the rejected variables are named too.
         let is_unsupported = *invalid == Invalid::Unsupported;
         let place = Place::of_annotation(name);
-        match places::rejected(place, text, value.variables, is_unsupported).sentences() {
-            Some(variables) => format!("{complaint} {variables}"),
-            None => complaint,
+        let rejected = places::rejected(place, text, value.variables, is_unsupported);
+        if let Some(variables) = rejected.sentences() {
+            finding.detail.add_sentence(&variables);
         }
+        finding.with_repair(Repair::remove(rejected.parts().collect()))
     }
 
     fn handling(&self, invalid: &Invalid) -> OnInvalid {
@@ -243,7 +265,7 @@ impl Annotation {
         match self.handling(invalid) {
             OnInvalid::Ignored => {}
             OnInvalid::Closes => stated.route.refusal = Some(Cause::Annotation(self.name)),
-            OnInvalid::Narrows { apply, .. } => apply(stated),
+            OnInvalid::ClosesWith(apply) | OnInvalid::Narrows { apply, .. } => apply(stated),
         }
     }
 }

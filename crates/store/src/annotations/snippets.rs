@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_base::diagnostics::NginxPart;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::tls::client_auth::VerifyClient;
@@ -13,7 +14,7 @@ use portcullis_snippets::{Context, Origin, Snippet};
 
 use super::row::Access::{Guard, OptionOf};
 use super::row::OnInvalid::Closes;
-use super::row::{Annotation, AnnotationValue, CLOSES, Invalid, OnInvalid, Reader, annotations};
+use super::row::{Annotation, AnnotationValue, Invalid, OnInvalid, Reader, annotations};
 use super::stated::Stated;
 use super::{access, backend_tls, client_certificates};
 use crate::routes::ServiceBackend;
@@ -43,8 +44,13 @@ fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Inv
         variables: value.variables,
     };
     let snippet = Snippet::parse(value.text, context, origin)?;
-    value.without_effect.extend(snippet.gaps.sentences());
+    value.report_gaps(&snippet.gaps);
     if !snippet.left_out.is_empty() {
+        for name in &snippet.left_out {
+            value
+                .ignored_parts
+                .push(NginxPart::Directive(name.to_string().into()));
+        }
         let names = snippet.left_out.join(", ");
         value.without_effect.push(format!(
             "These directives are not supported and have no effect: {names}."
@@ -117,13 +123,10 @@ pub(crate) fn foreign_variables(
 }
 
 /// The snippet may protect the routes of other objects on the hosts.
-const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
-    apply: |stated| {
-        stated.route.refusal = Some(Cause::Annotation("server-snippet"));
-        stated.host.refusal = Some(Cause::Annotation("server-snippet"));
-    },
-    consequence: CLOSES,
-};
+const CLOSES_HOSTS: OnInvalid = OnInvalid::ClosesWith(|stated| {
+    stated.route.refusal = Some(Cause::Annotation("server-snippet"));
+    stated.host.refusal = Some(Cause::Annotation("server-snippet"));
+});
 
 /// Applies the directives that stand for annotations. As there, an invalid list of versions or
 /// suites is ignored.

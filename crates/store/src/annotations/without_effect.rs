@@ -1,9 +1,7 @@
 //! Annotations of ingress-nginx that have no effect.
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_snippets::modsecurity;
-
-use super::Problem;
 
 /// Why an annotation has no effect, which determines how it is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,42 +23,57 @@ pub enum Treatment {
 
 impl Treatment {
     /// What to report about an annotation with this treatment. `None` if it can be ignored safely.
-    pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<Problem> {
+    pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<Finding> {
         let is_off = value.eq_ignore_ascii_case("false") || value.eq_ignore_ascii_case("off");
 
         match self {
             Self::NoEffect => None,
-            Self::Removed => Some(Problem::warning(
-                Reason::UnknownAnnotation,
-                format!("{name} has no effect: it was removed from ingress-nginx."),
-            )),
+            Self::Removed => Some(
+                Finding::warning(
+                    Reason::UnknownAnnotation,
+                    format!("{name} has no effect: it was removed from ingress-nginx."),
+                )
+                .with_effect(Effect::Ignored),
+            ),
             // The value is the default behavior.
             Self::Unsupported | Self::Detection if is_off => None,
-            Self::Detection | Self::Code if !self.closes_routes(value) => Some(Problem::warning(
-                Reason::UnsupportedAnnotation,
-                format!(
-                    "{name} has no effect: attacks are not detected or logged. It closes no \
+            Self::Detection | Self::Code if !self.closes_routes(value) => Some(
+                Finding::warning(
+                    Reason::UnsupportedAnnotation,
+                    format!(
+                        "{name} has no effect: attacks are not detected or logged. It closes no \
                      route, because these rules deny no request. If the controller has a changed \
                      modsecurity.conf that does, {FIREWALL}."
-                ),
-            )),
+                    ),
+                )
+                .with_effect(Effect::Ignored),
+            ),
             // This arm is never reached: `Detection` closes no route, so the arm above takes it.
             Self::Detection => None,
-            Self::Unsupported => Some(Problem::warning(
-                Reason::UnsupportedAnnotation,
-                format!("{name} is not supported and has no effect."),
-            )),
-            Self::Code => Some(Problem::error(
-                Reason::SnippetRefused,
-                format!(
-                    "{name} has rules that can deny requests, and they are never executed. \
-                     Requests get 503: {FIREWALL}."
-                ),
-            )),
-            Self::UnrelatedCode => Some(Problem::error(
-                Reason::SnippetRefused,
-                format!("{name} is nginx configuration, which is never executed."),
-            )),
+            Self::Unsupported => Some(
+                Finding::warning(
+                    Reason::UnsupportedAnnotation,
+                    format!("{name} is not supported and has no effect."),
+                )
+                .with_effect(Effect::Ignored),
+            ),
+            Self::Code => Some(
+                Finding::error(
+                    Reason::SnippetRefused,
+                    format!(
+                        "{name} has rules that can deny requests, and they are never executed: \
+                     {FIREWALL}."
+                    ),
+                )
+                .with_effect(Effect::UNAVAILABLE),
+            ),
+            Self::UnrelatedCode => Some(
+                Finding::error(
+                    Reason::SnippetRefused,
+                    format!("{name} is nginx configuration, which is never executed."),
+                )
+                .with_effect(Effect::Ignored),
+            ),
         }
     }
 

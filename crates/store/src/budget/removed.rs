@@ -2,7 +2,7 @@
 //! change, so the warning lasts until the guard is back, or for a day.
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use serde::{Deserialize, Serialize};
 
 use super::protection::Protection;
@@ -46,13 +46,16 @@ impl Store {
              it. Otherwise the warning ends after 24 hours.",
             guards.first()?.description
         );
-        Some(Diagnostic::new(
-            Severity::Warning,
-            ObjectRef::new(key.0, &key.1),
-            "",
-            Reason::GuardRemoved,
-            message,
-        ))
+        Some(
+            Diagnostic::new(
+                Severity::Warning,
+                ObjectRef::new(key.0, &key.1),
+                "",
+                Reason::GuardRemoved,
+                message,
+            )
+            .with_effect(Effect::Unguarded),
+        )
     }
 
     /// Returns whether a warning has ended.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 
 use super::responds;
@@ -32,15 +32,17 @@ pub(super) fn check_operator_limits(
         None => return None,
     };
 
-    let message =
-        format!("The setting {why}. The paths of the Ingress get 404 until you remove it.");
-    Some(Diagnostic::new(
-        Severity::Error,
-        object.clone(),
-        field,
-        Reason::ForbiddenByOperator,
-        message,
-    ))
+    let message = format!("The setting {why}: remove it.");
+    Some(
+        Diagnostic::new(
+            Severity::Error,
+            object.clone(),
+            field,
+            Reason::ForbiddenByOperator,
+            message,
+        )
+        .with_effect(Effect::NOT_FOUND),
+    )
 }
 
 pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
@@ -53,6 +55,7 @@ pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagno
         Reason::ForbiddenByOperator,
         message,
     )
+    .with_effect(Effect::Ignored)
 }
 
 /// The warning for an Ingress without the path of a solver, if it has the label of one.
@@ -89,7 +92,7 @@ pub(super) fn check_missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<D
             path: path.index,
         }
         .to_string();
-        let message = "The path has no backend, so its requests get 503. Add backend.service, or \
+        let message = "The path has no backend. Add backend.service, or \
                        an annotation such as permanent-redirect or fixed-response-status.";
         Diagnostic::new(
             Severity::Error,
@@ -98,6 +101,7 @@ pub(super) fn check_missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<D
             Reason::MissingField,
             message,
         )
+        .with_effect(Effect::UNAVAILABLE)
     };
     missing.take(MAX_EMPTY_RULES).map(report).collect()
 }
@@ -123,7 +127,7 @@ fn check_empty_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         "The rule has no paths. For the fixed response to cover the host, add the path / with \
          pathType Prefix."
     } else {
-        "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a \
+        "The rule has no paths and the Ingress no default backend, so it matches no request. Add a \
          path or spec.defaultBackend."
     };
     let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty());
@@ -156,14 +160,17 @@ fn check_split_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
 
 /// Unless an Ingress is forbidden or responds itself, only a resource backend leads to `NotFound`.
 fn check_resource_backends(set: &RouteSet) -> Vec<Diagnostic> {
-    let message = "Resource backends are not supported, so requests get 404. Use a Service.";
+    let message = "Resource backends are not supported. Use a Service.";
     set.rules()
         .filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects))
         .map(|rule| match rule.field {
             RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
             RuleField::DefaultBackend => format!("{}.resource", rule.field),
         })
-        .map(|field| set.warning(field, Reason::ResourceBackend, message))
+        .map(|field| {
+            set.warning(field, Reason::ResourceBackend, message)
+                .with_effect(Effect::NOT_FOUND)
+        })
         .collect()
 }
 
@@ -177,7 +184,10 @@ pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     {
         let message = "rules without a host are served with the default certificate: add a host \
                        to the rules to use this Secret";
-        return vec![set.warning("spec.tls", Reason::TlsIgnored, message)];
+        return vec![
+            set.warning("spec.tls", Reason::TlsIgnored, message)
+                .with_effect(Effect::Ignored),
+        ];
     }
 
     // An entry is useful if it names a served host, or the wildcard that covers one.
@@ -204,7 +214,10 @@ pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
             let message = "no rule has this host, so the certificate is not used for it: add a \
                            rule or remove the host";
-            found.push(set.warning(field, Reason::TlsHostWithoutRule, message));
+            found.push(
+                set.warning(field, Reason::TlsHostWithoutRule, message)
+                    .with_effect(Effect::Ignored),
+            );
         }
     }
     found

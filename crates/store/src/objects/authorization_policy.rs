@@ -211,7 +211,7 @@ impl Decode for AuthorizationPolicy {
         });
         if rules.is_empty() && action == PolicyAction::Deny {
             let message = "a DENY policy without rules has no effect";
-            diagnostics.warning(&spec.member("rules"), Reason::NoRules, message);
+            diagnostics.ignored(&spec.member("rules"), Reason::NoRules, message);
         }
 
         let dry_run = is_dry_run(object, diagnostics);

@@ -64,7 +64,7 @@ impl Decode for EndpointSlice {
         let service = metadata.labels.get(SERVICE_NAME).cloned();
         if service.is_none() {
             let message = format!("the EndpointSlice has no label {SERVICE_NAME} and is ignored");
-            diagnostics.warning(object, Reason::NoService, message);
+            diagnostics.ignored(object, Reason::NoService, message);
         }
 
         let ports = object.list_of("ports", diagnostics, EndpointPort::decode);
@@ -106,7 +106,7 @@ impl SliceEndpoint {
             field.address(diagnostics)
         });
         if addresses.is_empty() {
-            diagnostics.warning(
+            diagnostics.ignored(
                 item,
                 Reason::NoAddress,
                 "the endpoint has no valid address and is ignored",

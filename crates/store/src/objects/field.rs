@@ -7,7 +7,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 
 use super::{Element, Kind, ObjectName};
 use crate::near_misses::words::field_advice;
@@ -86,7 +86,7 @@ impl<'a> Field<'a> {
             Element::Map(entries) => entries.as_slice(),
             Element::Null => &[],
             _ => {
-                diagnostics.wrong_type(self, "a mapping");
+                diagnostics.wrong_type(self, Expected::Mapping);
                 &[]
             }
         };
@@ -105,7 +105,7 @@ impl<'a> Field<'a> {
         let items = match self.element {
             Element::List(items) => items.as_slice(),
             _ => {
-                diagnostics.wrong_type(self, "a list");
+                diagnostics.wrong_type(self, Expected::List);
                 &[]
             }
         };
@@ -129,7 +129,11 @@ impl<'a> Field<'a> {
             if diagnostics.is_strict && item.is_null() {
                 diagnostics.error(&item, Reason::InvalidValue, "the item must not be null")
             } else {
-                decoded.extend(decode(&item, diagnostics))
+                let start = diagnostics.mark();
+                match decode(&item, diagnostics) {
+                    Some(value) => decoded.push(value),
+                    None => diagnostics.decide(start, Effect::Ignored),
+                }
             }
         }
         decoded
@@ -152,17 +156,11 @@ impl<'a> Field<'a> {
     }
 
     pub fn text(&self, diagnostics: &mut Diagnostics) -> Option<&'a str> {
-        match self.element {
-            Element::String(text) => Some(text),
-            Element::Integer(number) => {
-                diagnostics.wrong_type(self, &format!("a string (\"{number}\" in quotes)"));
-                None
-            }
-            _ => {
-                diagnostics.wrong_type(self, "a string");
-                None
-            }
-        }
+        let Element::String(text) = self.element else {
+            diagnostics.wrong_type(self, Expected::Text);
+            return None;
+        };
+        Some(text)
     }
 
     /// Reports an empty string as an error.
@@ -179,7 +177,7 @@ impl<'a> Field<'a> {
         match self.element {
             Element::Bool(value) => Some(*value),
             _ => {
-                diagnostics.wrong_type(self, "true or false");
+                diagnostics.wrong_type(self, Expected::Switch);
                 None
             }
         }
@@ -207,7 +205,7 @@ impl<'a> Field<'a> {
                 port
             }
             _ => {
-                diagnostics.wrong_type(self, "a number from 1 to 65535");
+                diagnostics.wrong_type(self, Expected::Port);
                 None
             }
         }
@@ -234,7 +232,7 @@ impl<'a> Field<'a> {
     pub fn is_mapping(&self, diagnostics: &mut Diagnostics) -> bool {
         let mapping = matches!(self.element, Element::Map(_));
         if !mapping {
-            diagnostics.wrong_type(self, "a mapping");
+            diagnostics.wrong_type(self, Expected::Mapping);
         }
         mapping
     }
@@ -257,7 +255,7 @@ impl<'a> Field<'a> {
             } else if diagnostics.has_room() {
                 let advice = field_advice(key, known).unwrap_or_else(expected);
                 let message = format!("unknown field, which is ignored; {advice}");
-                diagnostics.warning(&field, Reason::UnknownField, message);
+                diagnostics.ignored(&field, Reason::UnknownField, message);
             }
         }
     }
@@ -282,6 +280,20 @@ impl fmt::Display for Field<'_> {
         }
     }
 }
+
+/// The type that a field must have.
+#[derive(Clone, Copy)]
+enum Expected {
+    Text,
+    Port,
+    Switch,
+    List,
+    Mapping,
+}
+
+/// A point in the list of a decoder's problems.
+#[derive(Clone, Copy)]
+pub(super) struct Mark(usize);
 
 /// Problems found by a decoder.
 #[derive(Default)]
@@ -323,11 +335,48 @@ impl Diagnostics {
 
     pub fn error(&mut self, field: &Field<'_>, reason: Reason, message: impl Into<String>) {
         self.is_refused |= self.is_strict;
-        self.add(Severity::Error, field, reason, message.into());
+        let effect = if self.is_strict {
+            Effect::Refused
+        } else {
+            Effect::Unstated
+        };
+        self.add(field, Finding::error(reason, message).with_effect(effect));
     }
 
     pub fn warning(&mut self, field: &Field<'_>, reason: Reason, message: impl Into<String>) {
-        self.add(Severity::Warning, field, reason, message.into());
+        self.add(field, Finding::warning(reason, message));
+    }
+
+    /// Warns that `field` is not used.
+    pub fn ignored(&mut self, field: &Field<'_>, reason: Reason, message: impl Into<String>) {
+        self.add(
+            field,
+            Finding::warning(reason, message).with_effect(Effect::Ignored),
+        );
+    }
+
+    /// Reports a part of a route that fails its requests, as the Gateway API prescribes.
+    pub(super) fn unsupported(&mut self, field: &Field<'_>, message: impl Into<String>) {
+        let finding = Finding::error(Reason::UnsupportedValue, message);
+        self.add(field, finding.with_effect(Effect::SERVER_ERROR));
+    }
+
+    pub(super) fn mark(&self) -> Mark {
+        Mark(self.list.len())
+    }
+
+    pub(super) fn since(&mut self, mark: Mark) -> impl Iterator<Item = &mut Diagnostic> {
+        self.list.iter_mut().skip(mark.0)
+    }
+
+    /// Sets the effect of the errors since `mark`. The reader of a value cannot know what becomes
+    /// of the part around it, so the decision about the outermost part counts.
+    pub(super) fn decide(&mut self, mark: Mark, effect: Effect) {
+        for found in self.since(mark) {
+            if found.severity == Severity::Error && found.effect != Effect::Refused {
+                found.set_effect(effect);
+            }
+        }
     }
 
     /// Adds to the last error that the whole object is unusable.
@@ -339,34 +388,41 @@ impl Diagnostics {
             return;
         }
 
-        last.message
-            .push_str("; the last valid version of the object stays in use, if there is one");
+        last.detail
+            .append("; the last valid version of the object stays in use, if there is one");
         if let Some(object) = &self.object
             && matches!(
                 object.kind,
                 Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute
             )
         {
-            last.message
-                .push_str(". Otherwise the paths that it names get 503");
+            last.detail
+                .append(". Otherwise the paths that it names get 503");
         }
     }
 
     /// Reports a value of the wrong type, with a repair for the usual mistakes in YAML.
-    fn wrong_type(&mut self, field: &Field<'_>, expected: &str) {
+    fn wrong_type(&mut self, field: &Field<'_>, expected: Expected) {
         let advice = match (field.element, expected) {
-            (Element::String(text), _)
-                if expected.starts_with("a number") && text.parse::<u16>().is_ok() =>
-            {
+            (Element::String(text), Expected::Port) if text.parse::<u16>().is_ok() => {
                 ": remove the quotes"
             }
-            // For an integer, `Field::text` puts the advice into `expected`.
-            (Element::Bool(_) | Element::Number(_), "a string") => ": put the value in quotes",
-            (Element::Map(_) | Element::String(_), "a list") => {
+            (Element::Bool(_) | Element::Number(_), Expected::Text) => ": put the value in quotes",
+            (Element::Map(_) | Element::String(_), Expected::List) => {
                 ": start each item with a dash and a space"
             }
-            (Element::List(_), "a mapping") => ": remove the dashes in front of its entries",
+            (Element::List(_), Expected::Mapping) => ": remove the dashes in front of its entries",
             _ => "",
+        };
+        let expected = match (expected, field.element) {
+            (Expected::Text, Element::Integer(number)) => {
+                &format!("a string (\"{number}\" in quotes)")
+            }
+            (Expected::Text, _) => "a string",
+            (Expected::Port, _) => "a number from 1 to 65535",
+            (Expected::Switch, _) => "true or false",
+            (Expected::List, _) => "a list",
+            (Expected::Mapping, _) => "a mapping",
         };
 
         let message = format!(
@@ -386,18 +442,10 @@ impl Diagnostics {
         self.list.len() < MAX_PER_DOCUMENT
     }
 
-    fn add(&mut self, severity: Severity, field: &Field<'_>, reason: Reason, message: String) {
+    fn add(&mut self, field: &Field<'_>, finding: Finding) {
         if self.has_room() {
-            let object = self.object.clone();
-            let field = field.to_string();
-            self.list.push(Diagnostic {
-                severity,
-                file: None,
-                object,
-                field,
-                reason,
-                message,
-            });
+            self.list
+                .push(finding.located(self.object.clone(), field.to_string()));
         }
     }
 

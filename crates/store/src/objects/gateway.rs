@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::closure::Cause;
 
@@ -380,14 +380,17 @@ fn decode_listeners(
     let mut listeners = Vec::new();
     let mut names = BTreeSet::new();
     for item in list.items(diagnostics) {
+        let start = diagnostics.mark();
         // Without a valid name, port, protocol and hostname, it is unknown what the listener should
         // close. It is left out, so no route attaches to it; the other listeners are served.
         let Some(mut listener) = ListenerSpec::decode(&item, namespace, diagnostics) else {
+            diagnostics.decide(start, Effect::Ignored);
             continue;
         };
         if !names.insert(listener.name.clone()) {
             let message = "another listener has the same name: rename this one";
             diagnostics.error(&item, Reason::InvalidName, message);
+            diagnostics.decide(start, Effect::Ignored);
             continue;
         }
 

@@ -86,7 +86,11 @@ impl RouteObject {
                 return None;
             }
 
-            let message = format!("{problems}; all requests of the route get 500");
+            // A misspelled `hostnames` or `parentRefs` changes which requests the route gets, so
+            // their fate is not known here.
+            let message = format!(
+                "{problems}; the route forwards nothing, and other routes may get its requests"
+            );
             diagnostics.error(&spec, Reason::UnsupportedValue, message);
             close_all_rules(&mut rules, &problems);
         }
@@ -156,7 +160,7 @@ fn warn_about_default_gateways(spec: &Field<'_>, diagnostics: &mut Diagnostics) 
         && spec.element().get_str("useDefaultGateways") != Some("None")
     {
         let message = "useDefaultGateways has no effect: use parentRefs";
-        diagnostics.warning(&field, Reason::UnsupportedValue, message);
+        diagnostics.ignored(&field, Reason::UnsupportedValue, message);
     }
 }
 
@@ -274,8 +278,7 @@ fn decode_rule(
 
     rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
     if let Some(unsupported) = &rule.unsupported {
-        let message = format!("{unsupported}; its requests get 500");
-        diagnostics.error(item, Reason::UnsupportedValue, message);
+        diagnostics.unsupported(item, &**unsupported);
     } else {
         ineffective::report(item, diagnostics);
     }

@@ -1,6 +1,6 @@
 //! Decoding of an Ingress, as it is written. The module `ingress` of the crate translates it.
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::is_subdomain;
 
@@ -329,6 +329,7 @@ impl IngressPath {
         }
         item.only(&["path", "pathType", "backend"], diagnostics);
 
+        let start = diagnostics.mark();
         let declared = PathType::decode(item, diagnostics);
         // An invalid type is replaced, because the path must still claim its requests.
         let kind = declared.unwrap_or(PathType::ImplementationSpecific);
@@ -353,7 +354,10 @@ impl IngressPath {
         // An invalid path is kept, so that it can reject its requests.
         let backend = match backend {
             Some(backend) if is_valid => backend,
-            _ => IngressBackend::Invalid,
+            _ => {
+                diagnostics.decide(start, Effect::UNAVAILABLE);
+                IngressBackend::Invalid
+            }
         };
         Some(Self {
             index: item.index(),

@@ -1,10 +1,11 @@
 //! Decoding of a document by its `apiVersion` and `kind`.
 
-use portcullis_base::diagnostics::{Reason, quoted};
+use portcullis_base::diagnostics::{Effect, Reason, quoted};
 
 use super::{
     Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses,
 };
+use crate::affected_hosts;
 
 /// Result of decoding one document.
 pub enum Decoded {
@@ -35,6 +36,24 @@ impl Object {
 
     /// Like [`decode`](Self::decode), with the namespace for objects without one.
     pub fn decode_within(
+        namespace: &str,
+        api_version: &str,
+        kind: &str,
+        element: &Element<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Decoded {
+        let start = diagnostics.mark();
+        let decoded = Self::decode_by_type(namespace, api_version, kind, element, diagnostics);
+        if let Decoded::Unusable(..) = decoded {
+            diagnostics.decide(start, Effect::Refused);
+        }
+        for found in diagnostics.since(start) {
+            affected_hosts::add_written(found, element);
+        }
+        decoded
+    }
+
+    fn decode_by_type(
         namespace: &str,
         api_version: &str,
         kind: &str,

@@ -107,7 +107,7 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
             // An invalid serial number is kept, but accepts nothing: the gate parses it again.
             if Serial::parse(serial).is_none() {
                 let message = format!("expected {}", Serial::EXPECTED);
-                diagnostics.warning(&field, Reason::InvalidValue, message);
+                diagnostics.ignored(&field, Reason::InvalidValue, message);
             }
             read.insert(key.to_owned(), serial.to_owned());
         } else if key == CERTIFICATE_NAME {
@@ -119,7 +119,7 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
             }
         } else if nearest(key, [ACCEPT]).is_some() {
             let message = format!("unknown annotation: did you mean {ACCEPT}?");
-            diagnostics.warning(&field, Reason::UnknownAnnotation, message);
+            diagnostics.ignored(&field, Reason::UnknownAnnotation, message);
         }
     }
     read
@@ -270,7 +270,7 @@ fn decode_time(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Times
     // An object without a time counts as the youngest, so it cannot win a conflict by its age.
     if time.is_none() {
         let message = format!("{} is not an RFC 3339 time and is ignored", quoted(text));
-        diagnostics.warning(field, Reason::InvalidTime, message);
+        diagnostics.ignored(field, Reason::InvalidTime, message);
     }
     time
 }

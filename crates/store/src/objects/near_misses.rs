@@ -47,7 +47,7 @@ fn check_spelling<'a>(
         .take(MAX_UNKNOWN)
     {
         if let Some(advice) = field_advice(key, &known.clone().collect::<Vec<_>>()) {
-            found.warning(
+            found.ignored(
                 &field,
                 Reason::UnknownField,
                 format!("unknown field, which is ignored; {advice}"),
@@ -77,7 +77,7 @@ fn check_route(root: &Field<'_>, found: &mut Diagnostics) {
     let spec = root.member("spec");
     if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
         let message = "the route is not served: name its Gateway in spec.parentRefs";
-        found.warning(&spec, Reason::MissingField, message);
+        found.ignored(&spec, Reason::MissingField, message);
     }
 }
 

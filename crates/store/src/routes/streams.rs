@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Severity, quoted,
+};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef, is_subdomain};
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -82,7 +84,10 @@ pub fn translate(
                     "{} is ignored: {error}.",
                     quoted(&format!("{port}: {service}"))
                 );
-                diagnostics.push(about(Severity::Error, Reason::InvalidService, &message));
+                diagnostics.push(
+                    about(Severity::Error, Reason::InvalidService, &message)
+                        .with_effect(Effect::Ignored),
+                );
             }
         }
     }
@@ -126,21 +131,10 @@ impl StreamServices {
     }
 
     /// Returns a diagnostic for `service`.
-    pub fn about(
-        &self,
-        service: &StreamService,
-        severity: Severity,
-        reason: Reason,
-        message: String,
-    ) -> Diagnostic {
+    pub fn about(&self, service: &StreamService, mut finding: Finding) -> Diagnostic {
+        finding.effect = finding.effect.without_http();
         let object = ObjectRef::new(Kind::ConfigMap, &self.config_map);
-        Diagnostic::new(
-            severity,
-            object,
-            field_of(&service.port.to_string()),
-            reason,
-            message,
-        )
+        finding.at(object, field_of(&service.port.to_string()))
     }
 }
 

@@ -19,9 +19,9 @@ pub fn describe(limits: &Limits, has_server: bool) -> impl Iterator<Item = Strin
             _ => "counts".into(),
         };
         let replicas = if limit.is_shared && has_server {
-            "All replicas count together"
+            "All instances count together"
         } else {
-            "Each replica counts alone"
+            "Each instance counts alone"
         };
         format!(
             "{} {effect} for each {}. {replicas}.",

@@ -28,7 +28,7 @@ use crate::api::access::describe_rule;
 use crate::api::routes::condition_names;
 use crate::monitor::checks::Checks;
 use crate::monitor::hosts::{ServedRoute, Share};
-use crate::monitor::problem::{Repair, State, plural, sentence};
+use crate::monitor::problem::{Instructions, State, plural, sentence};
 use crate::monitor::survey::{HostVerdict, Survey};
 
 const NAMED_PATHS: usize = 10;
@@ -44,7 +44,7 @@ pub struct Step {
     /// The certificate file that `object` stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
-    repair: Option<Repair>,
+    repair: Option<Instructions>,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -119,7 +119,7 @@ impl<'a> Steps<'a> {
             self.list.push(Step {
                 stage: Stage::Route,
                 state: State::Fails,
-                text: sentence(&diagnostic.message),
+                text: sentence(&diagnostic.message()),
                 object: diagnostic.object.as_ref().map(ToString::to_string),
                 file: None,
                 repair: None,

@@ -50,7 +50,7 @@ pub fn diagnostics(errors: &RecentErrors, mode: Mode, now: Timestamp) -> Vec<Dia
         }
         let message =
             format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
-        rows.push(Diagnostic::general(Severity::Warning, "", reason, message));
+        rows.push(Diagnostic::general(Severity::Warning, "", reason, message).with_hosts(hosts));
     }
     rows
 }

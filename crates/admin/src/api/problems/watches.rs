@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
 
 use crate::monitor::problem::plural;
 
@@ -21,13 +21,11 @@ pub fn merge(diagnostics: Vec<&Diagnostic>) -> Vec<Cow<'_, Diagnostic>> {
             Some(1) => merged.push(Cow::Borrowed(diagnostic)),
             Some(count) => {
                 let others = plural(count - 1, "more resource");
-                let message = format!("{} The same applies to {others}.", diagnostic.message);
-                merged.push(Cow::Owned(Diagnostic::general(
-                    diagnostic.severity,
-                    "",
-                    diagnostic.reason,
-                    message,
-                )));
+                let mut first = diagnostic.clone();
+                first
+                    .detail
+                    .add_sentence(&format!("The same applies to {others}."));
+                merged.push(Cow::Owned(first));
             }
         }
     }
@@ -36,11 +34,8 @@ pub fn merge(diagnostics: Vec<&Diagnostic>) -> Vec<Cow<'_, Diagnostic>> {
 
 /// The diagnostic without the name of its watch. `None` if it is about something else.
 fn fault_of_watch(diagnostic: &Diagnostic) -> Option<(Severity, Reason, &str)> {
-    let is_of_watch = matches!(diagnostic.reason, Reason::NotWatched | Reason::StaleObjects);
-    if !is_of_watch || diagnostic.file.is_some() {
+    let Repair::RestoreWatch(error) = &diagnostic.repair else {
         return None;
-    }
-
-    let (_, error) = diagnostic.message.split_once(": ")?;
+    };
     Some((diagnostic.severity, diagnostic.reason, error))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Repair};
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
@@ -105,7 +105,8 @@ impl Checks<'_> {
         let reason = diagnostic.map_or(Reason::NoEndpoints, |found| found.reason);
         let not_ready = self.configuration.inventory.not_ready(key).len();
         let message = match (not_ready, diagnostic) {
-            (0, Some(diagnostic)) => sentence(&diagnostic.message),
+            // The effect can be that on another route with this backend.
+            (0, Some(diagnostic)) => sentence(&diagnostic.detail.to_string()),
             (0, None) => format!("Service {service} has no endpoint."),
             (count, _) => format!(
                 "Service {service} has {}, but none is ready.",
@@ -113,12 +114,13 @@ impl Checks<'_> {
             ),
         };
 
-        let repair = match reason {
-            Reason::NoEndpoints => self.repairs.endpoints(service),
-            _ => self.repairs.edit(
+        let repair = match diagnostic {
+            None => self.repairs.endpoints(service),
+            Some(found) if found.repair == Repair::Correct => self.repairs.edit(
                 owner,
                 &format!("Provide Service {key}, or correct the backend"),
             ),
+            Some(found) => self.repairs.of(found, owner),
         };
         let object = Some(ObjectRef::new(Kind::Service, service));
         Problem {

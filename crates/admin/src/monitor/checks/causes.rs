@@ -100,7 +100,7 @@ impl Checks<'_> {
 
         let diagnostic = self.configuration.unreadable()?;
         let path = diagnostic.file.as_ref()?.to_string_lossy();
-        let why = sentence(&diagnostic.message);
+        let why = sentence(&diagnostic.message());
         Some(Problem {
             reason: Reason::Unreadable,
             object: None,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -214,6 +214,7 @@ impl Checks<'_> {
             .and_then(|certificate| self.invalid_certificate(state, certificate))
             .or_else(|| self.rejected_certificate(state, certificate?))
             .or_else(|| self.unusable_secret(state, host, listener))
+            .or_else(|| self.uncovered(state, host, certificate, listener))
             .or_else(|| self.invalid_file(certificate?))
             .or_else(|| self.renewal_requested(certificate?))
             .or_else(|| self.gate_warning(certificate?));
@@ -246,8 +247,7 @@ impl Checks<'_> {
             .map(|route| route.owner())
             .chain(gateway.cloned());
 
-        // An object can have many hosts, and only the message says which one is meant. It can be a
-        // wildcard that covers the host.
+        // The order can be for a wildcard that covers the host.
         let has_own = self
             .configuration
             .snapshot
@@ -267,29 +267,14 @@ impl Checks<'_> {
                     && patterns
                         .iter()
                         .flatten()
-                        .any(|pattern| diagnostic.message.contains(&format!(" {pattern}:")))
+                        .any(|pattern| diagnostic.hosts.contains(pattern))
             })?;
 
-        let repair = match gateway {
-            Some(gateway) => self.repairs.edit(
-                gateway,
-                "Remove the cause of this error, or add certificateRefs",
-            ),
-            None => self.repairs.not_issued(&host.pattern),
-        };
         let (state, symptom) = match tls {
             TlsState::Valid => (State::Degraded, "Certificate not renewed"),
             _ => (State::Fails, tls.symptom()),
         };
-        Some(Problem {
-            state,
-            reason: diagnostic.reason,
-            symptom,
-            object: diagnostic.object.clone(),
-            message: sentence(&diagnostic.message),
-            repair,
-            since: self.now,
-        })
+        Some(self.stated(diagnostic, diagnostic.object.as_ref()?, state, symptom))
     }
 
     /// The certificate in use is revoked, or its chain is outside its validity period.
@@ -398,7 +383,7 @@ impl Checks<'_> {
             reason: found.reason,
             symptom,
             object: Some(ObjectRef::new(Kind::Secret, secret)),
-            message: sentence(&found.message),
+            message: sentence(&found.message()),
             repair: self.repairs.certificate(secret),
             since: self.now,
         }
@@ -406,160 +391,104 @@ impl Checks<'_> {
 
     /// The certificate is still valid, but its CA requests a new one.
     fn renewal_requested(&self, certificate: &ServedCertificate) -> Option<Problem> {
-        let secret = certificate.secret.as_ref()?;
-        let answer = self
-            .configuration
-            .snapshot
-            .certificates
-            .revocation(&certificate.pair)?
-            .ari_answer()?;
-
-        let subject = format!(
-            "the certificate in {secret}",
-            secret = self.configuration.inventory.source_of(secret)
-        );
-        let (reason, symptom, message) = match answer.verdict {
-            Verdict::RevocationAnnounced => {
-                let see = answer
-                    .explanation
-                    .as_ref()
-                    .map(|url| format!(" (see {url})"))
-                    .unwrap_or_default();
-                let message = format!("The CA has revoked {subject} or is about to{see}.");
-                (Reason::RevocationAnnounced, "Revocation announced", message)
-            }
-            Verdict::RenewalOverdue => {
-                let message = format!(
-                    "The CA requested a renewal of {subject} by {}.",
-                    date(answer.window.end)
-                );
-                (Reason::RenewalOverdue, "Certificate not renewed", message)
-            }
-            _ => return None,
-        };
-
-        let object = Some(ObjectRef::new(Kind::Secret, secret));
-        let repair = self.repairs.renewal(secret);
-        Some(Problem {
-            state: State::Degraded,
-            reason,
-            symptom,
-            object,
-            message,
-            repair,
-            since: self.now,
-        })
+        let secret = ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?);
+        let leaf = Subject::Staple(certificate.pair.fingerprint);
+        let of_leaf = self.configuration.report.about(&leaf).iter();
+        for found in of_leaf.filter(|found| found.object.as_ref() == Some(&secret)) {
+            let symptom = match found.reason {
+                Reason::RevocationAnnounced => "Revocation announced",
+                Reason::RenewalOverdue => "Certificate not renewed",
+                _ => continue,
+            };
+            return Some(self.stated(found, &secret, State::Degraded, symptom));
+        }
+        None
     }
 
-    /// A problem of the Secret that should be in use. The host is degraded while its last good
-    /// certificate is valid.
+    /// The reported problem of the certificate that should be in use. The host is degraded while
+    /// its last good certificate is valid.
     fn unusable_secret(
         &self,
         tls: TlsState,
         host: &HostPattern,
         listener: Option<&Listener>,
     ) -> Option<Problem> {
-        let (secret, diagnostic) = self.reference(host, listener);
+        let found = self.about_reference(host, listener)?;
         let (state, symptom) = match tls {
-            TlsState::Valid if diagnostic.is_some_and(is_error) => {
-                (State::Degraded, "Fallback certificate")
-            }
+            TlsState::Valid if is_error(found) => (State::Degraded, "Fallback certificate"),
             TlsState::Valid => return None,
             _ => (State::Fails, tls.symptom()),
         };
 
-        let (reason, message) = match (diagnostic, secret) {
-            (Some(found), Some(secret))
-                if found.reason == Reason::SecretNotFound && state == State::Fails =>
-            {
-                (found.reason, format!("Secret {secret} does not exist."))
-            }
-            (Some(found), _) => (found.reason, sentence(&found.message)),
-            (None, Some(secret)) => (
-                Reason::HostMismatch,
-                format!(
-                    "The certificate in {secret} does not cover the host.",
-                    secret = self.configuration.inventory.source_of(secret)
-                ),
-            ),
-            (None, None) if self.configuration.snapshot.settings.issues_certificates() => {
-                let why = self.why_missing(host, listener).message;
-                (
-                    Reason::NoCertificate,
-                    format!("No certificate covers the host. {why}"),
-                )
-            }
-            (None, None) => (
-                Reason::NoCertificate,
-                "No certificate covers the host.".into(),
-            ),
-        };
-
-        let owner = diagnostic.and_then(|found| found.object.as_ref());
-        let repair = match (secret, owner) {
-            (_, Some(file)) if file.id.is_path() => self.repairs.certificate(&file.id),
-            (None, Some(owner)) if listener.is_some() => self
-                .repairs
-                .edit(owner, "Provide what the listener refers to, or correct it"),
-            (Some(secret), _) if listener.is_none() && reason == Reason::SecretNotFound => {
-                self.repairs.missing_secret(secret, host)
-            }
-            (Some(secret), _) => self.repairs.certificate(secret),
-            // A file or the default certificate serves the host without being named by it. If it
-            // was deleted, there is nothing to replace.
-            (None, Some(source))
-                if source.kind == Kind::Secret && reason != Reason::SecretNotFound =>
-            {
-                self.repairs.certificate(&source.id)
-            }
-            (None, _) => self.repairs.no_certificate(host),
-        };
-        let repair = match state {
-            State::Degraded => self.repairs.during_hold(repair),
-            _ => repair,
-        };
-        let object = secret
-            .map(|secret| ObjectRef::new(Kind::Secret, secret))
-            .or_else(|| owner.cloned());
-        let problem = Problem {
-            state,
-            reason,
-            symptom,
-            object,
-            message,
-            repair,
-            since: self.now,
-        };
-        Some(problem.with_grant_as_repair())
+        let place = found.object.as_ref()?;
+        let mut problem = self.stated(found, place, state, symptom);
+        // All references to one certificate have the same problem.
+        problem.object = found.repair.object().or(problem.object);
+        if place.kind == Kind::Ingress && matches!(found.repair, Repair::AddCertificate { .. }) {
+            problem.repair = self.repairs.or_issued(problem.repair, host);
+        }
+        if found.effect == Effect::KeptPrevious {
+            problem.repair = self.repairs.during_hold(problem.repair);
+        }
+        Some(problem)
     }
 
-    /// The Secret that is configured for the host, and the most severe diagnostic about that
-    /// reference.
-    pub(super) fn reference(
+    /// No certificate covers the host, although no reference to one has a problem.
+    fn uncovered(
+        &self,
+        tls: TlsState,
+        host: &HostPattern,
+        presented: Option<&Arc<ServedCertificate>>,
+        listener: Option<&Listener>,
+    ) -> Option<Problem> {
+        if tls == TlsState::Valid {
+            return None;
+        }
+        let mut problem = Problem {
+            state: State::Fails,
+            reason: Reason::NoCertificate,
+            symptom: tls.symptom(),
+            object: None,
+            message: "No certificate covers the host.".into(),
+            repair: self.repairs.no_certificate(host),
+            since: self.now,
+        };
+
+        if listener.is_some_and(|listener| !listener.uses_default_certificate)
+            && let Some(secret) = presented.and_then(|presented| presented.secret.as_ref())
+        {
+            let source = self.configuration.inventory.source_of(secret);
+            problem.reason = Reason::HostMismatch;
+            problem.object = Some(ObjectRef::new(Kind::Secret, secret));
+            problem.message = format!("The certificate in {source} does not cover the host.");
+            problem.repair = self.repairs.certificate(secret);
+        } else if self.configuration.snapshot.settings.issues_certificates() {
+            let why = self.why_missing(host, listener);
+            problem.message += &format!(" {}", why.message);
+            if why.depends_on_issuer() {
+                problem.repair = self.repairs.order(host);
+            }
+        }
+        Some(problem)
+    }
+
+    /// The most severe diagnostic about the certificate that is configured for the host.
+    pub(super) fn about_reference(
         &self,
         host: &HostPattern,
         listener: Option<&Listener>,
-    ) -> (Option<&ObjectName>, Option<&Diagnostic>) {
+    ) -> Option<&Diagnostic> {
         let configuration = self.configuration;
-        if let Some(source) =
-            listener.and_then(|listener| configuration.inventory.listener(&listener.id))
-        {
-            let error = configuration
-                .about(&source.owner)
-                .find(|diagnostic| diagnostic.field == source.field && is_error(diagnostic));
-            return match error.map(|error| error.reason) {
-                Some(Reason::InvalidCertificateRef | Reason::SecretNotGranted) => {
-                    (source.secret.as_ref(), error)
-                }
-                // A listener that is invalid for another reason presents no certificate either.
-                Some(_) if listener.is_some_and(|listener| listener.certificates.is_empty()) => {
-                    (None, error)
-                }
-                _ => (
-                    source.secret.as_ref(),
-                    listener.and_then(|listener| self.held_file(host, listener)),
-                ),
-            };
+        if let Some(listener) = listener {
+            // A listener that is invalid for another reason presents no certificate either.
+            let error = configuration.listener_error(&listener.id).filter(|error| {
+                listener.certificates.is_empty()
+                    || matches!(
+                        error.reason,
+                        Reason::InvalidCertificateRef | Reason::SecretNotGranted
+                    )
+            });
+            return error.or_else(|| self.held_file(host, listener));
         }
 
         let map = &configuration.snapshot.certificates;
@@ -584,12 +513,9 @@ impl Checks<'_> {
         {
             diagnostics = configuration.report.about(&of_provider);
         }
-        (
-            configuration.inventory.secret_of(host),
-            diagnostics
-                .iter()
-                .max_by_key(|diagnostic| diagnostic.severity),
-        )
+        diagnostics
+            .iter()
+            .max_by_key(|diagnostic| diagnostic.severity)
     }
 
     /// The error of a mounted file whose previous certificate the listener presents for `host`.

@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::Reason;
 
 use super::Checks;
-use crate::monitor::problem::{Problem, Repair, sentence};
+use crate::monitor::problem::{Instructions, Problem, sentence};
 
 impl Checks<'_> {
     /// Replaces the `problems` that a wrong clock explains. They keep their state.
@@ -20,7 +20,7 @@ impl Checks<'_> {
                     symptom: "Wrong clock",
                     object: None,
                     message: sentence(message),
-                    repair: Repair {
+                    repair: Instructions {
                         text: "Check the clock of the machine that runs the gateway".into(),
                         code: "timedatectl status".into(),
                     },

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{Fallback, ServedCertificate};
@@ -27,6 +27,11 @@ pub struct NameStatus {
 }
 
 impl NameStatus {
+    /// Whether the configuration already asks an issuer that can serve the name.
+    pub(super) fn depends_on_issuer(&self) -> bool {
+        !matches!(self.state, "no_issuer" | "not_listed" | "impossible")
+    }
+
     fn missing(state: &'static str, message: impl Into<String>) -> Self {
         Self {
             served: false,
@@ -104,7 +109,7 @@ impl Checks<'_> {
 
         let message = match (order.as_ref().map(|order| order.state), switch) {
             (None | Some("issued" | "covered"), Some(switch)) if listener.is_none() => {
-                sentence(&switch.message)
+                sentence(&switch.message())
             }
             (Some("issued"), _) => "It takes precedence over the issued certificate.".into(),
             _ => return order,
@@ -190,10 +195,14 @@ impl Checks<'_> {
 
     /// Whether a certificate is configured for the name, however unusable.
     fn names_secret(&self, name: &HostPattern, listener: Option<&Listener>, tls: TlsState) -> bool {
-        let (secret, diagnostic) = self.reference(name, listener);
+        let is_about_own = |found: &Diagnostic| {
+            found.repair.object().is_some() || found.reason != Reason::HostMismatch
+        };
         !matches!(tls, TlsState::Fake | TlsState::WrongName)
-            || secret.is_some()
-            || diagnostic.is_some_and(|found| found.reason != Reason::HostMismatch)
+            || listener.is_some_and(|listener| !listener.uses_default_certificate)
+            || self
+                .about_reference(name, listener)
+                .is_some_and(is_about_own)
     }
 
     fn is_passed_through(&self, name: &HostPattern, listener: Option<&Listener>) -> bool {

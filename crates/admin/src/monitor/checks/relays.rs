@@ -56,17 +56,7 @@ impl Checks<'_> {
                 .about_entry(relay)
                 .find(|error| error.reason == Reason::PortUnavailable),
         }?;
-        let action = match error.reason {
-            Reason::PortUnavailable => "Make the port available, or change it",
-            _ => "Correct the listener",
-        };
-        Some(self.object_problem(
-            error.object.as_ref()?,
-            "",
-            Some(error),
-            (error.reason, String::new()),
-            action,
-        ))
+        Some(self.object_problem(error, error.object.as_ref()?, ""))
     }
 
     fn closed_relay(&self, relay: &Relay) -> Option<Problem> {
@@ -105,14 +95,7 @@ impl Checks<'_> {
             // For UDP, the compiler reports on the entry of the ConfigMap, not on the backend.
             let diagnostic = match transport {
                 Transport::Tcp => self.about_cluster(key),
-                Transport::Udp => self.about_entry(relay).find(|error| {
-                    [
-                        Reason::ServiceNotFound,
-                        Reason::ServicePortNotFound,
-                        Reason::ExternalNameRefused,
-                    ]
-                    .contains(&error.reason)
-                }),
+                Transport::Udp => self.about_entry(relay).find(|error| error.effect.closes()),
             };
             return Some(self.without_endpoints(owner, key, diagnostic));
         };

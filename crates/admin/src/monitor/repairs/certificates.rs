@@ -1,62 +1,64 @@
 //! Repairs of certificates, which depend on the issuers that are enabled.
 
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::{is_for_development, is_private};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_compile::tls::certificates::gate::is_issued;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
-use crate::monitor::problem::Repair;
+use crate::monitor::problem::Instructions;
 
 impl Repairs<'_> {
     /// How to replace the certificate of `secret`.
-    pub fn certificate(self, secret: &ObjectName) -> Repair {
-        // A certificate from PEM files is named after its path.
-        if secret.is_path() {
-            let code = format!("ls -l {}", quote(&secret.name));
-            return Repair {
-                text: "Replace the certificate and its key in these files".into(),
-                code,
-            };
-        }
+    pub fn certificate(self, secret: &ObjectName) -> Instructions {
+        self.replacement(secret, &self.0.inventory.writer_of(secret))
+    }
 
-        // Certificates of ACME and the local CA have no real Secret.
-        if secret.namespace.is_empty() {
-            return Repair {
+    pub(super) fn replacement(
+        self,
+        secret: &ObjectName,
+        writer: &CertificateWriter,
+    ) -> Instructions {
+        match writer {
+            CertificateWriter::Gateway => Instructions {
                 text: "The gateway renews this certificate itself. For errors of its issuer".into(),
                 code: self.command("problems"),
-            };
+            },
+            CertificateWriter::File(file) => Instructions {
+                text: "Replace the certificate and key files".into(),
+                code: format!("ls -l {}", quote(&file.to_string_lossy())),
+            },
+            CertificateWriter::CertManager(certificate) => {
+                self.by_cert_manager(&secret.namespace, certificate)
+            }
+            CertificateWriter::Operator => self.write_secret(secret),
         }
+    }
 
+    fn by_cert_manager(self, namespace: &str, certificate: &str) -> Instructions {
+        let export = if self.is_cluster() {
+            ""
+        } else {
+            " in its cluster. Then copy the Secret to the folder again"
+        };
+        let text = format!(
+            "Correct Certificate {namespace}/{certificate} or its issuer, and let cert-manager \
+             renew it{export}"
+        );
+
+        let namespace = quote(namespace);
+        let name = quote(certificate);
+        let code = format!(
+            "kubectl -n {namespace} describe certificate {name}\ncmctl -n {namespace} renew {name}"
+        );
+        Instructions { text, code }
+    }
+
+    fn write_secret(self, secret: &ObjectName) -> Instructions {
         let object = ObjectRef::new(Kind::Secret, secret);
-        if let Some(file) = self.0.inventory.files.path_of(secret) {
-            return Repair {
-                text: format!("Replace the certificate and key files of {}", secret.name),
-                code: format!("ls -l {}", quote(&file)),
-            };
-        }
-
-        // cert-manager would overwrite a certificate that is put into the Secret by hand.
         let namespace = quote(&secret.namespace);
-        if let Some(certificate) = self.0.inventory.certificate_of(secret) {
-            let name = quote(certificate);
-            let export = if self.is_cluster() {
-                ""
-            } else {
-                " in its cluster. Then copy the Secret to the folder again"
-            };
-            return Repair {
-                text: format!(
-                    "Correct Certificate {}/{certificate} or its issuer, and let cert-manager renew it{export}",
-                    secret.namespace
-                ),
-                code: format!(
-                    "kubectl -n {namespace} describe certificate {name}\ncmctl -n {namespace} renew {name}"
-                ),
-            };
-        }
-
         let text = format!("Put a valid certificate and its key into Secret {secret}");
         let name = quote(&secret.name);
         if self.is_cluster() {
@@ -64,7 +66,7 @@ impl Repairs<'_> {
                 "kubectl -n {namespace} create secret tls {name} --cert=tls.crt --key=tls.key \\\n  \
                  --dry-run=client -o yaml | kubectl apply -f -"
             );
-            return Repair { text, code };
+            return Instructions { text, code };
         }
 
         if self.file_of(&object).is_some() {
@@ -75,11 +77,11 @@ impl Repairs<'_> {
              apiVersion: v1\nkind: Secret\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
              type: kubernetes.io/tls\ndata:\n  tls.crt: # base64 -w0 tls.crt\n  tls.key: # base64 -w0 tls.key"
         );
-        Repair { text, code }
+        Instructions { text, code }
     }
 
     /// Adds a warning if no state directory keeps the previous certificate.
-    pub fn during_hold(self, mut repair: Repair) -> Repair {
+    pub fn during_hold(self, mut repair: Instructions) -> Instructions {
         if self.mode() == Mode::Folder && self.settings().state_dir.is_none() {
             let warning = "Without --state-dir, a stop loses the previous certificate. ";
             repair.text.insert_str(0, warning);
@@ -87,55 +89,54 @@ impl Repairs<'_> {
         repair
     }
 
-    pub fn renewal(self, secret: &ObjectName) -> Repair {
-        let Repair { text, code } = self.certificate(secret);
-        if is_issued(secret) || self.0.inventory.certificate_of(secret).is_some() {
-            return Repair { text, code };
-        }
-        Repair {
-            text: format!(
-                "Force a renewal in the ACME client that issued it, such as cert-manager or \
-                 certbot. {text}"
-            ),
-            code,
-        }
-    }
-
-    /// An Ingress names a Secret that does not exist.
-    pub fn missing_secret(self, secret: &ObjectName, host: &HostPattern) -> Repair {
-        let Repair { text, code } = self.certificate(secret);
-        let can_be_file = !self.is_cluster() && *secret.namespace == *self.settings().pem_namespace;
-        let text = if can_be_file {
-            format!(
+    /// A reference names a certificate that does not exist.
+    pub(super) fn missing_certificate(
+        self,
+        secret: &ObjectName,
+        can_be_file: bool,
+    ) -> Instructions {
+        let Instructions { mut text, mut code } = self.certificate(secret);
+        if can_be_file {
+            text = format!(
                 "Copy {0}.crt and {0}.key into the folder. Or: {text}",
                 secret.name
-            )
-        } else {
-            text
-        };
-        let text = match self.missing_flag(host) {
-            None => format!(
-                "Remove secretName, so that the gateway gets a certificate itself. Or: {text}"
-            ),
-            Some(flag) if self.mode() == Mode::Folder => {
-                format!("Remove secretName and start the gateway with {flag}. Or: {text}")
-            }
-            Some(_) => text,
-        };
-        if !self.is_cluster() {
-            return Repair { text, code };
+            );
         }
 
         // Only the Secret would show whether cert-manager owns it.
-        let namespace = quote(&secret.namespace);
-        let code = format!(
-            "{code}\n# If cert-manager writes it, check its Certificate instead:\n# kubectl -n {namespace} describe certificates"
-        );
-        Repair { text, code }
+        if self.is_cluster() && !secret.is_path() {
+            code += &format!(
+                "\n# If cert-manager writes it, check its Certificate instead:\n\
+                 # kubectl -n {} describe certificates",
+                quote(&secret.namespace)
+            );
+        }
+        Instructions { text, code }
+    }
+
+    /// Adds that the Ingress of `host` can leave its certificate to the gateway.
+    pub fn or_issued(self, mut repair: Instructions, host: &HostPattern) -> Instructions {
+        let first = match self.missing_flag(host) {
+            None => "Remove secretName, so that the gateway gets a certificate itself".into(),
+            Some(flag) if self.mode() == Mode::Folder => {
+                format!("Remove secretName and start the gateway with {flag}")
+            }
+            Some(_) => return repair,
+        };
+        repair.text = format!("{first}. Or: {}", repair.text);
+        repair
+    }
+
+    /// An issuer is responsible for `host`, and has no certificate for it yet.
+    pub fn order(self, host: &HostPattern) -> Instructions {
+        Instructions {
+            text: "See whether an order is running, or what prevents it".into(),
+            code: format!("{} {}", self.command("certs"), quote(&host.to_string())),
+        }
     }
 
     /// No Secret is named for the host, and no certificate covers it.
-    pub fn no_certificate(self, host: &HostPattern) -> Repair {
+    pub fn no_certificate(self, host: &HostPattern) -> Instructions {
         // Without an Ingress, the host is on a listener, which needs no entry in `spec.tls`.
         let has_tls = self
             .0
@@ -146,11 +147,8 @@ impl Repairs<'_> {
 
         // Without a missing flag, an issuer that can serve the host is already enabled.
         match (self.missing_flag(host), self.mode()) {
-            (None, _) if has_tls => Repair {
-                text: "See whether an order is running, or what prevents it".into(),
-                code: format!("{} {}", self.command("certs"), quote(&host.to_string())),
-            },
-            (None, _) => Repair {
+            (None, _) if has_tls => self.order(host),
+            (None, _) => Instructions {
                 text: "List the host in its Ingress, so that the gateway gets a certificate for it"
                     .into(),
                 code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]"),
@@ -161,7 +159,7 @@ impl Repairs<'_> {
                 } else {
                     ", and list the host in spec.tls of its Ingress"
                 };
-                Repair {
+                Instructions {
                     text: format!(
                         "Copy a certificate and its key into the folder. Or add {flag} to your \
                          command{listed}"
@@ -169,7 +167,7 @@ impl Repairs<'_> {
                     code: format!("portcullis serve {} {flag} OTHER_FLAGS", self.folders()),
                 }
             }
-            (Some(flag), Mode::Proxy) => Repair {
+            (Some(flag), Mode::Proxy) => Instructions {
                 text: format!("Add {flag} to the command"),
                 code: format!(
                     "portcullis proxy {} TARGET {flag} OTHER_FLAGS",
@@ -184,12 +182,12 @@ impl Repairs<'_> {
     }
 
     /// An issuer has reported an error for the host of an Ingress.
-    pub fn not_issued(self, host: &HostPattern) -> Repair {
+    pub fn not_issued(self, host: &HostPattern) -> Instructions {
         match self.mode() {
             Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => {
                 self.no_certificate(host)
             }
-            Mode::Proxy => Repair {
+            Mode::Proxy => Instructions {
                 text:
                     "Remove the cause of this error; the gateway tries again. Pass a setting that \
                        has no flag as a variable, such as PORTCULLIS_ACME_DNS. To check"
@@ -205,7 +203,7 @@ impl Repairs<'_> {
     }
 
     /// What to do when clients abort their handshakes with `host`.
-    pub fn handshakes(self, host: &HostPattern) -> Repair {
+    pub fn handshakes(self, host: &HostPattern) -> Instructions {
         let settings = self.settings();
         let name = example_name(host);
         let certificates = self.0.snapshot.certificates.find(&name);
@@ -219,7 +217,7 @@ impl Repairs<'_> {
                 .state_dir
                 .iter()
                 .map(|folder| format!(" --state-dir {}", quote(&folder.to_string_lossy())));
-            return Repair {
+            return Instructions {
                 text: "Install the root of the local CA, so that clients trust it".into(),
                 code: format!("portcullis trust{}", folder.collect::<String>()),
             };
@@ -239,21 +237,25 @@ impl Repairs<'_> {
         let name = quote(&name);
         let code =
             format!("openssl s_client -connect {address} -servername {name} -showcerts </dev/null");
-        Repair {
+        Instructions {
             text: text.into(),
             code,
         }
     }
 
     /// Clients reject the certificate that replaced the one with `old_serial`.
-    pub fn rejected(self, host: &HostPattern, secret: &ObjectName, old_serial: &str) -> Repair {
+    pub fn rejected(
+        self,
+        host: &HostPattern,
+        secret: &ObjectName,
+        old_serial: &str,
+    ) -> Instructions {
         let check = self.handshakes(host);
-        // A certificate of ACME or the local CA cannot be restored.
-        if is_issued(secret) {
-            return check;
-        }
-        if self.0.inventory.certificate_of(secret).is_some() {
-            return self.certificate(secret);
+        match self.0.inventory.writer_of(secret) {
+            // Neither of these lets the operator restore a certificate.
+            CertificateWriter::Gateway => return check,
+            CertificateWriter::CertManager(_) => return self.certificate(secret),
+            CertificateWriter::File(_) | CertificateWriter::Operator => {}
         }
 
         let place = self.0.inventory.source_of(secret);
@@ -261,7 +263,7 @@ impl Repairs<'_> {
             "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
              that clients trust into {place}. To see the chain"
         );
-        Repair { text, ..check }
+        Instructions { text, ..check }
     }
 
     fn has_acme(self) -> bool {
@@ -280,13 +282,8 @@ impl Repairs<'_> {
     }
 }
 
-/// Whether the certificate is from ACME or the local CA.
-fn is_issued(secret: &ObjectName) -> bool {
-    secret.namespace.is_empty() && !secret.name.starts_with('/')
-}
-
-fn secret_entry(text: &str, host: &HostPattern) -> Repair {
-    Repair {
+fn secret_entry(text: &str, host: &HostPattern) -> Instructions {
+    Instructions {
         text: text.into(),
         code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]\n    secretName: SECRET"),
     }

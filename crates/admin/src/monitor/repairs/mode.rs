@@ -16,6 +16,10 @@ pub enum Mode {
 }
 
 impl Mode {
+    /// The start of the folder name that marks the mode.
+    pub const PROXY_FOLDER: &str = "portcullis-running-";
+    pub const DEMO_FOLDER: &str = "portcullis-demo-";
+
     /// `proxy` and `demo` run `serve`, and are recognized by the names of their temporary folders.
     pub fn of(settings: &Settings) -> Self {
         let is_in = |path: &Path, prefix: &str| {
@@ -26,8 +30,8 @@ impl Mode {
         };
         match settings.manifests.first() {
             _ if settings.source.capabilities().api_server => Self::Cluster,
-            Some(path) if is_in(path, "portcullis-running-") => Self::Proxy,
-            Some(path) if is_in(path, "portcullis-demo-") => Self::Demo,
+            Some(path) if is_in(path, Self::PROXY_FOLDER) => Self::Proxy,
+            Some(path) if is_in(path, Self::DEMO_FOLDER) => Self::Demo,
             _ => Self::Folder,
         }
     }

@@ -30,7 +30,7 @@ fn cluster() -> Settings {
 fn texts(
     settings: Settings,
     host: &str,
-    repairs: impl Fn(Repairs<'_>, &HostPattern) -> Vec<Repair>,
+    repairs: impl Fn(Repairs<'_>, &HostPattern) -> Vec<Instructions>,
 ) -> String {
     let mut gateway = Gateway::new(settings);
     gateway.route(host, "/", "shop/web");
@@ -41,15 +41,14 @@ fn texts(
         .collect()
 }
 
-fn all(repairs: Repairs<'_>, host: &HostPattern) -> Vec<Repair> {
+fn all(repairs: Repairs<'_>, host: &HostPattern) -> Vec<Instructions> {
     let (name, endpoint) = (
         object("shop/web"),
         Endpoint::Address(([192, 0, 2, 1], 80).into()),
     );
     vec![
         repairs.certificate(&name),
-        repairs.renewal(&name),
-        repairs.missing_secret(&name, host),
+        repairs.or_issued(repairs.missing_certificate(&name, false), host),
         repairs.no_certificate(host),
         repairs.not_issued(host),
         repairs.handshakes(host),
@@ -174,7 +173,7 @@ fn a_pod_is_searched_by_all_of_its_addresses() {
 
 #[test]
 fn only_a_short_name_may_be_a_stopped_container() {
-    for (name, expected) in [("wiki", "Start wiki"), ("wiki.test", "resolv.conf")] {
+    for (name, expected) in [("wiki", "compose up"), ("wiki.test", "resolv.conf")] {
         let text = texts(folder(PROXY), "a.test", |repairs, _| {
             vec![repairs.name(name)]
         });

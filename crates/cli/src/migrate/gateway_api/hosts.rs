@@ -299,8 +299,8 @@ impl<'a> Converter<'a> {
             .filter(|diagnostic| diagnostic.object == object);
         let why = own
             .find(|diagnostic| Closure::Field(cause).is_explained_by(diagnostic))
-            .map(|diagnostic| diagnostic.message.as_str());
-        let why = why.unwrap_or("run without --to for details");
+            .map(Diagnostic::message);
+        let why = why.as_deref().unwrap_or("run without --to for details");
         format!(
             "{name} of Ingress {} closes the path {}: {why}",
             route.owner, route.path

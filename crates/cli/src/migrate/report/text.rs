@@ -73,7 +73,7 @@ impl Report {
             .collect();
         page.section("VERDICT", "SETTING", &settings, |page, setting| {
             page.row(verdict_of(setting).label(), "", &setting.field);
-            page.detail(&setting.message);
+            page.detail(&setting.message());
         });
 
         let ingresses: Vec<_> = verdicts

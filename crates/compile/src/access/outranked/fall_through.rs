@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
@@ -138,7 +138,9 @@ impl Check<'_> {
             self.pattern,
             self.rule(winner.route)
         );
-        Some(warning(object(author), Reason::GuardOutranked, message))
+        Some(
+            warning(object(author), Reason::GuardOutranked, message).with_effect(Effect::Unguarded),
+        )
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::routing::hosts::BackendProtocol;
@@ -26,20 +26,20 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
     }
 
     if let socket @ Endpoint::Unix(_) = &**cluster.endpoints.first()? {
-        let message = format!(
-            "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP \
-             or GRPC."
-        );
+        let message =
+            format!("TLS to {socket} is not supported. Set backend-protocol to HTTP or GRPC.");
         let has_tls: Affects = |set| {
             matches!(
                 set.effects.backend.protocol(),
                 BackendProtocol::Https | BackendProtocol::Grpcs
             )
         };
-        return Some((
-            BackendProblem::error(Reason::UnsupportedProtocol, "TLS is not supported", message),
-            has_tls,
-        ));
+        let problem = BackendProblem {
+            finding: Finding::error(Reason::UnsupportedProtocol, message)
+                .with_effect(Effect::BAD_GATEWAY),
+            unavailable: "TLS is not supported",
+        };
+        return Some((problem, has_tls));
     }
 
     let (endpoint, setting) = cluster
@@ -51,10 +51,8 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
          Correct the port of the backend, or change the setting {setting}."
     );
     let problem = BackendProblem {
-        severity: Severity::Warning,
-        reason: Reason::BackendIsGateway,
+        finding: Finding::warning(Reason::BackendIsGateway, message),
         unavailable: "the backend is the gateway",
-        message,
     };
     // With another Host, a request reaches another route.
     let keeps_host: Affects = |set| set.effects.rewriting.host.is_none();

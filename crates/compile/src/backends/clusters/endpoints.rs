@@ -3,7 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Effect, Finding, Reason, Repair, quoted};
+use portcullis_base::names::kind::Kind;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::{ClusterKey, Endpoint};
 use portcullis_store::Store;
@@ -63,11 +64,12 @@ pub(super) fn find_endpoints(
     check_size(store, service, &port)?;
     let found = addresses(store.endpoint_slices_of(&key.service), &port, settings);
     if found.is_empty() {
+        let detail = no_endpoints(store, &key.service, &port, settings);
         return Err(BackendProblem {
-            severity: Severity::Warning,
-            reason: Reason::NoEndpoints,
+            finding: Finding::warning(Reason::NoEndpoints, detail)
+                .with_effect(Effect::UNAVAILABLE)
+                .with_repair(Repair::AddEndpoint(key.service.clone())),
             unavailable: "the Service has no ready endpoint",
-            message: no_endpoints(store, &key.service, &port, settings),
         });
     }
     Ok(found.into_iter().map(Endpoint::Address).collect())
@@ -110,11 +112,13 @@ fn service_not_found(service: &ObjectName, settings: &Settings) -> BackendProble
     if !settings.source.capabilities().shared {
         message += backend_warnings::DEFINE_SERVICE;
     }
-    BackendProblem::error(
+    let mut problem = BackendProblem::error(
         Reason::ServiceNotFound,
         "the Service does not exist",
         message,
-    )
+    );
+    problem.finding.repair = Repair::create(Kind::Service, service);
+    problem
 }
 
 fn port_not_found(service: &Service, key: &ClusterKey, protocol: PortProtocol) -> BackendProblem {

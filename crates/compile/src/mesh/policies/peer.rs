@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_snapshot::mesh::policies::{
     Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
     StringMatch, Values,
@@ -272,7 +272,7 @@ fn ignored(
     message: String,
 ) -> Diagnostic {
     let object = ObjectRef::new(Kind::PeerAuthentication, &object.metadata.name);
-    Diagnostic::new(Severity::Warning, object, field, reason, message)
+    Diagnostic::new(Severity::Warning, object, field, reason, message).with_effect(Effect::Ignored)
 }
 
 fn is_strict(object: &PeerAuthentication) -> bool {

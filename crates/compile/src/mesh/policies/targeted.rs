@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, quoted};
 use portcullis_settings::value::{Scalar, Unit};
 use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings,
@@ -26,7 +26,6 @@ use portcullis_store::routes::gateway::GROUP;
 
 use super::Mesh;
 use super::authorization::{clauses, condition, string_match};
-use crate::report::Finding;
 
 /// An object in `targetRefs` for which a waypoint can enforce a policy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +101,9 @@ impl Target {
 /// The warning about a policy that does not apply to a target.
 pub(crate) fn unenforced(kind: Kind, policy: &ObjectName, message: &str) -> Diagnostic {
     let object = ObjectRef::new(kind, policy);
-    Finding::warning(Reason::UnenforcedPolicy, message).at(object, "spec.targetRefs")
+    Finding::warning(Reason::UnenforcedPolicy, message)
+        .with_effect(Effect::Unguarded)
+        .at(object, "spec.targetRefs")
 }
 
 impl TargetedPolicy {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::access::providers::Provider;
@@ -17,7 +17,6 @@ use portcullis_store::objects::{Kind, ObjectName, RequestAuthentication};
 use crate::access::providers;
 use crate::mesh::policies::Target;
 use crate::mesh::workloads;
-use crate::report::Finding;
 
 /// Limit for the `jwtRules` of all objects that apply to one Service. Each request is searched for
 /// the tokens of all of them.
@@ -82,11 +81,15 @@ impl<'a> Applicable<'a> {
 
         let name = self.0.keys().next_back()?;
         let message = format!(
-            "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get \
-             503: merge the rules of an issuer, or target single Services"
+            "Service {service} has more than {MAX_RULES} jwtRules in all: merge the rules of an \
+             issuer, or target single Services"
         );
         let object = ObjectRef::new(Kind::RequestAuthentication, name);
-        Some(Finding::error(Reason::OverBudget, message).at(object, "spec.jwtRules"))
+        Some(
+            Finding::error(Reason::OverBudget, message)
+                .with_effect(Effect::UNAVAILABLE)
+                .at(object, "spec.jwtRules"),
+        )
     }
 
     /// The `usual` routes with the verification of tokens added. `None` if no object applies.
@@ -141,14 +144,15 @@ fn compile(
     settings: &Settings,
     found: &mut Vec<Diagnostic>,
 ) -> Rules {
-    let mut close = |field: &str, reason, problem: &dyn std::fmt::Display| {
-        let message =
-            format!("{problem}. Requests for its targets get 503 until this is corrected.");
+    let mut close = |field: &str, finding: Finding| {
         let object = ObjectRef::new(Kind::RequestAuthentication, &object.metadata.name);
-        found.push(Finding::error(reason, message).at(object, field));
+        found.push(finding.with_effect(Effect::UNAVAILABLE).at(object, field));
     };
     if object.refused {
-        close("spec", Reason::Invalid, &"The object is invalid");
+        close(
+            "spec",
+            Finding::error(Reason::Invalid, "The object is invalid"),
+        );
         return None;
     }
 
@@ -157,7 +161,9 @@ fn compile(
         match providers::resolve(provider, store, settings) {
             Ok(provider) => rules.push((provider, usage.clone())),
             Err(error) => {
-                close(&format!("spec.jwtRules[{index}]"), error.reason(), &error);
+                let finding =
+                    Finding::error(error.reason(), error.to_string()).with_repair(error.repair());
+                close(&format!("spec.jwtRules[{index}]"), finding);
                 return None;
             }
         }

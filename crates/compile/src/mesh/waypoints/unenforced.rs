@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
@@ -11,7 +11,6 @@ use portcullis_store::objects::{Kind, ObjectName};
 use super::tokens::Authentications;
 use super::{Binding, Waypoints};
 use crate::mesh::policies::{Policies, Target, unenforced};
-use crate::report::Finding;
 
 /// All objects with `targetRefs`: AuthorizationPolicies and RequestAuthentications.
 pub(super) struct TargetedObjects<'a> {
@@ -141,7 +140,8 @@ pub(super) fn ignored_routes(
              without the rules and annotations of this one: remove that parent, and restrict \
              access with an AuthorizationPolicy"
         );
-        let finding = Finding::warning(Reason::UnenforcedPolicy, message);
+        let finding =
+            Finding::warning(Reason::UnenforcedPolicy, message).with_effect(Effect::Unguarded);
         found.push(finding.at(ObjectRef::new(kind, &route), "spec.parentRefs"));
     };
 

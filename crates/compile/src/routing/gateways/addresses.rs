@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::object::{ObjectName, PortProtocol};
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
@@ -59,7 +59,7 @@ impl<'a> AddressPool<'a> {
              point the DNS record at status.addresses.",
             address.kind
         );
-        Err(GatewayProblem::new(Reason::UnsupportedAddress, message))
+        Err(GatewayProblem::new(Reason::UnsupportedAddress, message).with_effect(Effect::Ignored))
     }
 
     pub fn place(&mut self, gateway: &Gateway) -> Result<Placement, GatewayProblem> {
@@ -174,6 +174,7 @@ impl Placement {
                 Reason::PortUnavailable,
                 format!("Port {port} is not available: {reason}."),
             )
+            .with_effect(Effect::Ignored)
         })
     }
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Finding, Reason, Repair};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::routes::gateway::{ObjectKey, ParentRef};
@@ -32,8 +32,8 @@ pub struct Condition {
     pub holds: bool,
     /// `None` if nothing is wrong.
     pub reason: Option<Reason>,
-    /// The reason for diagnostics, if the one that the Gateway API prescribes says too little.
-    pub cause: Option<Reason>,
+    /// What to report for a failure. `None` if it follows from another, or is reported elsewhere.
+    pub finding: Option<Box<Finding>>,
     pub message: String,
 }
 
@@ -43,7 +43,7 @@ impl Condition {
             name,
             holds: true,
             reason: None,
-            cause: None,
+            finding: None,
             message: String::new(),
         }
     }
@@ -59,7 +59,7 @@ impl Condition {
             name,
             holds: true,
             reason: Some(reason),
-            cause: None,
+            finding: None,
             message: message.into(),
         }
     }
@@ -69,7 +69,7 @@ impl Condition {
             name,
             holds: false,
             reason: Some(reason),
-            cause: None,
+            finding: None,
             message: message.into(),
         }
     }
@@ -79,10 +79,7 @@ impl Condition {
 pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condition {
     match outcome {
         Ok(()) => Condition::holds(name),
-        Err(problem) => Condition {
-            cause: problem.cause,
-            ..Condition::fails(name, problem.reason, &problem.message)
-        },
+        Err(problem) => problem.fails(name),
     }
 }
 
@@ -111,9 +108,8 @@ pub(super) fn condition_list(conditions: Vec<Condition>) -> ConditionList {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GatewayProblem {
     pub reason: Reason,
-    /// See [`Condition::cause`].
-    pub cause: Option<Reason>,
-    pub message: String,
+    /// Its reason can be more exact than the one that the Gateway API prescribes.
+    pub finding: Finding,
 }
 
 impl GatewayProblem {
@@ -128,8 +124,31 @@ impl GatewayProblem {
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
-            cause: None,
-            message: message.into(),
+            finding: Finding::error(reason, message),
+        }
+    }
+
+    /// A reference to an object that does not exist.
+    pub fn missing(reason: Reason, kind: Kind, name: &ObjectName) -> Self {
+        Self::new(reason, format!("{kind} {name} does not exist."))
+            .with_repair(Repair::create(kind, name))
+    }
+
+    pub fn with_effect(mut self, effect: Effect) -> Self {
+        self.finding.effect = effect;
+        self
+    }
+
+    pub fn with_repair(mut self, repair: Repair) -> Self {
+        self.finding.repair = repair;
+        self
+    }
+
+    /// The condition `name`, which does not hold because of this.
+    pub fn fails(&self, name: &'static str) -> Condition {
+        Condition {
+            finding: Some(self.finding.clone().into()),
+            ..Condition::fails(name, self.reason, self.finding.message())
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::host_tree::HostTree;
@@ -334,22 +334,26 @@ impl GatewayState {
             let message = format!(
                 "The routes of its namespace with more than {FREE_LISTENERS} listeners or \
                  {FREE_HOSTNAMES} hostnames exceed the limit of {MAX_NAMESPACE_ROUTES} routes \
-                 (matches times listeners times hostnames), so its hosts get 503 for that \
+                 (matches times listeners times hostnames), so its hosts close for that \
                  namespace. Select listeners by sectionName, or use a wildcard instead of many \
                  names."
             );
-            return Some(GatewayProblem::new(Reason::OverBudget, message));
+            return Some(
+                GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE),
+            );
         }
 
         if let Some(file) = self.fan_out.full_file(&route.key()) {
             let message = format!(
                 "With this route, those of its file with more than {FREE_LISTENERS} listeners or \
                  {FREE_HOSTNAMES} hostnames exceed the limit of {} routes (matches times \
-                 listeners times hostnames), so its hosts get 503 for its namespace. Select \
+                 listeners times hostnames), so its hosts close for its namespace. Select \
                  listeners by sectionName, or split the file.",
                 file.limit(MAX_NAMESPACE_ROUTES)
             );
-            return Some(GatewayProblem::new(Reason::OverBudget, message));
+            return Some(
+                GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE),
+            );
         }
 
         if let Some(problem) = self.excess_of_combinations(route) {
@@ -363,10 +367,10 @@ impl GatewayState {
         let message = format!(
             "Its matches times backends times hostnames times listeners exceed the limit of \
              {MAX_ROUTES} routes, or its hostnames times listeners that of {MAX_ATTACHMENTS}, so \
-             the routes of its namespace get 503 on its hosts. Select listeners by sectionName, \
+             the routes of its namespace close on its hosts. Select listeners by sectionName, \
              or split the route."
         );
-        Some(GatewayProblem::new(Reason::OverBudget, message))
+        Some(GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE))
     }
 
     /// Attaches a route through one parentRef. Returns `None` if the parent does not exist or
@@ -412,9 +416,9 @@ fn check_combinations(
 
     let message = format!(
         "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of \
-         {MAX_COMBINATIONS}, so the routes of its namespace get 503 on its hosts. Split the route."
+         {MAX_COMBINATIONS}, so the routes of its namespace close on its hosts. Split the route."
     );
-    Err(GatewayProblem::new(Reason::OverBudget, message))
+    Err(GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE))
 }
 
 /// Removes duplicates, because several parentRefs can select the same listener. One attachment
@@ -471,7 +475,9 @@ fn attach_to(
     let mut listeners: Vec<_> = parent.listeners.iter().filter(is_selected).collect();
     if listeners.is_empty() {
         let message = format!("{kind} {name} has no listener with this sectionName and port.");
-        return Err(GatewayProblem::new(Reason::NoMatchingParent, message));
+        return Err(
+            GatewayProblem::new(Reason::NoMatchingParent, message).with_effect(Effect::Ignored)
+        );
     }
 
     let route_kind = route.owner.kind;
@@ -481,7 +487,8 @@ fn attach_to(
         let message = format!(
             "No listener of {kind} {name} allows {route_kind}s from namespace {namespace}."
         );
-        return Err(GatewayProblem::new(Reason::NotAllowedByListeners, message));
+        return Err(GatewayProblem::new(Reason::NotAllowedByListeners, message)
+            .with_effect(Effect::Ignored));
     }
 
     let attachments = listeners.iter().flat_map(|listener| {
@@ -495,10 +502,10 @@ fn attach_to(
     if attachments.is_empty() {
         let message =
             format!("No listener of {kind} {name} has a hostname in common with the route.");
-        return Err(GatewayProblem::new(
-            Reason::NoMatchingListenerHostname,
-            message,
-        ));
+        return Err(
+            GatewayProblem::new(Reason::NoMatchingListenerHostname, message)
+                .with_effect(Effect::Ignored),
+        );
     }
     Ok(attachments)
 }

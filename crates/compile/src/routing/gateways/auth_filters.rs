@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::Effect;
 use portcullis_certs::keys::KeyPair;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::auth_filter::{AuthProtocol, AuthService};
@@ -43,11 +44,13 @@ impl AuthServices<'_> {
 
         let resolved = match &services {
             Ok(_) => Ok(()),
-            Err(GatewayProblem {
-                reason, message, ..
-            }) => {
-                let message = format!("{message} Requests get 500, because ExternalAuth needs it.");
-                Err(GatewayProblem::new(*reason, message))
+            Err(problem) => {
+                let mut problem = problem.clone().with_effect(Effect::SERVER_ERROR);
+                problem
+                    .finding
+                    .detail
+                    .add_sentence("ExternalAuth needs it.");
+                Err(problem)
             }
         };
         let filters = ListenerFilters {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -79,6 +79,7 @@ fn oldest<'a>(
 
 pub(super) fn conditions(store: &Store, policy: &Arc<BackendTlsPolicy>) -> Vec<Condition> {
     let (compiled, resolved) = compile(store, policy, None);
+    let compiled = compiled.map_err(|problem| problem.with_effect(Effect::SERVER_ERROR));
     let accepted = check_targets(store, policy).and(compiled.map(drop));
     vec![
         condition(ACCEPTED, &accepted),
@@ -98,12 +99,17 @@ fn check_targets(store: &Store, policy: &Arc<BackendTlsPolicy>) -> ConditionResu
                 "The older BackendTLSPolicy {} applies to Service {name}.",
                 older.metadata.name
             );
-            return Err(GatewayProblem::new(Reason::Conflicted, message));
+            return Err(
+                GatewayProblem::new(Reason::Conflicted, message).with_effect(Effect::Ignored)
+            );
         }
 
         let Some(service) = store.service(name) else {
-            let message = format!("Service {name} does not exist.");
-            return Err(GatewayProblem::new(Reason::TargetNotFound, message));
+            return Err(GatewayProblem::missing(
+                Reason::TargetNotFound,
+                Kind::Service,
+                name,
+            ));
         };
         if let Some(wanted) = section
             && service
@@ -150,7 +156,7 @@ fn configure(
     if let Some(fields) = &policy.not_understood {
         return Err(GatewayProblem::not_understood(
             fields,
-            "requests to its Services get 500",
+            "its Services are closed",
         ));
     }
 

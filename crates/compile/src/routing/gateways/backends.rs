@@ -58,9 +58,10 @@ pub(super) fn port<'a>(
     };
     check_reference(store, from, &to, Kind::Service, Reason::InvalidKind)?;
     let Some(service) = store.service(name) else {
-        return Err(GatewayProblem::new(
+        return Err(GatewayProblem::missing(
             Reason::BackendNotFound,
-            format!("Service {name} does not exist."),
+            Kind::Service,
+            name,
         ));
     };
 

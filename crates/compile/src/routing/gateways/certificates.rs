@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Repair};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -142,12 +142,17 @@ pub(super) fn with_fallback_note(
     secret: &ObjectName,
     kept: &Binding,
 ) -> GatewayProblem {
-    problem.message += " The last good certificate stays in use";
-    if let Some(end) = gate.end_of_grace(kept) {
-        problem.message += &format!(" until {}", date(end));
-    }
-    problem.message += &format!(": {}.", gate.advice_to_replace(secret));
+    let until = gate
+        .end_of_grace(kept)
+        .map(|end| format!(" until {}", date(end)));
+    let note = format!(
+        "The last good certificate stays in use{}.",
+        until.unwrap_or_default()
+    );
+    problem.finding.detail.add_sentence(&note);
     problem
+        .with_effect(Effect::KeptPrevious)
+        .with_repair(gate.replacement(secret, None))
 }
 
 pub(super) fn key_pair(
@@ -164,16 +169,17 @@ pub(super) fn key_pair(
         Some(None) => format!("Secret {name} has no certificate: tls.crt and tls.key are missing."),
         None => return Err(absent_secret(store, secret, reason)),
     };
-    Err(GatewayProblem::new(reason, message))
+    let repair = Repair::CorrectOther(ObjectRef::new(Kind::Secret, name), "data".into());
+    Err(GatewayProblem::new(reason, message).with_repair(repair))
 }
 
 fn absent_secret(store: &Store, secret: &Referent, reason: Reason) -> GatewayProblem {
     let absence = store.absence_of(&secret.name);
     let mut problem = GatewayProblem::new(reason, format!("Secret {} {absence}.", secret.name));
     if matches!(absence, Absence::NotGranted { .. }) {
-        problem.cause = Some(absence.reason());
+        problem.finding.reason = absence.reason();
     }
-    problem
+    problem.with_repair(absence.repair())
 }
 
 /// Checks the kind of the target, and that a ReferenceGrant permits the reference. `wrong_kind` is
@@ -211,10 +217,11 @@ pub(super) fn authorities(
     ConditionResult,
 ) {
     let without_authorities = |problem: GatewayProblem| {
-        let unusable = GatewayProblem {
-            reason: Reason::NoValidCACertificate,
-            ..problem.clone()
-        };
+        let mut unusable = problem.clone();
+        unusable.reason = Reason::NoValidCACertificate;
+        if problem.finding.reason == problem.reason {
+            unusable.finding.reason = unusable.reason;
+        }
         (Err(unusable), Err(problem))
     };
     if references.len() > MAX_BUNDLES {
@@ -274,18 +281,17 @@ fn read_bundle(
     }
 
     if kind == Kind::Secret && store.ca_secret(name).is_none() {
-        let mut problem = invalid_bundle(format!("Secret {name} {}.", store.absence_of_ca(name)));
-        problem.cause = absent_secret(store, reference, Reason::InvalidCACertificateRef).cause;
+        let mut problem = absent_secret(store, reference, Reason::InvalidCACertificateRef);
+        problem.finding.detail = format!("Secret {name} {}.", store.absence_of_ca(name)).into();
         return Err(problem);
     }
-    if kind == Kind::ConfigMap
-        && store.config_map(name).is_none()
-        && let Some(file) = store.file_of_ca(name)
-    {
-        return Err(invalid_bundle(format!(
-            "ConfigMap {name} does not exist: for the file {}, write kind: Secret.",
-            file.display()
-        )));
+    if kind == Kind::ConfigMap && store.config_map(name).is_none() {
+        let mut problem = GatewayProblem::missing(Reason::InvalidCACertificateRef, kind, name);
+        if let Some(file) = store.file_of_ca(name) {
+            let advice = format!("For the file {}, write kind: Secret.", file.display());
+            problem.finding.detail.add_sentence(&advice);
+        }
+        return Err(problem);
     }
 
     let of_text = |pem: &String| ClientCa::new(pem.as_bytes(), None);

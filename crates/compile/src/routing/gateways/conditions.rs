@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -151,11 +151,12 @@ impl GatewayState {
         ];
 
         // The other conditions are present only while they hold.
-        if let Some(GatewayProblem {
-            reason, message, ..
-        }) = conflict_of(listener)
-        {
-            conditions.push(Condition::notice("Conflicted", *reason, message));
+        if let Some(conflict) = conflict_of(listener) {
+            conditions.push(Condition::notice(
+                "Conflicted",
+                conflict.reason,
+                conflict.finding.message(),
+            ));
         }
         if listener.overlaps {
             let message = "The hostname overlaps with that of another listener on the port. \
@@ -210,7 +211,7 @@ impl GatewayState {
             };
             let conditions = match (&attached, &oversize) {
                 (Err(problem), _) | (_, Some(problem)) => vec![
-                    Condition::fails(ACCEPTED, problem.reason, &problem.message),
+                    problem.fails(ACCEPTED),
                     condition(RESOLVED_REFS, &checks.resolved),
                 ],
                 (Ok(attachments), None) => self.conditions_of_attached(route, &checks, attachments),
@@ -240,7 +241,7 @@ impl GatewayState {
             .iter()
             .all(|attached| self.is_unserved(attached))
         {
-            let message = conflict.map_or("", |conflict| &conflict.message);
+            let message = conflict.map(Diagnostic::message).unwrap_or_default();
             Condition::fails(ACCEPTED, Reason::HostNotOwned, message)
         } else if let Some(message) = &checks.dropped_rule
             && !checks.has_valid_rule
@@ -260,7 +261,7 @@ impl GatewayState {
             conditions.push(Condition::notice(
                 HOST_CONFLICT,
                 conflict.reason,
-                &conflict.message,
+                conflict.message(),
             ));
         }
         if is_accepted && let Some(message) = &checks.dropped_rule {
@@ -348,9 +349,24 @@ struct RouteChecks {
 
 impl RouteChecks {
     fn new(route: &GatewayRoute, store: &Store, settings: &Settings) -> Self {
+        let failure = if route.is_http() {
+            Effect::SERVER_ERROR
+        } else {
+            Effect::Disconnected
+        };
+        let resolve = |backend, effect| match backends::resolve(store, route, backend) {
+            Ok(_) => Ok(()),
+            Err(problem) => Err(problem.with_effect(effect)),
+        };
+        // The condition has room for one problem, so those that clients notice come first.
         let resolved = route
-            .backends()
-            .try_for_each(|backend| backends::resolve(store, route, backend).map(drop));
+            .required_backends()
+            .try_for_each(|backend| resolve(backend, failure))
+            .and_then(|()| {
+                route
+                    .backends()
+                    .try_for_each(|backend| resolve(backend, Effect::Ignored))
+            });
         let has_valid_rule = route.rules.iter().any(|rule| {
             let has_backend = rule.backends.is_empty()
                 || rule
@@ -448,7 +464,7 @@ fn accepted_and_programmed(parent: &Parent) -> [Condition; 2] {
     let programmed = if !accepted.holds {
         Condition::fails(PROGRAMMED, Reason::Invalid, "The Gateway is not accepted.")
     } else if let Err(problem) = &parent.gateway.placement {
-        Condition::fails(PROGRAMMED, problem.reason, &problem.message)
+        problem.fails(PROGRAMMED)
     } else if let Some(first) = unopened.first()
         && unopened.len() >= valid
     {
@@ -456,7 +472,7 @@ fn accepted_and_programmed(parent: &Parent) -> [Condition; 2] {
             Reason::Pending => Reason::Pending,
             _ => Reason::AddressNotUsable,
         };
-        Condition::fails(PROGRAMMED, reason, &first.message)
+        GatewayProblem::new(reason, first.finding.message()).fails(PROGRAMMED)
     } else {
         Condition::holds(PROGRAMMED)
     };
@@ -513,7 +529,12 @@ fn has_certificate(listener: &CheckedListener) -> bool {
 
 /// The condition `ResolvedRefs` of a listener: its first problem with a reference.
 fn resolved(listener: &CheckedListener) -> ConditionResult {
-    listener.certificates.resolved.clone()?;
+    if let Err(mut problem) = listener.certificates.resolved.clone() {
+        if !has_certificate(listener) {
+            problem.finding.effect = Effect::Disconnected;
+        }
+        return Err(problem);
+    }
     if let Some((_, resolved)) = &listener.filters {
         resolved.clone()?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::PortProtocol;
@@ -155,7 +155,10 @@ impl<'a> Rivals<'a> {
                 "{} has another protocol on port {port}. {advice}",
                 name(rival)
             );
-            return Some((*at, GatewayProblem::new(Reason::ProtocolConflict, message)));
+            return Some((
+                *at,
+                GatewayProblem::new(Reason::ProtocolConflict, message).with_effect(Effect::Ignored),
+            ));
         }
 
         let is_named = !matches!(checked.protocol, Some(Protocol::Tcp | Protocol::Udp));
@@ -171,7 +174,10 @@ impl<'a> Rivals<'a> {
             "{} has the same hostname on port {port}. {advice}",
             name(rival)
         );
-        Some((*at, GatewayProblem::new(Reason::HostnameConflict, message)))
+        Some((
+            *at,
+            GatewayProblem::new(Reason::HostnameConflict, message).with_effect(Effect::Ignored),
+        ))
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::closure::Cause;
@@ -36,7 +36,7 @@ use crate::report::Subject;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::{HostWide, snippets};
-use crate::routing::ownership::Ownership;
+use crate::routing::ownership::{GuestOutcome, Ownership};
 use crate::tls::cipher_suites;
 use crate::tls::client_auth::ClientAuths;
 use crate::tls::mounted;
@@ -291,14 +291,14 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         let reports = ownership.report(
             parent.object.object(),
             field,
-            Severity::Warning,
+            GuestOutcome::Limited,
             consequence,
         );
 
         state
             .routes_of(&listener.id)
             .ceded
-            .insert(keeper.host.clone(), reports[0].message.clone());
+            .insert(keeper.host.clone(), reports[0].message());
         self.found.extend(reports);
         outcome.ceding.push(listener.id.clone());
         for attachment in attachments
@@ -306,8 +306,12 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             .filter(|attachment| attachment.listener == listener.id)
         {
             let route = attachment.route.owner.object();
-            self.found
-                .extend(ownership.report(route, HOSTNAMES, Severity::Error, consequence));
+            self.found.extend(ownership.report(
+                route,
+                HOSTNAMES,
+                GuestOutcome::NotServed,
+                consequence,
+            ));
             outcome.unserved.push(attachment.clone());
         }
     }
@@ -340,7 +344,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 self.found.extend(ownership.report(
                     route.object(),
                     HOSTNAMES,
-                    Severity::Warning,
+                    GuestOutcome::Limited,
                     consequence,
                 ));
             }
@@ -358,7 +362,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 self.found.extend(ownership.report(
                     set.object(),
                     "spec.rules",
-                    Severity::Warning,
+                    GuestOutcome::Limited,
                     consequence,
                 ));
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -25,7 +25,6 @@ use super::certificates::{Certificates, key_pair, secret_of, with_fallback_note}
 use super::hostnames::intersection;
 use super::listener_id::ListenerId;
 use crate::rechecks::earliest;
-use crate::report::Finding;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
 use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank};
 use crate::tls::{cipher_suites, mounted};
@@ -259,10 +258,15 @@ impl<'a> ListenerCertificates<'a> {
                         &secret.name,
                         kept.first(),
                     )),
-                    None => Err(problem),
+                    None => Err(problem.with_repair(self.gate.replacement(&secret.name, None))),
                 };
             } else if let Some(hold) = diagnostics.find(|found| found.severity == Severity::Error) {
-                result.resolved = Err(GatewayProblem::new(reason, sentence(&hold.message)));
+                result.resolved = Err(GatewayProblem::new(
+                    reason,
+                    sentence(&hold.detail.to_string()),
+                )
+                .with_effect(hold.effect)
+                .with_repair(hold.repair.clone()));
             }
             result.served.extend(outcome.certificates);
             result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
@@ -463,11 +467,14 @@ impl<'a> ListenerCertificates<'a> {
         let until = date(self.gate.last_second_of(old));
         let message = format!(
             "The certificate of {secret} does not cover {name}: the previous certificate \
-             stays in use for that name until {until}; {}.",
-            self.gate.advice_for_lost_name(secret),
+             stays in use for that name until {until}.",
             secret = self.gate.store.source_of(secret)
         );
-        Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
+        Some(
+            GatewayProblem::new(Reason::InvalidCertificateRef, message)
+                .with_effect(Effect::KeptPrevious)
+                .with_repair(self.gate.repair_for_lost_name(secret)),
+        )
     }
 
     /// A name that the listener for `host` serves and `pair` covers, and that lacks another
@@ -557,7 +564,10 @@ fn report_awaiting(id: &ListenerId, name: &HostPattern, until: Timestamp) -> Dia
     let message =
         format!("{name} keeps its previous certificate until one is issued, at most until {until}");
     let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    Finding::info(Reason::AwaitingCertificate, message).at(object, "spec.listeners")
+    Finding::info(Reason::AwaitingCertificate, message)
+        .with_effect(Effect::KeptPrevious)
+        .at(object, "spec.listeners")
+        .with_hosts([name])
 }
 
 /// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
@@ -582,7 +592,9 @@ fn report_other_name(
         id.name
     );
     let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    Some(Finding::warning(Reason::HostMismatch, message).at(object, "spec.listeners"))
+    let finding =
+        Finding::warning(Reason::HostMismatch, message).with_effect(Effect::UntrustedCertificate);
+    Some(finding.at(object, "spec.listeners").with_hosts([host]))
 }
 
 /// Conditions have whole sentences, with a capital letter and a full stop.

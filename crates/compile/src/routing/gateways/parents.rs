@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::few::Few;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -141,7 +141,8 @@ fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
                  values, and the load balancer of a Gateway with spec.infrastructure.annotations \
                  and gateway-addresses: service."
             ),
-        ));
+        )
+        .with_effect(Effect::Ignored));
     }
     Ok(())
 }
@@ -329,10 +330,11 @@ impl Checker<'_> {
             .allows_namespace(&parent.gateway.spec.sets, own, other)
         {
             let message = "spec.allowedListeners of the Gateway excludes this namespace.";
-            Err(GatewayProblem::new(Reason::NotAllowed, message))
+            Err(GatewayProblem::new(Reason::NotAllowed, message).with_effect(Effect::Ignored))
         } else if parent.accepted.is_err() {
             let message = "The Gateway is not accepted.";
-            Err(GatewayProblem::new(Reason::ParentNotAccepted, message))
+            Err(GatewayProblem::new(Reason::ParentNotAccepted, message)
+                .with_effect(Effect::Ignored))
         } else {
             Ok(())
         };

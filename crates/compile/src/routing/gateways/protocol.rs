@@ -1,6 +1,6 @@
 //! Protocols of listeners.
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::kind::{Kind, Traffic};
 use portcullis_base::names::object::PortProtocol;
 use portcullis_store::objects::gateway::ListenerSpec;
@@ -57,14 +57,16 @@ pub(super) fn protocol(listener: &ListenerSpec) -> Result<Protocol, GatewayProbl
         ("HTTPS", true) => Err(GatewayProblem::new(
             Reason::UnsupportedValue,
             "HTTPS listeners cannot have the TLS mode Passthrough: use TLS.",
-        )),
+        )
+        .with_effect(Effect::Ignored)),
         ("TLS", false) => Ok(Protocol::TlsTerminate),
         ("TCP", _) => Ok(Protocol::Tcp),
         ("UDP", _) => Ok(Protocol::Udp),
         (other, _) => {
             let message =
                 format!("The protocol {other} is not supported: use HTTP, HTTPS, TLS, TCP or UDP.");
-            Err(GatewayProblem::new(Reason::UnsupportedProtocol, message))
+            Err(GatewayProblem::new(Reason::UnsupportedProtocol, message)
+                .with_effect(Effect::Ignored))
         }
     }
 }

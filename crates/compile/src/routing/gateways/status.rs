@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::Store;
@@ -22,7 +22,7 @@ use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
 use crate::access::service_annotations;
 use crate::backends::backend_tls::without_client_auth;
-use crate::report::{Finding, Subject};
+use crate::report::Subject;
 use crate::routing::contents;
 
 impl GatewayCompiler<'_> {
@@ -248,13 +248,16 @@ impl GatewayCompiler<'_> {
              the controllerName {}. Correct the name, or add these objects.",
             self.snapshot.settings.gateway_controller
         );
-        Some(Diagnostic::new(
-            Severity::Warning,
-            object.clone(),
-            "spec.parentRefs",
-            Reason::ParentNotServed,
-            message,
-        ))
+        Some(
+            Diagnostic::new(
+                Severity::Warning,
+                object.clone(),
+                "spec.parentRefs",
+                Reason::ParentNotServed,
+                message,
+            )
+            .with_effect(Effect::Ignored),
+        )
     }
 
     /// Reports a route without HTTP that is closed because a guard of its Gateway needs requests.
@@ -275,17 +278,18 @@ impl GatewayCompiler<'_> {
 
         let name = closure.cause.name();
         let gateway = closure.object;
-        let message = format!(
-            "The annotation {name} of {gateway} requires HTTP, so connections are closed: use \
-             another Gateway."
-        );
-        Some(Diagnostic::new(
-            Severity::Error,
-            object.clone(),
-            "spec.parentRefs",
-            Reason::UnsupportedAnnotation,
-            message,
-        ))
+        let message =
+            format!("The annotation {name} of {gateway} requires HTTP: use another Gateway.");
+        Some(
+            Diagnostic::new(
+                Severity::Error,
+                object.clone(),
+                "spec.parentRefs",
+                Reason::UnsupportedAnnotation,
+                message,
+            )
+            .with_effect(Effect::UNAVAILABLE),
+        )
     }
 
     /// Finds the problems in the annotations of a route, some of which depend on the listeners that
@@ -327,7 +331,8 @@ impl GatewayCompiler<'_> {
         found.extend(about_contents);
         if let Some((name, problem)) = unenforced_annotation(route, &listeners) {
             let message = format!("{problem}: remove the annotation.");
-            let finding = Finding::error(Reason::UnsupportedAnnotation, message);
+            let finding = Finding::error(Reason::UnsupportedAnnotation, message)
+                .with_effect(Effect::UNAVAILABLE);
             found.push(finding.at(set.object(), field_of(name, &[], OWN_PREFIX)));
         }
         found
@@ -402,13 +407,13 @@ fn unenforced_annotation(
     listeners: &[&CheckedListener],
 ) -> Option<(&'static str, &'static str)> {
     if !route.is_http() {
-        let problem = "The annotation requires HTTP, so connections are closed";
+        let problem = "The annotation requires HTTP";
         return Some((route.http_restriction()?, problem));
     }
 
     let conflicts = route.requires_client_certificates()
         && listeners.iter().any(|listener| listener.clients.is_some());
-    let problem = "The Gateway validates client certificates too, so requests get 503";
+    let problem = "The Gateway validates client certificates too";
     conflicts.then_some(("auth-tls-secret", problem))
 }
 
@@ -423,28 +428,14 @@ fn differs<K: Ord, V: PartialEq>(
 
 /// The first problem is the cause of the others, such as that of `Programmed`.
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
-    // The decoder reports unsupported values in rules, with their field, and hosts report their
-    // conflicts.
-    let is_reported = |condition: &Condition| {
-        condition.message.starts_with("Dropped Rule")
-            || condition.reason == Some(Reason::HostNotOwned)
-    };
-    let first = conditions
+    let mut finding = conditions
         .iter()
-        .find(|condition| !condition.holds && !is_reported(condition))?;
-
-    let severity = if first.reason? == Reason::Pending {
-        Severity::Info
-    } else {
-        Severity::Error
-    };
-    Some(Diagnostic::new(
-        severity,
-        object.clone(),
-        field,
-        first.cause.or(first.reason)?,
-        first.message.clone(),
-    ))
+        .find_map(|condition| condition.finding.as_deref())?
+        .clone();
+    if finding.reason == Reason::Pending {
+        finding.severity = Severity::Info;
+    }
+    Some(finding.at(object.clone(), field))
 }
 
 fn about_client_certificate(object: &ObjectRef, gateway: &CheckedGateway) -> Option<Diagnostic> {
@@ -492,7 +483,8 @@ fn about_route(object: &ObjectRef, assessment: &RouteAssessment) -> Vec<Diagnost
             && accepted.holds
             && !accepted.message.is_empty()
         {
-            let finding = Finding::warning(Reason::HostOfIngress, &accepted.message);
+            let finding = Finding::warning(Reason::HostOfIngress, &accepted.message)
+                .with_effect(Effect::Ignored);
             found.push(finding.at(object.clone(), "spec.hostnames"));
         }
     }

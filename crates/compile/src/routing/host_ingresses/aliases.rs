@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_store::budget::MAX_ROUTES;
@@ -20,7 +20,7 @@ use portcullis_store::{Store, annotations};
 
 use super::HostIngresses;
 use crate::routing::classes::Classes;
-use crate::routing::ownership::Ownership;
+use crate::routing::ownership::{GuestOutcome, Ownership};
 
 /// Limit for the hosts of a set that are tried as the origin of each of its aliases.
 const MAX_ORIGINS: usize = 16;
@@ -145,14 +145,14 @@ impl<'a> Aliases<'a, '_> {
                 oldest: &oldest.owner,
             };
             return ownership
-                .report(set.object(), field, Severity::Warning, &consequence)
+                .report(set.object(), field, GuestOutcome::Limited, &consequence)
                 .into();
         }
         if ingresses.is_guest(set) {
             return ingresses.report(
                 set,
                 field,
-                Severity::Warning,
+                GuestOutcome::Limited,
                 "has no effect there: remove the name",
             );
         }
@@ -169,7 +169,10 @@ impl<'a> Aliases<'a, '_> {
             (.., None) => "the Ingress has no rule with a host".to_owned(),
         };
         let message = format!("The alias {alias} has no effect: {why}.");
-        vec![set.warning(field, Reason::AliasConflict, message)]
+        vec![
+            set.warning(field, Reason::AliasConflict, message)
+                .with_effect(Effect::Ignored),
+        ]
     }
 
     /// Main route sets with this alias, the oldest first.
@@ -254,16 +257,17 @@ pub(super) fn too_many_routes(
     origin: &HostPattern,
     settings: &Settings,
 ) -> Diagnostic {
-    let (field, consequence) = if set.owner.shares_namespace_with(&requester.owner) {
-        let consequence =
-            "Requests for the aliases get 503: use a wildcard, or fewer aliases or paths";
+    let (field, effect, consequence) = if set.owner.shares_namespace_with(&requester.owner) {
+        let consequence = "The aliases are closed: use a wildcard, or fewer aliases or paths";
         (
             annotations::field_in(set, ANNOTATION, settings),
+            Effect::UNAVAILABLE,
             consequence,
         )
     } else {
         (
             "spec.rules".into(),
+            Effect::Ignored,
             "The paths of this namespace are not served for the aliases: use fewer paths",
         )
     };
@@ -280,4 +284,6 @@ pub(super) fn too_many_routes(
         Reason::TooManyAliasRoutes,
         message,
     )
+    .with_effect(effect)
+    .with_hosts(&*requester.host_effects.aliases)
 }

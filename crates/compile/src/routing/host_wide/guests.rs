@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ahash::HashSet;
-use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snippets::Snippet;
@@ -14,7 +14,7 @@ use portcullis_store::annotations;
 use portcullis_store::routes::RouteSet;
 
 use super::HostWide;
-use crate::routing::ownership::Ownership;
+use crate::routing::ownership::{GuestOutcome, Ownership};
 
 const STILL_RESTRICTED: &str = "does not lift the restrictions in the server-snippet of the \
                                 owner, as it can in ingress-nginx. To admit more clients, change \
@@ -64,7 +64,7 @@ impl HostWide {
                 found.extend(ownership.report(
                     guest.object(),
                     field,
-                    Severity::Warning,
+                    GuestOutcome::Limited,
                     STILL_RESTRICTED,
                 ));
             }
@@ -83,7 +83,7 @@ impl HostWide {
                 found.extend(ownership.report(
                     guest.object(),
                     rule.field.to_string(),
-                    Severity::Error,
+                    GuestOutcome::NotServed,
                     &consequence,
                 ));
             }

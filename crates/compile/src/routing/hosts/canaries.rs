@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::canary::CanaryRules;
 use portcullis_snapshot::routing::closure::Cause;
@@ -99,7 +99,11 @@ impl<'a> Hosts<'a> {
              {lost}: set them on Ingress {}.",
             main.name()
         );
-        Some(canary.warning("metadata.annotations", Reason::MisplacedAnnotation, message))
+        Some(
+            canary
+                .warning("metadata.annotations", Reason::MisplacedAnnotation, message)
+                .with_effect(Effect::Unguarded),
+        )
     }
 }
 
@@ -173,6 +177,8 @@ impl CanaryRule<'_> {
             "The canary for path {} of host {host} is not used: {why}",
             quoted(path)
         );
-        self.set.warning(self.rule.field.of_path(), reason, message)
+        self.set
+            .warning(self.rule.field.of_path(), reason, message)
+            .with_effect(Effect::Ignored)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ahash::HashMap;
 use guests::{claim_default_backends, claim_rest, outranks, remove_respellings, report_taken};
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::work::{self, Allowance};
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
@@ -321,4 +321,5 @@ fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &Route
         )
     };
     set.warning(rule.field.of_path(), reason, message)
+        .with_effect(Effect::Ignored)
 }

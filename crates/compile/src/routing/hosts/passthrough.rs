@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
@@ -16,15 +16,15 @@ use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 
 use super::Hosts;
 use crate::backends::backend_tls::has_tls_backend;
-use crate::report::Finding;
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::HostWide;
+use crate::routing::ownership::GuestOutcome;
 
 const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
 /// The consequence for a guest.
 const NEEDS_HOST: &str = "would take all TLS connections from the owner, and the paths of its own \
-                          namespace get 503. Create the older Ingresses of the host again to make \
+                          namespace close. Create the older Ingresses of the host again to make \
                           it the owner, or replace it with backend-protocol: HTTPS";
 
 /// Reports the annotation if passthrough is disabled.
@@ -40,7 +40,8 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
         message +=
             " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
     }
-    let finding = Finding::warning(Reason::PassthroughDisabled, message);
+    let finding =
+        Finding::warning(Reason::PassthroughDisabled, message).with_effect(Effect::Ignored);
     Some(at_annotation(finding, set, settings))
 }
 
@@ -83,7 +84,7 @@ impl Hosts<'_> {
         {
             options.close(Cause::Annotation(SSL_PASSTHROUGH).of(guest.object()));
             let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
-            found.extend(ingresses.report(guest, field, Severity::Error, NEEDS_HOST));
+            found.extend(ingresses.report(guest, field, GuestOutcome::Closed, NEEDS_HOST));
         }
     }
 
@@ -110,7 +111,8 @@ impl Hosts<'_> {
                         "TLS connections for host {} are not passed through: {why}.",
                         host.pattern
                     );
-                    let finding = Finding::warning(Reason::PassthroughWithoutRoot, message);
+                    let finding = Finding::warning(Reason::PassthroughWithoutRoot, message)
+                        .with_effect(Effect::Ignored);
                     found.push(at_annotation(finding, set, self.settings));
                     continue;
                 }
@@ -125,7 +127,8 @@ impl Hosts<'_> {
                      the two.",
                     host.pattern
                 );
-                let finding = Finding::error(Reason::PassthroughRefused, message);
+                let finding = Finding::error(Reason::PassthroughRefused, message)
+                    .with_effect(Effect::Disconnected);
                 found.push(at_annotation(finding, set, self.settings));
             }
 

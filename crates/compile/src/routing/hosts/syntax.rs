@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::diagnostics::Diagnostic;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::PathSyntax;
 
 use super::paths;
 use crate::routing::host_ingresses::HostIngresses;
+use crate::routing::ownership::GuestOutcome;
 
 /// The sets that turn paths into regular expressions.
 pub(super) struct Syntax<'a> {
@@ -69,20 +70,20 @@ impl<'a> Syntax<'a> {
 
         // A path with operators relies on the guest, and a shorter path now serves its requests.
         let has_operators = |path: &str| path.contains(|char| r"\+*?()|[]{}^$".contains(char));
-        let severities = rules.filter(|rule| paths::depends_on_syntax(rule));
-        let severities = severities.map(|rule| {
+        let outcomes = rules.filter(|rule| paths::depends_on_syntax(rule));
+        let outcomes = outcomes.map(|rule| {
             if has_operators(&rule.path) {
-                Severity::Error
+                GuestOutcome::Impaired
             } else {
-                Severity::Warning
+                GuestOutcome::Limited
             }
         });
 
-        if let Some(severity) = severities.max() {
+        if let Some(outcome) = outcomes.max() {
             let consequence = "has regular expressions (use-regex, rewrite-target) only for the \
                                paths of its own namespace. If other paths are regular expressions \
                                too, set use-regex on their Ingresses";
-            found.extend(ingresses.report(guest, "spec.rules".into(), severity, consequence));
+            found.extend(ingresses.report(guest, "spec.rules".into(), outcome, consequence));
         }
     }
 }

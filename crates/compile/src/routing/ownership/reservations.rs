@@ -9,13 +9,14 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_base::work::Allowance;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch, Reservations};
 use portcullis_store::routes::Owner;
 
 use super::Ownership;
+use crate::routing::ownership::GuestOutcome;
 
 /// Limit for the reserved paths that the diagnostic of one expression tries.
 const MAX_COMPARED: usize = 16;
@@ -157,7 +158,7 @@ fn report_overlap(
         quoted(guest.path)
     );
     let object = guest.holder.object();
-    ownership.report(object, "spec.rules", Severity::Warning, &consequence)
+    ownership.report(object, "spec.rules", GuestOutcome::Limited, &consequence)
 }
 
 fn path_map<'p, 'a: 'p>(paths: impl Iterator<Item = &'p Stemmed<'a>> + Clone) -> Arc<PathMap<()>> {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
@@ -11,7 +11,6 @@ use portcullis_snapshot::routing::hosts::Host;
 
 use super::{Challenge, Entrance, Source};
 use crate::phase::Input;
-use crate::report::Finding;
 use crate::routing::gateways::GatewayState;
 
 /// Why a solver does not get its challenge.

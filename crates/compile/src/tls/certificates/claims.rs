@@ -9,7 +9,7 @@ mod unusable;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{Choice, Flaw};
@@ -311,12 +311,15 @@ impl<'a> ClaimResolver<'a> {
 
         let source = claim.source(self.gate.store);
         let what = describe(flaw, &source, &candidate.certificate.pair);
-        let advice = self.gate.advice_for_flaw(secret, flaw);
+        let repair = self
+            .gate
+            .repair_for_flaw(secret, &candidate.certificate.pair, flaw);
         let message = format!(
-            "{what}: the previous certificate stays in use until {}; {advice}",
+            "{what}: the previous certificate stays in use until {}",
             date(until)
         );
-        self.report(claim, Severity::Error, flaw.reason(), message);
+        let finding = Finding::error(flaw.reason(), message).with_effect(Effect::KeptPrevious);
+        self.report(claim, finding.with_repair(repair));
     }
 
     /// The time until which `candidate` waits for its first checks, or `None` if it can be served.
@@ -338,7 +341,8 @@ impl<'a> ClaimResolver<'a> {
                 "the certificate of {source} requires an OCSP staple (must-staple) and waits for \
                  it: the previous certificate stays in use until {until} at the latest"
             );
-            self.report(claim, Severity::Info, Reason::AwaitingStaple, message);
+            let finding = Finding::info(Reason::AwaitingStaple, message);
+            self.report(claim, finding.with_effect(Effect::KeptPrevious));
         }
     }
 
@@ -626,7 +630,7 @@ impl<'a> ClaimResolver<'a> {
         }
     }
 
-    fn report(&mut self, claim: &Claim<'_>, severity: Severity, reason: Reason, message: String) {
+    fn report(&mut self, claim: &Claim<'_>, finding: Finding) {
         let (object, field) = match (claim.claimant, &claim.secret) {
             (Claimant::Routes { set, entry }, _) => {
                 (set.object(), format!("spec.tls[{entry}].secretName"))
@@ -637,8 +641,7 @@ impl<'a> ClaimResolver<'a> {
             // PEM files and settings always have a valid name here.
             (Claimant::PemPair | Claimant::Default, None) => return,
         };
-        self.diagnostics
-            .push(Diagnostic::new(severity, object, field, reason, message));
+        self.diagnostics.push(finding.at(object, field));
     }
 
     pub fn recheck(&mut self, at: Timestamp) {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{Binding, CertificateMap};
@@ -13,7 +13,6 @@ use portcullis_store::routes::RouteSet;
 use super::claims::ClaimResolver;
 use super::gate::{RenewalGate, fallback_of};
 use super::validity::date;
-use crate::report::Finding;
 use crate::tls::issued::{handover_time, issued_secret};
 
 /// Whether `set` lists `host` or its wildcard without a Secret.
@@ -98,7 +97,8 @@ impl Handover<'_> {
                      another host needs it",
                     self.host
                 );
-                let finding = Finding::warning(Reason::HostConflict, message);
+                let finding =
+                    Finding::warning(Reason::HostConflict, message).with_effect(Effect::Ignored);
                 resolver
                     .diagnostics
                     .push(finding.at(ObjectRef::new(Kind::Secret, file), ""));

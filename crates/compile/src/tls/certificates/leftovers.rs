@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{Binding, CertificateMap, Hold};
@@ -13,7 +13,6 @@ use portcullis_store::routes::RouteSet;
 use super::claims::ClaimResolver;
 use super::gate::{RECHECK, RenewalGate, fallback_of, is_issued};
 use super::validity::date;
-use crate::report::Finding;
 
 /// Returns the previous certificates that `host` keeps.
 ///
@@ -62,7 +61,8 @@ fn keep_until_issued(
     let until = date(resolver.gate.last_second_of(&binding));
     let message =
         format!("{host} keeps its previous certificate until one is issued, at most until {until}");
-    let finding = Finding::info(Reason::AwaitingCertificate, message);
+    let finding =
+        Finding::info(Reason::AwaitingCertificate, message).with_effect(Effect::KeptPrevious);
     resolver
         .diagnostics
         .push(finding.at(requester.object(), "spec.tls"));
@@ -86,14 +86,16 @@ fn keep_for_lost_name(
     let until = date(binding.certificate.pair.accepted_until);
     let message = format!(
         "the certificate of {source} does not cover {host}: the previous certificate stays \
-         in use for that name until {until}; {}",
-        gate.advice_for_lost_name(source),
+         in use for that name until {until}",
         source = gate.store.source_of(source)
     );
     let object = ObjectRef::new(Kind::Secret, source);
+    let finding = Finding::error(Reason::HostMismatch, message)
+        .with_effect(Effect::KeptPrevious)
+        .with_repair(gate.repair_for_lost_name(source));
     resolver
         .diagnostics
-        .push(Finding::error(Reason::HostMismatch, message).at(object, ""));
+        .push(finding.at(object, "").with_hosts([host]));
     resolver.recheck(gate.now + RECHECK);
     Some(binding.clone().held(Hold::NameLost))
 }

@@ -2,7 +2,7 @@
 //!
 //! That needs no previous certificate, so a new replica decides as an old one does.
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::Origin;
@@ -10,7 +10,6 @@ use portcullis_certs::map::{Binding, HostCertificates};
 use portcullis_store::objects::Kind;
 
 use super::gate::{RenewalGate, is_issued};
-use crate::report::Finding;
 
 impl RenewalGate<'_> {
     /// The flaw for which all clients reject the certificate, unless the operator wants it served.
@@ -61,14 +60,16 @@ impl RenewalGate<'_> {
             let flaw = self.rejection(binding)?;
             let secret = binding.certificate.secret.as_ref()?;
             let message = format!(
-                "the certificate of {secret} {}, so {host} uses that of {used}: {}",
+                "the certificate of {secret} {}, so {host} uses that of {used}",
                 flaw.predicate(),
-                self.advice_for_flaw(secret, flaw),
                 secret = self.store.source_of(secret),
                 used = self.store.source_of(used)
             );
             let object = ObjectRef::new(Kind::Secret, secret);
-            diagnostics.push(Finding::error(flaw.reason(), message).at(object, ""));
+            let finding = Finding::error(flaw.reason(), message)
+                .with_effect(Effect::Ignored)
+                .with_repair(self.repair_for_flaw(secret, &binding.certificate.pair, flaw));
+            diagnostics.push(finding.at(object, "").with_hosts([host]));
         }
         Some(diagnostics)
     }

@@ -1,7 +1,7 @@
 //! The check of each certificate that is served, whatever its source: would clients accept it, and
 //! would a new replica build the same chain?
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
@@ -10,7 +10,6 @@ use portcullis_certs::keys::KeyPair;
 use super::gate::{RenewalGate, is_issued};
 use super::renewal_warnings::RenewalWarning;
 use super::validity::date;
-use crate::report::Finding;
 
 impl RenewalGate<'_> {
     /// Reports why clients may reject `pair`, which is served from `secret`. `warning` is the one
@@ -30,22 +29,26 @@ impl RenewalGate<'_> {
         }
 
         let what = flaw.predicate();
-        let advice = self.advice_for_flaw(secret, flaw);
-        let mut message = format!("the certificate is served, but it {what}: {advice}");
+        let mut message = format!("the certificate is served, but it {what}");
+        let repair = self.repair_for_flaw(secret, pair, flaw);
 
         // Serving such a certificate must be as loud as holding it back. A staging directory in the
         // gateway's own settings is the operator's choice.
         let is_chosen = flaw == Flaw::Staging && is_issued(secret);
         if Flaw::inherent(pair).is_some() && !is_chosen {
-            return Some(Finding::error(flaw.reason(), message));
+            return Some(
+                Finding::error(flaw.reason(), message)
+                    .with_effect(Effect::UntrustedCertificate)
+                    .with_repair(repair),
+            );
         }
 
         if let Some(warning) = warning
             && warning.flaw == flaw
         {
-            message += &format!(". The warning ends on {}", date(warning.until));
+            message += &format!(" (this warning ends on {})", date(warning.until));
         }
-        Some(Finding::warning(flaw.reason(), message))
+        Some(Finding::warning(flaw.reason(), message).with_repair(repair))
     }
 
     /// The intermediates of `pair` that a new replica would not find in today's objects.
@@ -76,11 +79,9 @@ impl RenewalGate<'_> {
 
     /// The warning about a chain that has remembered intermediates.
     pub(crate) fn completed_chain_warning(&self, secret: &ObjectName) -> Finding {
-        let message = format!(
-            "the chain lacks an intermediate certificate, which the gateway adds from an earlier \
-             chain: {} with the whole chain",
-            self.advice_to_replace(secret)
-        );
+        let message = "the chain lacks an intermediate certificate, which the gateway adds from an \
+                       earlier chain. The next certificate needs the whole chain";
         Finding::warning(Reason::ChainCompleted, message)
+            .with_repair(self.replacement(secret, None))
     }
 }

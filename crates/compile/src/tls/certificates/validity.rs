@@ -1,11 +1,9 @@
 //! Diagnostics about the validity period of certificates.
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
-
-use crate::report::Finding;
 
 /// What to report about the validity period of a chain at one time.
 pub(crate) struct Validity {
@@ -26,13 +24,19 @@ pub(crate) fn validity_at(pair: &KeyPair, now: Timestamp) -> Validity {
     if now > to {
         let message = format!("{ends} expired on {}", date(to));
         Validity {
-            finding: Some(Finding::error(Reason::CertificateExpired, message)),
+            finding: Some(
+                Finding::error(Reason::CertificateExpired, message)
+                    .with_effect(Effect::UntrustedCertificate),
+            ),
             next_change: None,
         }
     } else if now < from {
         let message = format!("{starts} is not valid before {}", date(from));
         Validity {
-            finding: Some(Finding::warning(Reason::CertificateNotYetValid, message)),
+            finding: Some(
+                Finding::warning(Reason::CertificateNotYetValid, message)
+                    .with_effect(Effect::UntrustedCertificate),
+            ),
             next_change: Some(from),
         }
     } else if now >= soon {

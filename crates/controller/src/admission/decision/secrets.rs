@@ -65,13 +65,12 @@ fn chain_length(secret: &Secret) -> usize {
         .map_or(0, |pair| pair.certified.cert.len())
 }
 
-/// The sentences for the diagnostics of `secret`, and for those of other objects that mention it.
+/// The sentences for the diagnostics of `secret`, and for those of other objects that it causes.
 fn warnings_about(secret: &ObjectRef, diagnostics: Vec<Diagnostic>) -> Vec<String> {
-    let mention = format!("Secret {} ", secret.id);
     let mut warnings = Vec::new();
     for mut diagnostic in diagnostics {
         let is_own = diagnostic.object.as_ref() == Some(secret);
-        let is_relevant = is_own || diagnostic.message.contains(&mention);
+        let is_relevant = is_own || diagnostic.repair.object().as_ref() == Some(secret);
         if diagnostic.severity == Severity::Info || !is_relevant {
             continue;
         }

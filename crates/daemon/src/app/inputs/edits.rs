@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use portcullis_admin::Time;
 use portcullis_admin::view::SettingsStatus;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
 use portcullis_settings::load::Notice;
@@ -71,25 +71,31 @@ impl Edits {
             let message = format!(
                 "the change from {old:?} to {new:?} takes effect with the next generation: {why}"
             );
-            found.push(self.diagnostic(
-                config_map,
-                Severity::Warning,
-                change.key,
-                Reason::RestartPending,
-                message,
-            ));
+            found.push(
+                self.diagnostic(
+                    config_map,
+                    Severity::Warning,
+                    change.key,
+                    Reason::RestartPending,
+                    message,
+                )
+                .with_effect(Effect::KeptPrevious),
+            );
         }
 
         if let Some(error) = &self.rejected {
             let message =
                 format!("the new settings are rejected, the last good ones stay in use: {error}");
-            found.push(self.diagnostic(
-                config_map,
-                Severity::Error,
-                "",
-                Reason::SettingsRejected,
-                message,
-            ));
+            found.push(
+                self.diagnostic(
+                    config_map,
+                    Severity::Error,
+                    "",
+                    Reason::SettingsRejected,
+                    message,
+                )
+                .with_effect(Effect::KeptPrevious),
+            );
         }
 
         found.extend(self.notices.iter().map(Notice::diagnostic));
@@ -141,16 +147,13 @@ impl Edits {
         reason: Reason,
         message: String,
     ) -> Diagnostic {
+        let object = config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name));
         Diagnostic {
-            severity,
             file: match config_map {
                 Some(_) => None,
                 None => self.file.clone(),
             },
-            object: config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name)),
-            field: field.to_owned(),
-            reason,
-            message,
+            ..Finding::new(severity, reason, message).located(object, field)
         }
     }
 }

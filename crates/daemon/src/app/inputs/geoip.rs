@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::{fs, io};
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::state_files::{self, StateFile};
 use portcullis_net::memory;
 use portcullis_settings::Settings;
@@ -100,21 +100,24 @@ impl GeoFiles {
     pub fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
         self.0.iter().filter_map(|(path, loaded)| {
             let error = loaded.error.as_ref()?;
-            let (severity, outcome) = match loaded.database {
-                Some(_) => (Severity::Warning, "Its last good version stays in use."),
+            let (severity, effect, outcome) = match loaded.database {
+                Some(_) => (
+                    Severity::Warning,
+                    Effect::KeptPrevious,
+                    "Its last good version stays in use.",
+                ),
                 None => (
                     Severity::Error,
-                    "Requests whose route or access depends on it get 503.",
+                    Effect::UNAVAILABLE,
+                    "Routes that depend on it are closed.",
                 ),
             };
 
             let message = format!("Cannot use {}: {error}. {outcome}", path.display());
-            Some(Diagnostic::general(
-                severity,
-                "use-geoip2",
-                Reason::GeoDatabaseUnusable,
-                message,
-            ))
+            Some(
+                Diagnostic::general(severity, "use-geoip2", Reason::GeoDatabaseUnusable, message)
+                    .with_effect(effect),
+            )
         })
     }
 }

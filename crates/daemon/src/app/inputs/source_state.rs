@@ -7,7 +7,7 @@ use std::sync::Arc;
 use portcullis_admin::Time;
 use portcullis_admin::view::SourceStatus;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
 use portcullis_sources::{Batch, Health, WatchState};
 
 pub(crate) struct SourceState {
@@ -124,5 +124,9 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
         (None, _) => return None,
     };
 
-    Some(Diagnostic::general(severity, "", reason, message))
+    let mut diagnostic = Diagnostic::general(severity, "", reason, message);
+    if let Some(error) = &watch.last_error {
+        diagnostic.repair = Repair::RestoreWatch(error.as_str().into());
+    }
+    Some(diagnostic)
 }

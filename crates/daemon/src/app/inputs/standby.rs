@@ -123,6 +123,7 @@ impl StandbyAdmin {
     fn report(&self, name: &ObjectName, error: &ApiError) {
         let since = self.view.borrow().started;
         let watch = WatchState {
+            is_forbidden: false,
             name: format!("configmaps/{name}").into(),
             synced: false,
             absent: false,

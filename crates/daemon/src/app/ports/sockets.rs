@@ -155,6 +155,7 @@ pub(crate) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
 fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize) -> SocketRequest {
     SocketRequest {
         port,
+        is_of_object: false,
         address,
         sockets,
         is_shared: settings.share_ports && address.port() != 0,

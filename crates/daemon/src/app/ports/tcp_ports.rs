@@ -108,6 +108,7 @@ impl DynamicPorts {
         let is_shared = self.fixed.iter().any(|fixed| fixed.is_shared);
         let listener = |address: SocketAddr| SocketRequest {
             port,
+            is_of_object: true,
             address,
             sockets: self.workers,
             is_shared,
@@ -160,14 +161,11 @@ impl DynamicPorts {
     pub(super) fn refuse(&mut self, reason: &str) -> Option<Option<(SocketAddr, ListenerKind)>> {
         match self.requested.take()? {
             Requested::Open { address, kind, .. } => {
-                // The request used this setting only as a placeholder.
-                let reason = reason.replace(&format!(" ({})", Port::HttpPort.as_str()), "");
-                let reason = reason.replace(&format!(" with --{}", Port::HttpPort.as_str()), "");
                 self.refused.insert(
                     address,
                     Refused {
                         kind,
-                        reason,
+                        reason: reason.into(),
                         is_due: false,
                     },
                 );
@@ -276,6 +274,7 @@ mod tests {
     #[test]
     fn ports_open_one_by_one_and_a_refusal_affects_only_its_port() {
         let fixed = SocketRequest {
+            is_of_object: false,
             port: Port::HttpPort,
             address: "127.0.0.1:80".parse().unwrap(),
             sockets: 1,

@@ -13,6 +13,7 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_compile::report::{Report, Subject};
 use portcullis_sources::origins::Origins;
 use portcullis_sources::{Batch, FileDiagnostics, ObjectDiagnostics};
+use portcullis_store::manifest::has_manifest_extension;
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
 use crate::app::inputs::source_state;
@@ -132,12 +133,13 @@ impl MergedDiagnostics {
 fn log_new(new: &[&Diagnostic]) {
     let logged = new.iter().filter(|diagnostic| is_logged(diagnostic));
     for diagnostic in first_in_turns(logged.clone().copied()) {
-        let object = diagnostic.object.as_ref().map(tracing::field::display);
+        let object = written_object(diagnostic).map(tracing::field::display);
         let file = diagnostic.file.as_ref().map(|file| file.to_string_lossy());
         let file = file.as_deref();
         let field = Some(diagnostic.field.as_str()).filter(|field| !field.is_empty());
         let reason = diagnostic.reason.as_str();
-        let message = in_one_line(&diagnostic.message);
+        let message = diagnostic.message();
+        let message = in_one_line(&message);
 
         match diagnostic.severity {
             Severity::Error => {
@@ -171,11 +173,12 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
         .filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
 
     for diagnostic in first_in_turns(resolved.copied()) {
-        let object = diagnostic.object.as_ref().map(tracing::field::display);
+        let object = written_object(diagnostic).map(tracing::field::display);
         let file = diagnostic.file.as_ref().map(|file| file.to_string_lossy());
         let file = file.as_deref();
         let reason = diagnostic.reason.as_str();
-        let message = in_one_line(&diagnostic.message);
+        let message = diagnostic.message();
+        let message = in_one_line(&message);
         tracing::info!(target: IN_BULK, object, file, reason, "resolved: {message}");
     }
 }
@@ -206,6 +209,15 @@ fn in_one_line(message: &str) -> Cow<'_, str> {
     } else {
         message.into()
     }
+}
+
+/// The object, unless it only stands in for a certificate file.
+fn written_object(diagnostic: &Diagnostic) -> Option<&ObjectRef> {
+    let is_of_pem = diagnostic
+        .file
+        .as_ref()
+        .is_some_and(|file| !has_manifest_extension(file));
+    diagnostic.object.as_ref().filter(|_| !is_of_pem)
 }
 
 #[cfg(test)]

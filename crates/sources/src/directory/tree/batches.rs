@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity, quoted};
 use portcullis_store::Unreadable;
 
 use super::super::content::MIN_REFUSED_TEXT;
@@ -177,22 +177,20 @@ impl Tree {
                 continue;
             };
             let message = match place.unit.key {
-                Some(_) => format!(
-                    "{} uses the same name and comes first: rename one",
-                    first.unit.path.display()
-                ),
-                None => format!(
-                    "{} defines it too and comes first",
-                    first.unit.path.display()
-                ),
+                Some(_) => "another file uses the same name",
+                None => "another file defines it too",
             };
-            diagnostics.push(Diagnostic::new(
-                Severity::Error,
-                object_ref(id),
-                "",
-                Reason::Duplicate,
-                message,
-            ));
+            diagnostics.push(
+                Diagnostic::new(
+                    Severity::Error,
+                    object_ref(id),
+                    "",
+                    Reason::Duplicate,
+                    message,
+                )
+                .with_effect(Effect::Ignored)
+                .with_repair(Repair::Deduplicate(first.unit.path.clone())),
+            );
         }
 
         for unknown in &known.findings().unknown {
@@ -206,7 +204,7 @@ impl Tree {
             );
             diagnostics.push(Diagnostic {
                 severity: Severity::Info,
-                ..file_error(Reason::UnknownKind, message)
+                ..file_error(Reason::UnknownKind, message).with_effect(Effect::Ignored)
             });
         }
 

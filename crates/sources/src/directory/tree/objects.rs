@@ -9,7 +9,7 @@ use std::time::Instant;
 use ahash::{AHashMap, AHashSet};
 use portcullis_base::clock;
 use portcullis_base::crash_marks::{self, RefusedVersion};
-use portcullis_base::diagnostics::{Diagnostic, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
 use portcullis_snapshot::backends::clusters::hash;
 use portcullis_store::Event;
 use portcullis_store::budget::{SharedFile, has_unknown_hosts, is_compared_with_last_good};
@@ -291,9 +291,15 @@ impl Tree {
     }
 
     /// Keeps the objects of an invalid unit.
-    fn keep(&mut self, place: &Arc<Place>, stamps: Stamps, diagnostics: Vec<Diagnostic>) {
+    fn keep(&mut self, place: &Arc<Place>, stamps: Stamps, mut diagnostics: Vec<Diagnostic>) {
         self.keep_silently(place, stamps);
         if let Some(known) = self.units.get_mut(place) {
+            if !known.objects.is_empty() {
+                for diagnostic in &mut diagnostics {
+                    diagnostic.effect = Effect::KeptPrevious;
+                }
+            }
+
             let stale = if place.unit.is_pair() {
                 vec![place.unit.secret_in(&self.namespace)]
             } else {

@@ -63,6 +63,7 @@ impl Feed {
             self.state.since = now();
         }
         self.state.last_error = Some(message);
+        self.state.is_forbidden = self.forbidden > 0;
         self.state.absent = false;
         if gives_up {
             self.state.synced = true;

@@ -56,6 +56,7 @@ impl GrantedWatches {
                 absent: false,
                 is_requested: false,
                 last_error: None,
+                is_forbidden: false,
                 since: now(),
                 stale_since: None,
             },

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, StatusCode};
-use portcullis_base::diagnostics::{Reason, quoted};
+use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::access::auth_filter::FieldEdit;
 use portcullis_snapshot::routing::cors::{Cors, OriginPattern, Origins};
@@ -62,8 +62,7 @@ pub(super) fn decode_backend(
         unsupported = Some(message.into());
     }
     if let Some(unsupported) = &unsupported {
-        let message = format!("{unsupported}; its requests get 500");
-        diagnostics.error(item, Reason::UnsupportedValue, message);
+        diagnostics.unsupported(item, &**unsupported);
     }
 
     // A backend with an invalid port is kept, so that its share of the requests gets 500 and does

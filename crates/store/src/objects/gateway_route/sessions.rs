@@ -21,7 +21,7 @@ pub(super) fn decode(
     let field = rule.get("sessionPersistence")?;
     if let Some(idle) = field.get("idleTimeout") {
         let message = "idleTimeout has no effect: use absoluteTimeout";
-        diagnostics.warning(&idle, Reason::UnsupportedValue, message);
+        diagnostics.ignored(&idle, Reason::UnsupportedValue, message);
     }
 
     // Rules do not share sessions. Without a name, the path of its field identifies the rule.
@@ -32,7 +32,7 @@ pub(super) fn decode(
         Ok(affinity) => Some(Arc::new(affinity)),
         Err(problem) => {
             let message = format!("{problem}; the rule has no sessions");
-            diagnostics.warning(&field, Reason::UnsupportedValue, message);
+            diagnostics.ignored(&field, Reason::UnsupportedValue, message);
             None
         }
     }

@@ -46,7 +46,7 @@ pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
     match diagnostics.into_list().into_iter().next() {
         Some(first) => Err(DocumentError {
             field: first.field,
-            problem: first.message,
+            problem: first.detail.to_string(),
         }),
         None => Ok(policy),
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_tls::accept::HandshakeError;
@@ -38,20 +39,20 @@ impl Steps<'_> {
         let name = HostPattern::Exact(self.question.host.clone());
         match (error, self.listener) {
             (HandshakeError::UnrecognizedName, Some(_)) => {
-                self.add_problem(
-                    Stage::Tls,
-                    self.checks
-                        .check_certificate(&name, None, self.listener)
-                        .problem,
-                );
+                let tls = self.checks.check_certificate(&name, None, self.listener);
+                if let Some(problem) = tls.problem {
+                    self.add_certificate_problem(&name, problem);
+                }
             }
-            _ => self.add(
-                Stage::Tls,
-                State::Fails,
-                format!("The gateway has no route for {name}."),
-            ),
+            _ => {
+                self.add(
+                    Stage::Tls,
+                    State::Fails,
+                    format!("The gateway has no route for {name}."),
+                );
+                self.explain_issuance(&name);
+            }
         }
-        self.explain_issuance(&name);
         self.add(
             Stage::Response,
             State::Fails,
@@ -97,7 +98,7 @@ impl Steps<'_> {
             }
             Some(problem) => {
                 let message = format!("{}. {}", problem.symptom, problem.message);
-                self.add_problem(Stage::Tls, Some(Problem { message, ..problem }));
+                return self.add_certificate_problem(&name, Problem { message, ..problem });
             }
             None => {
                 let pair = &certificate.pair;
@@ -125,6 +126,24 @@ impl Steps<'_> {
         self.explain_issuance(&name);
     }
 
+    fn add_certificate_problem(&mut self, name: &HostPattern, problem: Problem) {
+        let has_issuer = self
+            .survey
+            .configuration
+            .snapshot
+            .settings
+            .issues_certificates();
+        let is_about_issuance = has_issuer
+            && matches!(
+                problem.reason,
+                Reason::NoCertificate | Reason::CertificateNotIssued
+            );
+        self.add_problem(Stage::Tls, Some(problem));
+        if !is_about_issuance {
+            self.explain_issuance(name);
+        }
+    }
+
     /// Adds to the last step why the name has no certificate from an issuer.
     fn explain_issuance(&mut self, name: &HostPattern) {
         let status = self.checks.name_status(name, self.listener);
@@ -136,11 +155,7 @@ impl Steps<'_> {
             None => status.message,
         };
 
-        // The problem of a configured host has the same reason, after other first words.
-        let reason = why.split_once(": ").map_or(&*why, |(_, reason)| reason);
-        if let Some(step) = self.list.last_mut()
-            && !step.text.contains(reason)
-        {
+        if let Some(step) = self.list.last_mut() {
             step.text = format!("{} {why}", step.text);
         }
     }

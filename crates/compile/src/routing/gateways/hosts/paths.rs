@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
-use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::routing::hosts::{Conditional, Route, RouteAction};
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
@@ -15,8 +14,8 @@ use portcullis_store::routes::gateway::{GatewayRoute, RuleMatch};
 use super::HostBuilder;
 use crate::routing::gateways::rules::{Candidate, RuleTarget};
 use crate::routing::gateways::sharing;
-use crate::routing::ownership::Ownership;
 use crate::routing::ownership::reservations::{HeldPath, reserve};
+use crate::routing::ownership::{GuestOutcome, Ownership};
 
 /// The matches for each path, the oldest first.
 type ByPath<'a> = BTreeMap<(PathMatch, &'a str), Vec<Candidate<'a>>>;
@@ -106,7 +105,7 @@ impl HostBuilder<'_, '_> {
                 self.found.extend(ownership.report(
                     owner.object(),
                     "spec.rules",
-                    Severity::Warning,
+                    GuestOutcome::Limited,
                     consequence,
                 ));
             }
@@ -193,7 +192,7 @@ impl HostBuilder<'_, '_> {
                 self.found.extend(ownership.report(
                     set.object(),
                     field,
-                    Severity::Warning,
+                    GuestOutcome::Limited,
                     consequence,
                 ));
                 continue;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch, Reservations};
 use portcullis_store::routes::RouteSet;
 
@@ -12,6 +12,7 @@ use super::{Claimed, PathClaim, PathClaims, path_conflict};
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::hosts::Hosts;
 use crate::routing::hosts::paths::Key;
+use crate::routing::ownership::GuestOutcome;
 use crate::routing::ownership::reservations::{HeldPath, reserve};
 
 impl<'a> Hosts<'a> {
@@ -104,7 +105,12 @@ pub(super) fn claim_default_backends<'a>(
             claims.insert(root, PathClaim::of_rule(set, rule));
             "gets the remaining requests only while no rule has the path /. Use that path instead"
         };
-        found.extend(ingresses.report(set, rule.field.to_string(), Severity::Warning, consequence));
+        found.extend(ingresses.report(
+            set,
+            rule.field.to_string(),
+            GuestOutcome::Limited,
+            consequence,
+        ));
     }
 }
 
@@ -191,7 +197,7 @@ fn report_lost(
     found.extend(ingresses.report(
         lost.set,
         rule.field.to_string(),
-        Severity::Error,
+        GuestOutcome::NotServed,
         &consequence,
     ));
 }

@@ -1,12 +1,11 @@
 //! Claims whose Secret is missing, invalid or for other hosts: what is served instead, and how that
 //! is reported.
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::{Alternative, Effect, Finding, Reason, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
 use portcullis_store::Store;
-use portcullis_store::grants::Absence;
 
 use super::{Claim, ClaimResolver, Claimant};
 use crate::tls::certificates::gate::{RECHECK, is_issued};
@@ -32,25 +31,24 @@ pub(super) enum Cause {
 
 impl LookupError {
     pub fn missing(claim: &Claim<'_>, store: &Store) -> Self {
-        let absence = match &claim.secret {
-            Some(name) if !is_issued(name) && !name.is_path() && !claim.is_pem_pair() => {
-                store.absence_of(name)
+        let mut reason = Reason::SecretNotFound;
+        let message = match &claim.secret {
+            Some(name) if is_issued(name) => {
+                "the host no longer needs an issued certificate".into()
             }
-            _ => Absence::NotFound,
-        };
-        let message = if claim.secret.as_ref().is_some_and(is_issued) {
-            "the host no longer needs an issued certificate".into()
-        } else if let Some(name) = &claim.secret
-            && claim.is_pem_pair()
-            && !claim.is_mounted()
-        {
-            format!("the certificate file of {} does not exist", name.name)
-        } else {
-            format!("the {} {absence}", claim.source(store))
+            Some(name) if claim.is_pem_pair() && !claim.is_mounted() => {
+                format!("the certificate file of {} does not exist", name.name)
+            }
+            Some(name) => {
+                let absence = store.absence_of(name);
+                reason = absence.reason();
+                format!("the {} {absence}", claim.source(store))
+            }
+            None => format!("the {} does not exist", claim.source(store)),
         };
         Self {
             cause: Cause::Missing,
-            reason: absence.reason(),
+            reason,
             message,
         }
     }
@@ -147,7 +145,7 @@ impl ClaimResolver<'_> {
                 format!("its certificate stays in use until {}", date(until))
             }
             (Some(_), Some(until)) => format!(
-                "the previous certificate, whose Secret was deleted, stays in use until {}",
+                "the previous certificate, which was deleted, stays in use until {}",
                 date(until)
             ),
         };
@@ -158,35 +156,41 @@ impl ClaimResolver<'_> {
         // Deleting a file is no problem, and problems of existing files are reported for the Secret
         // itself. Only the default certificate is named by its path, which can be wrong.
         let is_default = claim.secret == self.gate.settings.default_ssl_certificate;
-        let mut message = format!("{}; {consequence}", error.message);
+        let message = format!("{}; {consequence}", error.message);
+        let effect = if kept.is_empty() {
+            Effect::UntrustedCertificate
+        } else {
+            Effect::KeptPrevious
+        };
         if matches!(claim.claimant, Claimant::PemPair) || (claim.is_mounted() && !is_default) {
             if until.is_some() {
-                self.report(claim, Severity::Info, error.reason, message);
+                self.report(
+                    claim,
+                    Finding::info(error.reason, message).with_effect(effect),
+                );
             }
             return;
         }
 
-        if !kept.is_empty() {
-            message += &format!(": {}", self.way_out(claim, error));
-        } else if error.cause == Cause::OtherHost {
-            message += ": correct the host, or get a certificate for it";
-        }
-        self.report(claim, Severity::Error, error.reason, message);
+        let finding = Finding::error(error.reason, message).with_effect(effect);
+        self.report(claim, finding.with_repair(self.way_out(claim, error, kept)));
     }
 
-    /// How to end the use of a previous certificate.
-    fn way_out(&self, claim: &Claim<'_>, error: &LookupError) -> String {
+    fn way_out(&self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) -> Repair {
         let Some(secret) = &claim.secret else {
-            return "correct the name of the Secret".into();
+            return Repair::Correct;
         };
 
         match error.cause {
-            Cause::Missing | Cause::Unusable => self.gate.advice_to_replace(secret),
+            // The certificate is fine, and the setting is not.
+            _ if error.reason == Reason::CertificateNotAllowed => Repair::Correct,
             Cause::OtherHost if claim.lists(self.host) => {
-                let replace = self.gate.advice_to_replace(secret);
-                format!("{replace}, or remove the host from spec.tls")
+                self.gate.replacement(secret, Some(Alternative::RemoveHost))
             }
-            Cause::OtherHost => self.gate.advice_for_lost_name(secret),
+            Cause::OtherHost if !kept.is_empty() => self.gate.repair_for_lost_name(secret),
+            Cause::OtherHost | Cause::Missing | Cause::Unusable => {
+                self.gate.replacement(secret, None)
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reports the fallbacks in use, and which of them a new replica would not serve.
+//! Reports the fallbacks in use, and which of them a new process would not serve.
 
 use std::collections::BTreeMap;
 
@@ -54,8 +54,8 @@ impl ReportBuilder {
 
         for (secret, cause) in self.lost_chains.iter().take(MAX_REPORTED_CHAINS) {
             let message = format!(
-                "a new replica would serve the chain of {secret} without its intermediate \
-                 certificate ({cause}): provide the whole chain before the next rollout or start",
+                "a new process would serve the chain of {secret} without its intermediate \
+                 certificate ({cause}): provide the whole chain before the next start",
                 secret = store.source_of(secret)
             );
             let object = ObjectRef::new(Kind::Secret, secret);
@@ -88,8 +88,8 @@ fn lost_holds(all: &BTreeMap<ObjectName, String>, store: &Store) -> Option<Diagn
     };
 
     let message = format!(
-        "A new replica would not serve the previous certificate of {secret}{others}: \
-         {cause}. Repair the held renewals before the next rollout or start.",
+        "A new process would not serve the previous certificate of {secret}{others}: \
+         {cause}. Repair the held renewals before the next start.",
         secret = store.source_of(secret)
     );
     Some(Diagnostic::general(

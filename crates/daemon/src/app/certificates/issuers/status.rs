@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use portcullis_admin::issuance::{Issuance, IssuanceCounts, Progress};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_compile::tls::issuance::Requester;
 use portcullis_issuers::acme::{Activity, AskResult, CustomerOrder, Issued, Subject};
@@ -155,7 +155,7 @@ impl Issuers {
 
             let reason = Reason::CertificateNotIssued;
             let message = format!("no new certificate for {host}: {failure}");
-            found.push(match &request.origin {
+            let diagnostic = match &request.origin {
                 Origin::Object(Requester { object, field, .. }) => {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
                 }
@@ -166,7 +166,12 @@ impl Issuers {
                     reported_customers += 1;
                     Diagnostic::general(Severity::Warning, "", reason, message)
                 }
-            });
+            };
+            found.push(
+                diagnostic
+                    .with_hosts([host])
+                    .with_repair(Repair::UnblockOrder),
+            );
         }
 
         found

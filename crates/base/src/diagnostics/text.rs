@@ -1,0 +1,115 @@
+//! Renders the values of a diagnostic as its message.
+
+use std::fmt;
+
+use super::{Alternative, CertificateWriter, Effect, Repair, Replacement};
+
+/// Words for people. Code can extend and print them, but not search them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Detail(String);
+
+impl Detail {
+    pub fn append(&mut self, words: &str) {
+        self.0.push_str(words);
+    }
+
+    pub fn add_sentence(&mut self, sentence: &str) {
+        self.0 = format!("{}. {sentence}", self.0.trim_end_matches('.'));
+    }
+
+    /// Extends the last sentence.
+    fn add_clause(&mut self, clause: &str) {
+        self.0 = match self.0.strip_suffix('.') {
+            Some(start) => format!("{start}{clause}."),
+            None => format!("{}{clause}", self.0),
+        };
+    }
+}
+
+impl<T: Into<String>> From<T> for Detail {
+    fn from(words: T) -> Self {
+        Self(words.into())
+    }
+}
+
+impl fmt::Display for Detail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+pub(super) fn render(detail: &Detail, effect: Effect, repair: &Repair) -> String {
+    let mut message = detail.clone();
+    if let Some(clause) = advice(repair) {
+        message.add_clause(&clause);
+    }
+    if let Some(sentence) = effect.sentence() {
+        message.add_sentence(&sentence);
+    }
+    message.0
+}
+
+impl Effect {
+    /// How clients fail. For other effects, only the detail knows what is used instead.
+    pub fn sentence(self) -> Option<String> {
+        let failure = match self {
+            Self::Closed(status) => format!("Requests get {}", status.as_u16()),
+            Self::Disconnected => "Connections fail".into(),
+            _ => return None,
+        };
+        Some(format!("{failure} until this is corrected."))
+    }
+}
+
+/// `None` if the repair follows from the detail.
+fn advice(repair: &Repair) -> Option<String> {
+    Some(match repair {
+        // The binding is created even if the Role is left from an earlier grant.
+        Repair::Grant(grant) => format!(" (to grant it: `{}`)", grant.commands().join("; ")),
+        Repair::AddCertificate { secret, .. } if secret.is_path() => "; add the file".into(),
+        Repair::AddCertificate {
+            can_be_file: true, ..
+        } => "; add the certificate and its key to the folder".into(),
+        Repair::AddCertificate { .. } => {
+            "; create the Secret, or if cert-manager writes it, check its Certificate".into()
+        }
+        Repair::ReplaceCertificate(replacement) => format!("; {}", how_to_replace(replacement)),
+        Repair::Deduplicate(first) => {
+            format!("; {} comes first: rename or remove one", first.display())
+        }
+        _ => return None,
+    })
+}
+
+fn how_to_replace(replacement: &Replacement) -> String {
+    let replace = match &replacement.writer {
+        CertificateWriter::Gateway => {
+            "correct the settings of its issuer, and run portcullis certs renew".into()
+        }
+        CertificateWriter::File(_) => "replace the file".into(),
+        CertificateWriter::CertManager(certificate) => format!(
+            "correct Certificate {}/{certificate}, and let cert-manager renew it",
+            replacement.secret.namespace
+        ),
+        CertificateWriter::Operator => "replace it".into(),
+    };
+
+    let (condition, serial) = match &replacement.alternative {
+        None => return replace,
+        Some(Alternative::Wait) => return format!("wait until then, or {replace}"),
+        Some(Alternative::RemoveHost) => {
+            return format!("{replace}, or remove the host from spec.tls");
+        }
+        Some(Alternative::AcceptFlaw { serial }) => ("your clients work with it", serial),
+        Some(Alternative::AcceptLostName { serial }) => ("that name needs no certificate", serial),
+    };
+    let place = match replacement.writer {
+        CertificateWriter::Gateway | CertificateWriter::File(_) => {
+            "the setting accept-certificates"
+        }
+        CertificateWriter::CertManager(_) | CertificateWriter::Operator => {
+            "the annotation portcullis.dev/accept-certificate"
+        }
+    };
+    format!("{replace}, or if {condition}, accept it with {place}: \"{serial}\"")
+}
