@@ -410,7 +410,7 @@ fn problems_names_the_rotation_after_which_clients_reject_the_certificate() {
         let page = site.gateway.api(&format!("host?name={host}"));
         assert_eq!(
             [&page["state"], &page["symptom"]],
-            ["degraded", "Rejected certificate"]
+            ["fails", "Rejected certificate"]
         );
 
         site.gateway.restart();

@@ -13,6 +13,8 @@ const MIN_REJECTIONS: u32 = 10;
 /// Applies instead if clients accepted the previous certificate, and none accepts this one.
 const MIN_UNANIMOUS_REJECTIONS: u32 = 5;
 const MIN_PERCENT: u64 = 10;
+/// Up to one client in this many is taken to accept any certificate, as bots and probes do.
+const UNVERIFYING_ONE_IN: u32 = 10;
 
 /// The full handshakes in which a host presented one certificate.
 #[derive(Default)]
@@ -32,16 +34,20 @@ pub struct Baseline {
     rejected: u32,
     /// The most rejections in one minute.
     peak: u32,
+    /// The most accepted handshakes in one minute.
+    peak_accepted: u32,
 }
 
 impl CertificateTraffic {
     pub fn add(&mut self, counts: HandshakeCounts) {
         let [.., current] = &mut self.steps;
         current.add(counts);
+        let minute = self.last_minute();
         self.baseline = Baseline {
             accepted: self.baseline.accepted.saturating_add(counts.completed),
             rejected: self.baseline.rejected.saturating_add(counts.failed),
-            peak: self.baseline.peak.max(self.last_minute().failed),
+            peak: self.baseline.peak.max(minute.failed),
+            peak_accepted: self.baseline.peak_accepted.max(minute.completed),
         };
     }
 
@@ -55,11 +61,13 @@ impl CertificateTraffic {
                 accepted,
                 rejected,
                 peak,
+                peak_accepted,
             } = self.baseline;
             self.baseline = Baseline {
                 accepted: accepted / 2,
                 rejected: rejected / 2,
                 peak: peak / 2,
+                peak_accepted: peak_accepted / 2,
             };
         }
         self.baseline != Baseline::default()
@@ -89,6 +97,12 @@ impl Baseline {
         failed >= min_rejections
             && failed > self.peak
             && u64::from(failed) * 100 >= total * min_percent
+    }
+
+    /// Whether rejections have taken the place of the accepted handshakes, instead of adding to
+    /// them.
+    pub fn has_collapsed_to(self, HandshakeCounts { completed, failed }: HandshakeCounts) -> bool {
+        completed <= self.peak_accepted.min(failed) / UNVERIFYING_ONE_IN
     }
 
     /// The baseline for a second rotation, where `self` is that of the first. A certificate that

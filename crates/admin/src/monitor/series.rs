@@ -175,6 +175,12 @@ impl Sample {
         self.classes.map(Count::get).iter().sum()
     }
 
+    /// Requests count because clients on open connections make no handshakes. Redirects do not,
+    /// because plain HTTP still sends clients to a broken HTTPS port.
+    fn has_working_client(&self) -> bool {
+        self.handshakes.get() > 0 || self.classes[0].get() > 0
+    }
+
     fn server_errors(&self) -> u32 {
         self.classes[3].get().saturating_sub(self.abandoned.get())
     }
@@ -277,6 +283,23 @@ impl Series {
     pub fn has_recovered(&self) -> bool {
         let [last] = self.last::<1>();
         last.requests() > 0 && last.classes[3].get() == 0
+    }
+
+    /// The failed handshakes since a client last worked. `None` if one worked recently, or if the
+    /// failures have stopped.
+    pub fn handshake_failure_streak(&self) -> Option<u64> {
+        // The extra step covers a client that connects once a minute.
+        let recent = self.last::<{ PER_MINUTE + 1 }>();
+        let failed = |sample: &Sample| u64::from(sample.handshakes_failed.get());
+        if recent.iter().any(Sample::has_working_client)
+            || recent.iter().all(|sample| failed(sample) == 0)
+        {
+            return None;
+        }
+
+        let newest_first = self.active.iter().rev();
+        let streak = newest_first.take_while(|sample| !sample.has_working_client());
+        Some(streak.map(failed).sum())
     }
 
     /// Seconds from the first sample of the last minute in which `percent` of the requests failed

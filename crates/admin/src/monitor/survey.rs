@@ -312,7 +312,7 @@ fn judge_host(
 
     // Rejections by real clients come before a warning of the gate.
     let rejections = presented.iter().filter_map(|certificate| {
-        checks.check_rotation(&host.pattern, certificate, history, rotations)
+        checks.check_rejections(&host, tls.state, certificate, history, rotations)
     });
     let mut problems: Vec<_> = rejections.chain(tls.problem).collect();
     problems.extend(checks.check_requests(&host));
@@ -325,7 +325,7 @@ fn judge_host(
     if problems.iter().any(|problem| problem.state == State::Fails) {
         explained_until = now + SETTLING;
     } else if now >= explained_until {
-        let found = traffic_problem(checks, &host, &problems, history, rotations, now);
+        let found = traffic_problem(checks, &host, tls.state, &problems, history, rotations, now);
         problems.extend(found.filter(|problem| !ended_unreported(problem, previous, history)));
     }
     checks.add_causes(Some(&host), &mut problems, |problem| pool.onset(problem));
@@ -369,36 +369,41 @@ fn ended_unreported(problem: &Problem, previous: Option<&HostVerdict>, history: 
             .is_some_and(Series::has_recovered)
 }
 
-/// Reports the first of: server errors, abandoned requests, a slowdown, and failed handshakes that
-/// no rejected certificate explains.
+/// Reports the worst of: server errors, abandoned requests, a slowdown, and failed handshakes that
+/// no rejected certificate explains. Among equals, it reports the first.
 fn traffic_problem(
     checks: &Checks,
     host: &ServedHost,
+    tls: TlsState,
     known: &[Problem],
     history: &History,
     rotations: &Rotations,
     now: Timestamp,
 ) -> Option<Problem> {
-    if let Some(problem) = checks.check_server_errors(host, history) {
-        return Some(problem);
-    }
-
     let has_hung_endpoint = known.iter().any(|problem| problem.symptom == NO_RESPONSE);
-    if !has_hung_endpoint && let Some(problem) = checks.check_abandoned(host, history) {
-        return Some(problem);
-    }
-    if let Some(problem) = checks.check_latency(host, history) {
-        return Some(problem);
-    }
+    let has_rejected_certificate = || {
+        known
+            .iter()
+            .any(|problem| problem.reason == Reason::CertificateRejected)
+            || rotations
+                .of(&host.pattern)
+                .is_some_and(|watched| now < watched.rejected_at + SETTLING)
+    };
 
-    let problem = checks.check_handshakes(host, history)?;
-    let is_explained = known
-        .iter()
-        .any(|problem| problem.reason == Reason::CertificateRejected)
-        || rotations
-            .of(&host.pattern)
-            .is_some_and(|watched| now < watched.rejected_at + SETTLING);
-    if is_explained { None } else { Some(problem) }
+    let found = [
+        checks.check_server_errors(host, history),
+        checks
+            .check_abandoned(host, history)
+            .filter(|_| !has_hung_endpoint),
+        checks.check_latency(host, history),
+        checks
+            .check_handshakes(host, tls, history)
+            .filter(|_| !has_rejected_certificate()),
+    ];
+    found
+        .into_iter()
+        .flatten()
+        .min_by_key(|problem| problem.state)
 }
 
 /// Lets the hosts of one survey share equal problems, and dates each back to its onset.

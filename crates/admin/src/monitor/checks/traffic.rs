@@ -1,13 +1,20 @@
 //! Problems that only the traffic of the last minute shows: a backend that responds with errors,
 //! late or never, or clients that do not trust the certificate.
+//!
+//! A scanner can add any number of failed handshakes, but it cannot take working clients away. So
+//! failed handshakes make a host fail only if its working clients are gone.
 
+use super::certificates::TlsState;
 use super::{Checks, NO_RESPONSE};
 use crate::monitor::history::History;
 use crate::monitor::hosts::{ServedHost, ServedRoute};
 use crate::monitor::problem::{Problem, State};
 use crate::monitor::reasons::describe;
+use crate::monitor::rotations::{Rotations, id};
 use crate::monitor::series::LONGEST_MILLISECONDS;
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::reasons::{Cause, Reason as Refusal};
 use portcullis_telemetry::route_stats::Counters;
 
@@ -18,7 +25,7 @@ const DEGRADED: u64 = 5;
 const FAILS: u64 = 90;
 /// Percentage of abandoned requests. Some users leave a slow page of a healthy backend.
 const ABANDONED: u64 = 20;
-/// Percentage of handshakes. Any client can abort handshakes, so they never make a host fail.
+/// Percentage of failed handshakes at which a host with working clients is degraded.
 const HANDSHAKES: u64 = 50;
 
 fn percent(part: u64, all: u64) -> u64 {
@@ -39,6 +46,17 @@ fn route_with_most(host: &ServedHost, count: fn(&Counters) -> u64) -> Option<&Se
 /// rollback. The counters of a backend are removed with it.
 fn is_of_removed_backend(host: &ServedHost, count: fn(&Counters) -> u64, recent: u64) -> bool {
     host.counters().into_iter().map(count).sum::<u64>() < recent / 2
+}
+
+/// Whether the handshakes that are counted for `host` can be taken for those of its own clients.
+fn is_judged_by_handshakes(host: &ServedHost, tls: TlsState, history: &History) -> bool {
+    // Browsers try HTTPS even on a host that is meant for plain HTTP.
+    if tls == TlsState::Plain && !host.has_tls() {
+        return false;
+    }
+
+    // Rules without a host get all unknown server names, so any working client speaks for them.
+    host.pattern != HostPattern::Any || history.gateway.handshake_failure_streak().is_some()
 }
 
 impl Checks<'_> {
@@ -152,18 +170,74 @@ impl Checks<'_> {
         })
     }
 
-    pub fn check_handshakes(&self, host: &ServedHost, history: &History) -> Option<Problem> {
-        let minute = history.of(&host.pattern)?.last_minute();
-        let handshakes = percent(
+    /// Reports a rotation that clients reject. The host fails if it has lost them, even while open
+    /// connections and resumed sessions still work.
+    pub fn check_rejections(
+        &self,
+        host: &ServedHost,
+        tls: TlsState,
+        certificate: &ServedCertificate,
+        history: &History,
+        rotations: &Rotations,
+    ) -> Option<Problem> {
+        let mut problem = self.check_rotation(&host.pattern, certificate, history, rotations)?;
+        let rotation = rotations
+            .of(&host.pattern)?
+            .rotations
+            .iter()
+            .find(|rotation| rotation.certificate == id(certificate))?;
+        let minute = history
+            .of_certificate(&host.pattern, rotation.certificate)?
+            .last_minute();
+
+        // A known flaw of the certificate says more than its rejections, so it stays first.
+        let has_known_flaw = !matches!(tls, TlsState::Valid | TlsState::Plain);
+        if !has_known_flaw
+            && rotation.baseline.has_collapsed_to(minute)
+            && is_judged_by_handshakes(host, tls, history)
+        {
+            problem.state = State::Fails;
+        }
+        Some(problem)
+    }
+
+    /// Reports a host if most of its handshakes fail, whatever their cause.
+    pub fn check_handshakes(
+        &self,
+        host: &ServedHost,
+        tls: TlsState,
+        history: &History,
+    ) -> Option<Problem> {
+        let series = history.of(&host.pattern)?;
+        let minute = series.last_minute();
+        let share = percent(
             minute.handshakes_failed,
             minute.handshakes + minute.handshakes_failed,
         );
-        (handshakes >= HANDSHAKES).then(|| Problem {
-            state: State::Degraded,
+
+        let (state, message) = if let Some(streak) = series.handshake_failure_streak()
+            && streak >= MIN_ERRORS
+            && is_judged_by_handshakes(host, tls, history)
+        {
+            (
+                State::Fails,
+                format!("The last {streak} TLS handshakes all failed."),
+            )
+        } else if share >= HANDSHAKES {
+            (
+                State::Degraded,
+                format!("{share}% of the TLS handshakes of the last minute failed."),
+            )
+        } else {
+            return None;
+        };
+
+        Some(Problem {
+            state,
             reason: Reason::HandshakesFail,
             symptom: "Failed handshakes",
             object: host.routes.first().map(ServedRoute::owner),
-            message: format!("{handshakes}% of the TLS handshakes of the last minute failed."),
+            message,
             repair: self.repairs.handshakes(&host.pattern),
             since: self.now,
         })
