@@ -1,6 +1,7 @@
 //! Checks that alerts and the dashboard use existing metrics and labels.
 
 mod delivery;
+mod outages;
 mod prometheus;
 
 use std::collections::{BTreeMap, BTreeSet};

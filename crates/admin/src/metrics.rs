@@ -36,6 +36,7 @@ use super::api::policies::{count_rejected, dangling, decisions, dry_run_results}
 use super::view::View;
 use super::{AdminState, sum_by_key};
 use crate::monitor::hosts::served_hosts;
+use crate::monitor::outages::Outages;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -77,6 +78,7 @@ pub fn render(
     write_configuration(&mut out, &snapshot, &view);
     write_sources(&mut out, &view);
     write_diagnostics(&mut out, &view);
+    write_outages(&mut out, &state.monitor.outages());
     write_sizes(&mut out, &snapshot);
     let applied = traffic::add_up([&*state.applied].into_iter(), traffic::MICROSECONDS);
     out.family(&family::APPLY_DURATION)
@@ -253,6 +255,18 @@ fn write_diagnostics(out: &mut Exposition, view: &View) {
     let mut family = out.family(&family::CERTIFICATE_ERRORS);
     for labels in &of_secrets {
         family.add(labels, 1);
+    }
+}
+
+fn write_outages(out: &mut Exposition, outages: &Outages) {
+    let mut family = out.family(&family::HOST_FAILING);
+    for ((host, reason), count) in &outages.hosts {
+        family.add(&[&host.to_string(), reason.as_str()], count);
+    }
+
+    let mut family = out.family(&family::PORT_FAILING);
+    for (port, transport, reason) in &outages.ports {
+        family.add(&[&port.to_string(), transport.name(), reason.as_str()], 1);
     }
 }
 

@@ -19,6 +19,7 @@ mod failure_series;
 pub mod history;
 pub mod hosts;
 pub mod inventory;
+pub mod outages;
 pub mod preceding;
 pub mod problem;
 pub mod publishing;
@@ -50,6 +51,7 @@ use self::changes::{Change, ChangeLog};
 use self::configuration::Configuration;
 use self::failure_series::FailureSeries;
 use self::history::History;
+use self::outages::Outages;
 use self::publishing::Publishing;
 use self::rejected_secrets::RejectedSecrets;
 use self::rotations::Rotations;
@@ -74,6 +76,7 @@ pub struct Monitor {
     failures: Mutex<FailureSeries>,
     /// The result of the last survey, for the same reason.
     rejected_secrets: Mutex<RejectedSecrets>,
+    outages: Mutex<Outages>,
     pub publishing: Publishing,
     thread: OnceLock<Thread>,
 }
@@ -116,6 +119,7 @@ impl Monitor {
             saved: Mutex::default(),
             failures: Mutex::default(),
             rejected_secrets: Mutex::default(),
+            outages: Mutex::default(),
             publishing: Publishing::default(),
             thread: OnceLock::new(),
         })
@@ -210,6 +214,7 @@ impl Monitor {
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             lock(&self.saved).onsets = onsets;
+            *lock(&self.outages) = Outages::of(survey);
             *lock(&self.rejected_secrets) = rejected_secrets::of_hosts(survey);
         }
         observed
@@ -239,6 +244,11 @@ impl Monitor {
         let mut all = lock(&self.rejected_secrets).clone();
         all.extend(rejected_secrets::of_default(&self.configuration()));
         all
+    }
+
+    /// The series of `portcullis_host_failing` and `portcullis_port_failing`.
+    pub fn outages(&self) -> Outages {
+        lock(&self.outages).clone()
     }
 
     pub fn record(&self, changes: impl IntoIterator<Item = Change>) {

@@ -325,3 +325,54 @@ tests:
       exp_annotations: { summary: "Responses of Ingress shop/slowed take 7.5s, over five times as long as before" }
     - exp_labels: { severity: warning, namespace: shop, ingress: crawls }
       exp_annotations: { summary: "Responses of Ingress shop/crawls take 10s, over five times as long as before" }
+
+- name: hosts and ports that fail, through a rollout and with changing reasons
+  interval: 1m
+  input_series:
+  - { series: 'portcullis_host_failing{host="shop",reason="CertificateRejected",pod="old"}', values: 1x9 stale }
+  - { series: 'portcullis_host_failing{host="shop",reason="HandshakesFail",pod="new"}', values: _x11 1x9 stale }
+  - { series: 'nginx_ingress_controller_requests{host="shop",status="200",pod="old"}', values: 0+9x7 stale }
+  - { series: 'nginx_ingress_controller_requests{host="shop",status="308"}', values: 0+9x30 }
+  - { series: 'nginx_ingress_controller_requests{host="healthy",status="200"}', values: 0+9x30 }
+  - { series: 'portcullis_host_failing{host="api",reason="EndpointUnhealthy"}', values: 1x2 stale }
+  - { series: 'portcullis_host_failing{host="api",reason="NoEndpoints"}', values: _x3 1x3 stale }
+  - { series: 'portcullis_port_failing{port="5432",transport="TCP",reason="NoEndpoints"}', values: 1x20 stale }
+  alert_rule_test:
+  - alertname: PortcullisHostFails
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: { severity: critical, host: shop, reason: CertificateRejected }
+      exp_annotations: { summary: "Host shop fails its clients (CertificateRejected)" }
+    - exp_labels: { severity: critical, host: api, reason: NoEndpoints }
+      exp_annotations: { summary: "Host api fails its clients (NoEndpoints)" }
+  - alertname: PortcullisHostFails
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: { severity: critical, host: shop, reason: CertificateRejected }
+      exp_annotations: { summary: "Host shop fails its clients (CertificateRejected)" }
+  - alertname: PortcullisHostFails
+    eval_time: 13m
+    exp_alerts:
+    - exp_labels: { severity: critical, host: shop, reason: HandshakesFail }
+      exp_annotations: { summary: "Host shop fails its clients (HandshakesFail)" }
+  - alertname: PortcullisPortFails
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: { severity: critical, port: "5432", transport: TCP, reason: NoEndpoints }
+      exp_annotations: { summary: "TCP port 5432 fails its clients (NoEndpoints)" }
+  promql_expr_test:
+  - { expr: ALERTS, eval_time: 24m, exp_samples: [] }
+
+- name: scanners and short outages
+  interval: 1m
+  input_series:
+  - { series: 'portcullis_tls_handshake_failures_total{host="shop",cause="protocol_version"}', values: 0+900x30 }
+  - { series: 'portcullis_tls_handshake_failures_total{host="_unknown",cause="alert_unknown_ca"}', values: 0+900x30 }
+  - { series: 'nginx_ingress_controller_requests{host="shop",status="404",pod="p"}', values: 0+900x30 }
+  # The only working client is connected to the other replica.
+  - { series: 'portcullis_host_failing{host="shop",reason="HandshakesFail",pod="p"}', values: 1x30 }
+  - { series: 'nginx_ingress_controller_requests{host="shop",status="200",pod="q"}', values: 0+1x30 }
+  - { series: 'portcullis_host_failing{host="idle",reason="HandshakesFail"}', values: 1x3 stale }
+  - { series: 'portcullis_port_failing{port="5432",transport="TCP",reason="NoEndpoints"}', values: 1x3 stale }
+  promql_expr_test:
+  - { expr: 'count_over_time(ALERTS[1h])', eval_time: 30m, exp_samples: [] }

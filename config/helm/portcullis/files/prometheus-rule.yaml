@@ -10,6 +10,26 @@ spec:
   groups:
   - name: portcullis
     rules:
+    - alert: PortcullisHostFails
+      # Five of the last ten minutes. Unlike `for`, this does not start again with a new reason or a new pod.
+      # A replica may see only a scanner, while the working clients are connected to another one.
+      expr: |
+        max by (host, reason) (max_over_time(portcullis_host_failing[3m]))
+          and on (host) count_over_time(max by (host) (portcullis_host_failing)[10m:30s]) > 10
+        unless on (host, reason) (max_over_time(portcullis_host_failing{reason="HandshakesFail"}[3m])
+          and on (host) rate(nginx_ingress_controller_requests{status=~"2.."}[5m]) > 0)
+      labels: { severity: critical }
+      annotations:
+        summary: "Host {{ $labels.host }} fails its clients ({{ $labels.reason }})"
+        description: "For the cause and the fix, run `portcullis problems`."
+    - alert: PortcullisPortFails
+      expr: |
+        max by (port, transport, reason) (max_over_time(portcullis_port_failing[3m]))
+          and on (port, transport) count_over_time(max by (port, transport) (portcullis_port_failing)[10m:30s]) > 10
+      labels: { severity: critical }
+      annotations:
+        summary: "{{ $labels.transport }} port {{ $labels.port }} fails its clients ({{ $labels.reason }})"
+        description: "For the cause and the fix, run `portcullis problems`."
     - alert: PortcullisCertificateExpires
       # The last quarter of the lifetime, and at most 10 days. ACME clients renew when a third is left.
       expr: |

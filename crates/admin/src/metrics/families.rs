@@ -123,6 +123,10 @@ families! {
         "1 while the source reports changes.";
     DIAGNOSTICS: Gauge "portcullis_diagnostics" ["severity", "reason"]
         "Problems with objects and settings.";
+    HOST_FAILING: Gauge "portcullis_host_failing" ["host", "reason"]
+        "1 for each host that fails its clients. The 200 newest failures name their host; host _other counts the rest.";
+    PORT_FAILING: Gauge "portcullis_port_failing" ["port", "transport", "reason"]
+        "1 for each port of a TCP or UDP service that fails its clients.";
     HOSTS: Gauge "portcullis_hosts" []
         "Hosts with routes.";
     CLUSTERS: Gauge "portcullis_clusters" []

@@ -57,6 +57,15 @@ pub struct RelayBackend {
     pub weight: Option<Weight>,
 }
 
+impl Transport {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "TCP",
+            Self::Udp => "UDP",
+        }
+    }
+}
+
 impl Port {
     pub fn of_site(site: SiteKey, snapshot: &Snapshot) -> Self {
         let (number, address) = match site {
@@ -74,12 +83,7 @@ impl Port {
 
 impl fmt::Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let transport = if self.transport == Transport::Tcp {
-            "TCP"
-        } else {
-            "UDP"
-        };
-        write!(f, "{transport} port {}", self.number)?;
+        write!(f, "{} port {}", self.transport.name(), self.number)?;
         if let Some(address) = self.address
             && !address.is_unspecified()
         {

@@ -7,8 +7,8 @@ use portcullis_telemetry::host_events::{CertificateId, HostEvents};
 
 use super::*;
 
-const HOST: &str = "h1.example";
-const REJECTED: Option<HandshakeCause> = Some(HandshakeCause::AlertUnknownCa);
+pub(super) const HOST: &str = "h1.example";
+pub(super) const REJECTED: Option<HandshakeCause> = Some(HandshakeCause::AlertUnknownCa);
 
 fn issue(name: &str, serial: u64, algorithm: Algorithm) -> (Event, CertificateId) {
     let pair = AUTHORITY
@@ -27,13 +27,13 @@ fn issue(name: &str, serial: u64, algorithm: Algorithm) -> (Event, CertificateId
 }
 
 impl Gateway {
-    fn rotate(&mut self, serial: u64) -> CertificateId {
+    pub(super) fn rotate(&mut self, serial: u64) -> CertificateId {
         let (secret, id) = issue("h1", serial, Algorithm::EcdsaP256);
         self.change([secret]);
         id
     }
 
-    fn handshakes(
+    pub(super) fn handshakes(
         &self,
         count: usize,
         certificate: CertificateId,

@@ -1,0 +1,112 @@
+//! The series of failing hosts over time.
+
+use http::{Method, StatusCode};
+use portcullis_base::handshake_cause::HandshakeCause;
+use portcullis_telemetry::host_events::CertificateId;
+
+use super::rotations::{HOST, REJECTED};
+use super::*;
+use crate::monitor::outages::MAX_NAMED_HOSTS;
+
+const FAILING: [&str; 1] = ["h1.example HandshakesFail 1"];
+const NONE: [&str; 0] = [];
+
+impl Gateway {
+    fn outages_after(&mut self, steps: usize) -> Vec<String> {
+        for _ in 0..steps {
+            self.now += i64::from(STEP);
+            self.partial.sample(self.now);
+        }
+        let hosts = self.partial.outages().hosts.into_iter();
+        hosts
+            .map(|((host, reason), count)| format!("{host} {reason} {count}"))
+            .collect()
+    }
+
+    fn respond(&self, status: StatusCode) {
+        let host = self.compiled.snapshot.hosts.find(HOST).unwrap();
+        host.routes.find("/").unwrap().stats.observe(&Observation {
+            method: &Method::GET,
+            status,
+            duration: Duration::ZERO,
+            upstream: None,
+            received: 0,
+            sent: 0,
+        });
+    }
+}
+
+#[test]
+fn handshakes_that_all_fail_are_an_outage_until_they_stop() {
+    for cause in HandshakeCause::ALL {
+        let mut gateway = steady_gateway();
+        gateway.handshakes(243, CertificateId::default(), Some(*cause));
+        assert_eq!(gateway.outages_after(2), FAILING, "{cause:?}");
+        assert_eq!(gateway.outages_after(5), NONE, "{cause:?}");
+    }
+}
+
+#[test]
+fn a_host_with_one_client_a_minute_fails_until_one_succeeds() {
+    let mut gateway = steady_gateway();
+    gateway.handshakes(1, CertificateId::default(), None);
+    for _ in 0..10 {
+        assert_eq!(gateway.outages_after(4), NONE);
+        gateway.handshakes(1, CertificateId::default(), REJECTED);
+    }
+    assert_eq!(gateway.outages_after(5), FAILING);
+
+    gateway.handshakes(1, CertificateId::default(), None);
+    assert_eq!(gateway.outages_after(2), NONE);
+}
+
+#[test]
+fn a_response_on_an_open_connection_is_a_working_client_and_a_redirect_is_not() {
+    for (status, expected) in [
+        (StatusCode::OK, &NONE[..]),
+        (StatusCode::PERMANENT_REDIRECT, &FAILING[..]),
+    ] {
+        let mut gateway = steady_gateway();
+        gateway.respond(status);
+        for _ in 0..2 {
+            gateway.handshakes(1000, CertificateId::default(), REJECTED);
+            assert_eq!(gateway.outages_after(2), expected, "{status}");
+        }
+    }
+}
+
+#[test]
+fn a_rotation_is_an_outage_if_rejections_replace_the_working_clients() {
+    for (case, before, accepted, rejected, fails) in [
+        ("all reject", 100, 0, 100, true),
+        ("only bots accept", 100, 5, 95, true),
+        ("a scanner joins", 100, 100, 5000, false),
+        ("a scanner joins the first client", 0, 1, 5000, false),
+        ("a scanner in a lull", 1000, 20, 20, false),
+    ] {
+        let mut gateway = steady_gateway();
+        let old = gateway.rotate(0x11);
+        gateway.handshakes(before, old, None);
+        let new = gateway.rotate(0x22);
+        gateway.handshakes(accepted, new, None);
+        gateway.handshakes(rejected, new, REJECTED);
+
+        let expected = fails.then_some("h1.example CertificateRejected 1");
+        assert_eq!(gateway.outages_after(2), expected.as_slice(), "{case}");
+    }
+}
+
+#[test]
+fn the_newest_outages_are_named_and_the_rest_are_counted() {
+    let mut gateway = steady_gateway();
+    gateway.change(
+        (0..MAX_NAMED_HOSTS + 50)
+            .map(|number| ingress(&format!("a{number}"), &format!("a{number}.test"), "web")),
+    );
+    gateway.change([ingress("z", "z.test", "web")]);
+
+    let outages = gateway.outages_after(0);
+    assert_eq!(outages.len(), MAX_NAMED_HOSTS + 1);
+    assert_eq!(outages[0], "_other SecretNotFound 51");
+    assert_eq!(outages[MAX_NAMED_HOSTS], "z.test SecretNotFound 1");
+}

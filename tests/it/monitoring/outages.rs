@@ -1,0 +1,174 @@
+//! The series behind the alerts for failing hosts. The tests read only `/metrics`, because a
+//! request to the admin API would start a survey.
+
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::Authority;
+use portcullis::testing::client::Client;
+use portcullis::testing::wire::Wire;
+use portcullis::testing::{eventually, ports};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::{Ingress, secret, service};
+
+/// The host `NAME.example`, with a certificate from `issuer`.
+fn site(name: &str, issuer: &Authority) -> String {
+    let host = format!("{name}.example");
+    let ingress = Ingress::new(name, &host).path("Prefix", "/app", "web");
+    secret(name, &issuer.leaf(&[&host]).issue()) + &ingress.tls(name).yaml()
+}
+
+/// The status that a new client gets, or `None` if its handshake fails.
+fn visit(gateway: &Gateway, host: &str, trusted: &Authority) -> Option<u16> {
+    let mut roots = RootCertStore::empty();
+    roots
+        .add(CertificateDer::from_pem_slice(trusted.pem().as_bytes()).unwrap())
+        .unwrap();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let tls = ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+
+    let stream = TcpStream::connect(gateway.https).unwrap();
+    let wire = Wire::with_config(stream, Some(host), tls).ok()?;
+    Some(Client { wire }.get(host, "/app").status)
+}
+
+fn outages(gateway: &Gateway) -> Vec<String> {
+    let metrics = gateway.admin("/metrics");
+    let series = metrics.lines().filter_map(|line| {
+        line.strip_prefix("portcullis_host_failing")
+            .or_else(|| line.strip_prefix("portcullis_port_failing"))
+    });
+    series.map(str::to_owned).collect()
+}
+
+/// Lets clients reject `host` until it fails, and returns all outages at that time.
+fn reject_until_failing(
+    gateway: &Gateway,
+    host: &str,
+    trusted: &Authority,
+    other_traffic: impl Fn(),
+) -> Vec<String> {
+    eventually("the outage", || {
+        other_traffic();
+        assert_eq!(visit(gateway, host, trusted), None);
+        Some(outages(gateway)).filter(|all| all.iter().any(|series| series.contains(host)))
+    })
+}
+
+#[test]
+fn a_host_that_all_clients_reject_fails_in_an_old_and_in_a_new_process() {
+    let backend = Backend::echo();
+    let trusted = Authority::new("trusted");
+    let bad_site = site("shop", &Authority::new("untrusted"));
+    let start = |site: &str| {
+        let setup = Setup::new().service("web", &[backend.address()]);
+        setup.named("shop.yaml", site).start()
+    };
+
+    // The series of a broken host shows that the monitor has seen the first certificate.
+    let broken = Ingress::new("broken", "broken.example").path("Prefix", "/", "missing");
+    let old = start(&(site("shop", &trusted) + &broken.yaml()));
+    eventually("the first survey", || !outages(&old).is_empty());
+    assert_eq!(visit(&old, "shop.example", &trusted), Some(200));
+    old.until_applied(|| old.write("shop.yaml", &bad_site));
+    assert_eq!(
+        reject_until_failing(&old, "shop.example", &trusted, || ()),
+        [r#"{host="shop.example",reason="CertificateRejected"} 1"#]
+    );
+
+    let new = start(&bad_site);
+    assert_eq!(
+        reject_until_failing(&new, "shop.example", &trusted, || ()),
+        [r#"{host="shop.example",reason="HandshakesFail"} 1"#]
+    );
+
+    for gateway in [old, new] {
+        gateway.write("shop.yaml", &site("shop", &trusted));
+        eventually("the end of the outage", || {
+            visit(&gateway, "shop.example", &trusted) == Some(200) && outages(&gateway).is_empty()
+        });
+    }
+}
+
+#[test]
+fn scanners_that_outnumber_working_clients_are_no_outage() {
+    let backend = Backend::echo();
+    let trusted = Authority::new("trusted");
+    let other = Authority::new("other");
+    let catch_all = Ingress::hostless("any").path("Prefix", "/app", "web");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(site("shop", &trusted))
+        .manifest(site("control", &other))
+        .ingress(&Ingress::new("plain", "plain.example").path("Prefix", "/", "web"))
+        .manifest(catch_all.yaml() + "  tls: [{secretName: shop}]\n")
+        .start();
+    let work = || assert_eq!(visit(&gateway, "shop.example", &trusted), Some(200));
+
+    for _ in 0..3 {
+        work();
+        let old_tls = Command::new("openssl")
+            .args(["s_client", "-tls1", "-cipher", "ALL:@SECLEVEL=0"])
+            .args(["-servername", "shop.example", "-connect"])
+            .arg(gateway.https.to_string())
+            .stdin(Stdio::null())
+            .output();
+        assert!(!old_tls.unwrap().status.success());
+    }
+    let scan = || {
+        work();
+        for host in ["plain.example", "unknown.example"]
+            .into_iter()
+            .chain(["shop.example"; 20])
+        {
+            assert_eq!(visit(&gateway, host, &other), None);
+        }
+        let mut client = gateway.tls_client("shop.example");
+        for path in ["/.env", "/.git/config", "/wp-login.php"] {
+            assert_eq!(client.get("shop.example", path).status, 404);
+        }
+    };
+
+    // The survey that finds the control host has also seen the scans.
+    assert_eq!(
+        reject_until_failing(&gateway, "control.example", &trusted, scan),
+        [r#"{host="control.example",reason="HandshakesFail"} 1"#]
+    );
+}
+
+#[test]
+fn a_host_and_a_port_without_endpoints_fail_until_they_have_one() {
+    let backend = Backend::echo();
+    let [address] = ports::free_addresses();
+    let port = address.port();
+    let gateway = Setup::new()
+        .setting("tcp-services-configmap: default/tcp")
+        .manifest(format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: tcp}}, \
+             data: {{'{port}': 'default/web:80'}}}}"
+        ))
+        .named("web.yaml", &service("web", &[]))
+        .ingress(&Ingress::new("shop", "shop.example").path("Prefix", "/", "web"))
+        .start();
+
+    assert_eq!(gateway.client().get("shop.example", "/").status, 503);
+    let expected = [
+        r#"{host="shop.example",reason="NoEndpoints"} 1"#.to_owned(),
+        format!(r#"{{port="{port}",transport="TCP",reason="NoEndpoints"}} 1"#),
+    ];
+    eventually("the outages", || outages(&gateway) == expected);
+
+    gateway.write("web.yaml", &service("web", &[backend.address()]));
+    eventually("their end", || outages(&gateway).is_empty());
+    assert_eq!(gateway.client().get("shop.example", "/").status, 200);
+    assert_eq!(Client::plain(address).get("shop.example", "/").status, 200);
+}
