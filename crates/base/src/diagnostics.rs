@@ -16,7 +16,7 @@ pub use self::set::DiagnosticSet;
 use crate::names::kind::Kind;
 use crate::names::object::{NameParts, ObjectName};
 
-/// How serious a diagnostic is. Only errors make `check` fail.
+/// How serious a diagnostic is. Errors make `check` fail, and with `--strict` so do warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -40,6 +40,27 @@ pub struct Diagnostic {
     pub reason: Reason,
     /// A sentence for users, which also says how to fix the problem if possible.
     pub message: String,
+    /// Set only if `object` and `field` are not enough to find the problem in `file`.
+    #[serde(skip)]
+    pub position: Option<Box<Position>>,
+}
+
+/// The part of a file that was being read when a problem was found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Position {
+    /// Both numbers start at 1. The column counts characters.
+    Text { line: u64, column: Option<u64> },
+    /// The diagnostic's field path starts at this document or list item.
+    Definition(DefinitionIndex),
+}
+
+/// Identifies a document of a manifest, or an item of a `List`, without relying on its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DefinitionIndex {
+    /// Empty documents do not count.
+    pub document: usize,
+    /// The index in each enclosing `List`, the outermost first.
+    pub items: Vec<usize>,
 }
 
 /// Replaces invalid UTF-8 in a path, which serde would reject.
@@ -99,11 +120,18 @@ impl Diagnostic {
         Self {
             severity,
             file: None,
+            position: None,
             object: Some(object),
             field: field.into(),
             reason,
             message: message.into(),
         }
+    }
+
+    #[must_use]
+    pub fn with_position(mut self, position: Position) -> Self {
+        self.position = Some(Box::new(position));
+        self
     }
 
     /// The name of the annotation in `field`, without its prefix.
@@ -125,6 +153,7 @@ impl Diagnostic {
         Self {
             severity,
             file: None,
+            position: None,
             object: None,
             field: field.into(),
             reason,

@@ -197,6 +197,7 @@ fn display_order(diagnostic: &Diagnostic) -> DisplayOrder<'_> {
     let Diagnostic {
         severity,
         file: _,
+        position: _,
         object,
         field,
         reason,

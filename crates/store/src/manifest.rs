@@ -9,7 +9,7 @@ mod plain;
 
 use std::path::Path;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Position, Reason};
 use portcullis_base::document::Element;
 use portcullis_settings::yaml;
 use serde_saphyr::budget::BudgetBreach;
@@ -23,6 +23,8 @@ use mistakes::{has_misplaced_key, missing_separator, mistake_near};
 /// A document with its first line, starting at 1.
 pub struct Document<'a> {
     pub line: u64,
+    /// A slice of the manifest's text.
+    pub text: &'a str,
     pub content: Result<Element<'a>, ManifestError>,
 }
 
@@ -31,8 +33,19 @@ pub struct Document<'a> {
 #[error("line {line}: {problem}")]
 pub struct ManifestError {
     pub line: u64,
+    /// In characters, starting at 1. `None` if the problem concerns the whole line.
+    pub column: Option<u64>,
     pub reason: Reason,
     pub problem: &'static str,
+}
+
+impl ManifestError {
+    pub fn position(&self) -> Position {
+        Position::Text {
+            line: self.line,
+            column: self.column,
+        }
+    }
 }
 
 pub fn has_manifest_extension(file: &Path) -> bool {
@@ -92,7 +105,11 @@ fn parse_chunk<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Vec<Docu
     };
     match content {
         Ok(Element::Null) => Vec::new(),
-        content => vec![Document { line, content }],
+        content => vec![Document {
+            line,
+            text: chunk,
+            content,
+        }],
     }
 }
 
@@ -108,6 +125,7 @@ fn check_indentation<'a>(
         element.wipe();
         return Err(ManifestError {
             line: first + line - 1,
+            column: None,
             reason: Reason::InvalidYaml,
             problem: yaml::NO_BREAK_SPACE,
         });
@@ -183,13 +201,19 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
 
     loop {
         // The parser reports offsets, but a document needs its line.
-        let consumed = body.get(counted..values.byte_offset()).unwrap_or_default();
+        let rest = body
+            .get(values.byte_offset()..)
+            .unwrap_or_default()
+            .trim_ascii_start();
+        let start = body.len() - rest.len();
+        let consumed = body.get(counted..start).unwrap_or_default();
         value_line += consumed.matches('\n').count() as u64;
-        counted = values.byte_offset();
+        counted = start;
 
         match values.next() {
             Some(Ok(element)) => documents.push(Document {
                 line: value_line,
+                text: body.get(start..values.byte_offset()).unwrap_or_default(),
                 content: Ok(element),
             }),
             None => break,
@@ -205,8 +229,10 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
                 };
                 documents.push(Document {
                     line,
+                    text: rest,
                     content: Err(ManifestError {
                         line,
+                        column: json_column(chunk, &error),
                         reason: Reason::InvalidJson,
                         problem,
                     }),
@@ -216,6 +242,16 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
         }
     }
     Some(documents)
+}
+
+/// The JSON parser counts bytes, and does not see a leading `---`.
+fn json_column(chunk: &str, error: &serde_json::Error) -> Option<u64> {
+    let line = chunk.lines().nth(error.line().checked_sub(1)?)?;
+    let marker = if is_marker(line, "---") { 3 } else { 0 };
+    let read = line
+        .char_indices()
+        .take_while(|(offset, _)| *offset < marker + error.column());
+    Some(read.count().max(1) as u64)
 }
 
 /// Parses one document, which starts at `line` of its file, with the complete YAML parser.
@@ -357,8 +393,14 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
         },
     };
 
+    // The parser's column says nothing about a cause in another line.
+    let column = error
+        .location()
+        .filter(|location| location.line() == line_in_chunk)
+        .map(|location| location.column());
     ManifestError {
         line: first + line_in_chunk - 1,
+        column,
         reason,
         problem,
     }

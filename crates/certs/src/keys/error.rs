@@ -62,6 +62,18 @@ pub enum KeyPairError {
 }
 
 impl KeyPairError {
+    /// The line in the input that [`Self::part`] names, if the error has one.
+    pub fn line(&self) -> Option<usize> {
+        match self {
+            Self::PemInvalid { line, .. }
+            | Self::CertificateInvalid { line }
+            | Self::KeyInvalid { line }
+            | Self::KeyEncrypted { line }
+            | Self::KeyUnsupported { line, .. } => Some(*line),
+            _ => None,
+        }
+    }
+
     /// CamelCase reason for diagnostics.
     pub fn reason(&self) -> Reason {
         match self {
@@ -152,6 +164,17 @@ pub enum KeyPairWarning {
 }
 
 impl KeyPairWarning {
+    /// The line in the input that [`Self::part`] names, if the warning has one.
+    pub fn line(&self) -> Option<usize> {
+        match self {
+            Self::KeyAmongCertificates { line }
+            | Self::SecondKey { line }
+            | Self::BeginWithin { line, .. }
+            | Self::UnrelatedCertificate { line } => Some(*line),
+            Self::NamesIgnored { .. } => None,
+        }
+    }
+
     /// CamelCase reason for diagnostics.
     pub fn reason(&self) -> Reason {
         match self {

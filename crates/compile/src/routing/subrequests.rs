@@ -227,6 +227,7 @@ impl Check<'_> {
             self.found.push(Diagnostic {
                 severity: finding.severity,
                 file: None,
+                position: None,
                 object,
                 field,
                 reason: finding.reason,

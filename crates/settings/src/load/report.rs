@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Position, Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text::printable;
@@ -151,6 +151,7 @@ impl Notice {
         Diagnostic {
             severity: self.severity,
             file,
+            position: (line > 0).then(|| Box::new(Position::Text { line, column: None })),
             object,
             field,
             reason: self.reason,

@@ -6,7 +6,9 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{self, RefusedVersion};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    DefinitionIndex, Diagnostic, ObjectRef, Position, Reason, Severity,
+};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
@@ -207,7 +209,11 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
         None::<()>
     };
     documents_if(&text, salvage).for_each(drop);
-    manifest.reject(
+    manifest.reject_at(
+        Position::Text {
+            line: line as u64 + 1,
+            column: None,
+        },
         Reason::NotUtf8,
         format!("line {}: the text is not UTF-8", line + 1),
     );
@@ -234,7 +240,8 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
         }
     };
 
-    for document in documents_if(text, guard) {
+    for (index, document) in documents_if(text, guard).enumerate() {
+        manifest.current.document = index;
         match document.content {
             Ok(mut element) => {
                 manifest.decode(document.line, &element, None, 0);
@@ -244,12 +251,12 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
                 manifest.refuse_outline(
                     current.get(),
                     None,
-                    file_error(fault.reason, fault.to_string()),
+                    file_error(fault.reason, fault.to_string()).with_position(fault.position()),
                 );
             }
             Err(fault) => {
                 manifest.add_stand_ins(refusals::salvage_text(current.get()), current.get());
-                manifest.reject(fault.reason, fault.to_string());
+                manifest.reject_at(fault.position(), fault.reason, fault.to_string());
             }
         }
     }
@@ -284,6 +291,8 @@ struct Manifest<'a, H> {
     /// Number of objects of unsupported kinds beyond the limit.
     more_unknown: usize,
     seen: HashSet<(Kind, ObjectName)>,
+    /// The document or list item that is being decoded.
+    current: DefinitionIndex,
     hasher: &'a H,
 }
 
@@ -297,6 +306,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             unknown: HashSet::new(),
             more_unknown: 0,
             seen: HashSet::new(),
+            current: DefinitionIndex::default(),
             hasher,
         }
     }
@@ -404,8 +414,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
         match (kind.strip_suffix("List"), element.get("items")) {
             (Some(item), Some(Element::List(items))) if depth < MAX_LIST_DEPTH => {
-                for element in items {
+                for (index, element) in items.iter().enumerate() {
+                    self.current.items.push(index);
                     self.decode(line, element, Some((api_version, item)), depth + 1);
+                    self.current.items.pop();
                 }
             }
             // Only a plain `List` must have items. Other kinds may just end in that word.
@@ -427,8 +439,17 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     /// Reports a document that cannot be identified, for example because it is truncated.
     fn reject(&mut self, reason: Reason, message: String) {
-        self.diagnostics.push(file_error(reason, message));
+        self.reject_at(self.position(), reason, message);
+    }
+
+    fn reject_at(&mut self, position: Position, reason: Reason, message: String) {
+        self.diagnostics
+            .push(file_error(reason, message).with_position(position));
         self.content.broken = true;
+    }
+
+    fn position(&self) -> Position {
+        Position::Definition(self.current.clone())
     }
 
     /// Decodes an object whose type is given, and records it, its stand-in or its unknown kind.
@@ -442,7 +463,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 let digest = self.hasher.hash_one(("refused", element));
                 self.refuse(
                     refused.refusal,
-                    refused.diagnostic,
+                    refused.diagnostic.with_position(self.position()),
                     refused.stand_in,
                     digest,
                 );
@@ -460,10 +481,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         if let Decoded::Unknown(_) = decoded
             && let Some(warning) = unknown_kind_warning(line, api_version, kind, element)
         {
-            self.diagnostics.push(warning);
+            self.diagnostics
+                .push(warning.with_position(self.position()));
             return;
         }
 
+        let objects_before = self.content.objects.len();
         match decoded {
             Decoded::Object(mut object) => {
                 // Only files may list a pod's policies. In a cluster, anyone who can annotate the
@@ -485,11 +508,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 self.content.unknown.push(unknown);
             }
         }
-        self.report(line, diagnostics);
+        self.report(line, diagnostics, objects_before);
     }
 
     fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
+        let objects_before = self.content.objects.len();
         match ReadyPolicy::decode(element, &mut diagnostics) {
             Some(object) => self.define(
                 line,
@@ -501,11 +525,16 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             // It may be any previous policy of the file, so all of them stay.
             None => self.content.broken = true,
         }
-        self.report(line, diagnostics);
+        self.report(line, diagnostics, objects_before);
     }
 
-    fn report(&mut self, line: u64, diagnostics: Diagnostics) {
+    fn report(&mut self, line: u64, diagnostics: Diagnostics, objects_before: usize) {
+        // A name identifies only the definition in use, not an unusable one or a duplicate.
+        let is_in_use = self.content.objects.len() > objects_before;
         for mut diagnostic in diagnostics.into_list() {
+            if !is_in_use {
+                diagnostic = diagnostic.with_position(self.position());
+            }
             if diagnostic.object.is_none() {
                 diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
             }
@@ -518,13 +547,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         if !self.seen.insert(id.clone()) {
             let message = format!("the document at line {line} defines it again and is ignored");
             let object = ObjectRef::new(id.0, &id.1);
-            self.diagnostics.push(Diagnostic::new(
-                Severity::Error,
-                object,
-                "",
-                Reason::Duplicate,
-                message,
-            ));
+            self.diagnostics.push(
+                Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message)
+                    .with_position(self.position()),
+            );
             return;
         }
         self.content.objects.push(defined);

@@ -393,6 +393,7 @@ impl Diagnostics {
             self.list.push(Diagnostic {
                 severity,
                 file: None,
+                position: None,
                 object,
                 field,
                 reason,

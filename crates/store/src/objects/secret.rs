@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Position, Reason, Severity};
 use portcullis_base::names::shared_name;
 use portcullis_base::text::decode_secret;
 use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairWarning, Part};
@@ -236,9 +236,17 @@ impl Secret {
 
     /// Problems of the certificate and key.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
-        let diagnostic = |severity, part, reason, message| {
+        let diagnostic = |severity, part, line: Option<usize>, reason, message| {
             let object = ObjectRef::new(Kind::Secret, &self.metadata.name);
-            Diagnostic::new(severity, object, self.fields.of(part), reason, message)
+            let found = Diagnostic::new(severity, object, self.fields.of(part), reason, message);
+            // In a manifest, a line of the PEM text is not a line of the file.
+            match line {
+                Some(line) if self.is_file() => found.with_position(Position::Text {
+                    line: line as u64,
+                    column: None,
+                }),
+                _ => found,
+            }
         };
 
         match &self.pair {
@@ -246,6 +254,7 @@ impl Secret {
             Some(Err(error)) => vec![diagnostic(
                 Severity::Error,
                 error.part(),
+                error.line(),
                 error.reason(),
                 error.to_string(),
             )],
@@ -255,7 +264,13 @@ impl Secret {
                 .filter(|warning| !self.expects(warning))
                 .map(|warning| {
                     let message = warning.to_string();
-                    diagnostic(Severity::Warning, warning.part(), warning.reason(), message)
+                    diagnostic(
+                        Severity::Warning,
+                        warning.part(),
+                        warning.line(),
+                        warning.reason(),
+                        message,
+                    )
                 })
                 .collect(),
         }

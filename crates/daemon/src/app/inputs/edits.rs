@@ -147,6 +147,7 @@ impl Edits {
                 Some(_) => None,
                 None => self.file.clone(),
             },
+            position: None,
             object: config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name)),
             field: field.to_owned(),
             reason,
