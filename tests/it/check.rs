@@ -1,6 +1,8 @@
 //! `portcullis check` with the folders in `tests/golden/check`. To update the expected output, run
 //! `cargo xtask generate outputs`.
 
+mod positions;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;

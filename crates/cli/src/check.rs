@@ -1,9 +1,15 @@
 //! `portcullis check PATH…`: validates manifests as the gateway would, without serving them.
 //!
-//! Exit codes: 0 without errors, 1 with errors, 2 for wrong usage.
+//! Exit codes: 0 without errors, 1 with errors (or warnings, with `--strict`), 2 for wrong usage.
 
+mod definitions;
+mod lines;
+mod locate;
 mod missing;
+mod outline;
+mod secrets;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -22,6 +28,8 @@ use portcullis_store::objects::Kind;
 use portcullis_store::routes::Class;
 use serde::Serialize;
 
+use self::lines::Location;
+use self::locate::{Located, locate};
 use self::missing::MissingKind;
 use super::examine::{Examined, examine_batch};
 use super::manifests::Manifests;
@@ -37,6 +45,9 @@ pub struct Check {
     /// Output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     output: Format,
+    /// Exit with 1 on warnings too
+    #[arg(long)]
+    strict: bool,
     /// Kinds of objects that a cluster will supply, separated by commas; a missing one is no error
     #[arg(
         long,
@@ -63,6 +74,7 @@ pub struct Check {
 struct CheckResult {
     objects: usize,
     diagnostics: Vec<Diagnostic>,
+    manifests: Manifests,
 }
 
 impl Check {
@@ -77,19 +89,26 @@ impl Check {
         let CheckResult {
             objects,
             mut diagnostics,
+            manifests,
         } = check(self.paths, loaded)?;
         missing::allow(&mut diagnostics, &self.allow_missing);
 
+        let located = locate(&diagnostics, &manifests, self.settings.as_deref());
+        let hint = missing::hint(&diagnostics);
         let json = Json {
-            diagnostics: &diagnostics,
+            diagnostics: &located,
         };
         self.output
-            .render(&json, |_| text(&diagnostics, objects, colors()))?
+            .render(&json, |_| text(&located, hint, objects, colors()))?
             .print()?;
+
+        let failing = if self.strict {
+            Severity::Warning
+        } else {
+            Severity::Error
+        };
         Ok(exit_code(
-            diagnostics
-                .iter()
-                .all(|found| found.severity != Severity::Error),
+            diagnostics.iter().all(|found| found.severity < failing),
         ))
     }
 
@@ -126,7 +145,8 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     databases.refresh(&settings, None);
     let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
 
-    let batch = Manifests::open(paths)?.read(&settings);
+    let manifests = Manifests::open(paths)?;
+    let batch = manifests.read(&settings);
     let examined = examine_batch(batch, settings)?;
     warn_about_class(&examined);
     let Examined {
@@ -144,6 +164,7 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     Ok(CheckResult {
         objects,
         diagnostics,
+        manifests,
     })
 }
 
@@ -171,35 +192,35 @@ fn warn_about_class(examined: &Examined) {
 
 #[derive(Serialize)]
 struct Json<'a> {
-    diagnostics: &'a [Diagnostic],
+    diagnostics: &'a [Located],
 }
 
 /// Diagnostics by file, sorted by severity, and a summary.
-fn text(diagnostics: &[Diagnostic], objects: usize, colors: Colors) -> Text {
-    let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
-    for diagnostic in diagnostics {
+fn text(diagnostics: &[Located], hint: Option<String>, objects: usize, colors: Colors) -> Text {
+    let mut files: BTreeMap<Option<&Path>, Vec<&Located>> = BTreeMap::new();
+    for found in diagnostics {
         files
-            .entry(diagnostic.file.as_ref().map(|file| file.as_path()))
+            .entry(found.diagnostic.file.as_ref().map(|file| file.as_path()))
             .or_default()
-            .push(diagnostic);
+            .push(found);
     }
 
     let mut text = Text::default();
     for (file, mut diagnostics) in files {
         text.line(file.unwrap_or(Path::new("objects")).display());
-        diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
+        diagnostics.sort_by_key(|&found| (Reverse(found.diagnostic.severity), &found.diagnostic));
         add_rows(&mut text, &diagnostics, colors);
         text.line("");
     }
 
-    if let Some(hint) = missing::hint(diagnostics) {
+    if let Some(hint) = hint {
         text.line(hint);
     }
 
     let count = |severity| {
         diagnostics
             .iter()
-            .filter(|found| found.severity == severity)
+            .filter(|found| found.diagnostic.severity == severity)
             .count()
     };
     let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
@@ -213,19 +234,22 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: Colors) -> Text {
     text
 }
 
-/// Adds a line for each diagnostic, in aligned columns.
-fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: Colors) {
+/// Adds a line for each diagnostic, in aligned columns, and its location below.
+fn add_rows(text: &mut Text, diagnostics: &[&Located], colors: Colors) {
     let subjects: Vec<_> = diagnostics
         .iter()
-        .map(|found| printable(subject(found)))
+        .map(|found| printable(subject(&found.diagnostic)))
         .collect();
-    let reason_widths = diagnostics.iter().map(|found| found.reason.as_str().len());
+    let reason_widths = diagnostics
+        .iter()
+        .map(|found| found.diagnostic.reason.as_str().len());
     let reason_width = reason_widths.max().unwrap_or(0);
     let subject_widths = subjects.iter().map(|subject| subject.chars().count());
     let subject_width = subject_widths.max().unwrap_or(0).min(MAX_SUBJECT_WIDTH);
     let gap = if subject_width == 0 { "" } else { "  " };
 
-    for (diagnostic, subject) in diagnostics.iter().zip(subjects) {
+    for (found, subject) in diagnostics.iter().zip(subjects) {
+        let diagnostic = &found.diagnostic;
         let (word, tone) = match diagnostic.severity {
             Severity::Error => ("error  ", Tone::Bad),
             Severity::Warning => ("warning", Tone::Warning),
@@ -237,8 +261,26 @@ fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: Colors) {
             "  {:<reason_width$}{gap}{subject:<subject_width$}  {}",
             diagnostic.reason, diagnostic.message
         ));
+        if let (Some(file), Some(location)) = (&diagnostic.file, &found.location) {
+            add_location(text, file, location, tone, colors);
+        }
     }
 }
+
+fn add_location(text: &mut Text, file: &Path, location: &Location, tone: Tone, colors: Colors) {
+    let Location { line, column, .. } = location;
+    text.line(format!("    --> {}:{line}:{column}", file.display()));
+    let Some(excerpt) = &location.excerpt else {
+        return;
+    };
+
+    let gutter = " ".repeat(line.to_string().len());
+    text.line(format!("    {line} | {}", excerpt.text));
+    text.push(format!("    {gutter} | {}", " ".repeat(excerpt.mark.start)));
+    text.push_colored("^".repeat(excerpt.mark.len()), tone, colors);
+    text.line("");
+}
+
 /// Longer subjects shift only their own message.
 const MAX_SUBJECT_WIDTH: usize = 60;
 
@@ -283,15 +325,29 @@ mod tests {
             notices: Vec::new(),
         };
         let found = check(vec![folder.path().into()], loaded).unwrap();
-        let text = text(&found.diagnostics, found.objects, Colors::Off);
+        let mut located = locate(&found.diagnostics, &found.manifests, None);
+        for found in &mut located {
+            found.diagnostic.message = "MESSAGE".into();
+        }
+        let text = text(&located, None, found.objects, Colors::Off);
         let expected = "\
 DIR/a.yaml
-  error    InvalidHost   Ingress default/web spec.rules[0].host        \"a b\": the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed
-  warning  EmptyRule     Ingress default/web spec.rules[1].http.paths  The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend.
-  warning  UnknownField  Ingress default/web spec.typo                 unknown field, which is ignored; expected one of ingressClassName, defaultBackend, tls, rules
+  error    InvalidHost   Ingress default/web spec.rules[0].host        MESSAGE
+    --> DIR/a.yaml:6:12
+    6 |   rules: [{host: a b}, {host: a.test}]
+      |            ^^^^^^^^^
+  warning  EmptyRule     Ingress default/web spec.rules[1].http.paths  MESSAGE
+    --> DIR/a.yaml:6:24
+    6 |   rules: [{host: a b}, {host: a.test}]
+      |                        ^^^^^^^^^^^^^^
+  warning  UnknownField  Ingress default/web spec.typo                 MESSAGE
+    --> DIR/a.yaml:5:3
+    5 |   typo: 1
+      |   ^^^^^^^
 
 DIR/b.yaml
-  error    InvalidYaml  line 1: invalid YAML: check indentation, quotes and tabs
+  error    InvalidYaml  MESSAGE
+    --> DIR/b.yaml:1:4
 
 1 object read, 2 errors, 2 warnings, 0 infos
 ";
@@ -356,6 +412,7 @@ DIR/b.yaml
         let check = || Check {
             paths: vec![folder.path().into()],
             output: Format::Json,
+            strict: false,
             allow_missing: Vec::new(),
             settings: None,
             ingress_class: None,

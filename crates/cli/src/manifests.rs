@@ -30,6 +30,14 @@ impl Manifests {
         Ok(Self { paths, piped })
     }
 
+    /// The path from which a diagnostic's `file` can be read again.
+    pub fn path_of<'a>(&'a self, file: &'a Path) -> &'a Path {
+        match &self.piped {
+            Some(copy) if file == Path::new(STANDARD_INPUT) => copy.path(),
+            _ => file,
+        }
+    }
+
     pub fn read(&self, settings: &Settings) -> Batch {
         let mut batch = read(self.paths.clone(), settings);
         if let Some(copy) = &self.piped {

@@ -1,0 +1,163 @@
+//! The documents and list items of a manifest, by index and by the object that they define.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+
+use portcullis_base::diagnostics::{DefinitionIndex, ObjectRef};
+use portcullis_store::manifest::documents;
+use portcullis_store::objects::{Element, Kind, ObjectName, ReadyPolicy};
+
+use super::outline::{Node, Outline};
+use super::secrets::is_sensitive_kind;
+
+#[derive(Default)]
+pub struct Definitions {
+    pub by_index: HashMap<DefinitionIndex, Node>,
+    /// The definition in use, or else the last one.
+    pub by_object: HashMap<ObjectRef, Node>,
+    /// The parts of the file that may hold a secret.
+    pub sensitive: Vec<Range<usize>>,
+    /// Unusable definitions and duplicates.
+    rejected: HashSet<DefinitionIndex>,
+    /// The objects whose definition in use has been found.
+    in_use: HashSet<ObjectRef>,
+}
+
+impl Definitions {
+    pub fn parse(text: &str, rejected: HashSet<DefinitionIndex>) -> Self {
+        let mut definitions = Self {
+            rejected,
+            ..Self::default()
+        };
+        for (index, document) in documents(text).enumerate() {
+            let start = document
+                .text
+                .as_ptr()
+                .addr()
+                .saturating_sub(text.as_ptr().addr());
+            let range = start..start + document.text.len();
+            let Ok(mut element) = document.content else {
+                definitions.sensitive.push(range);
+                continue;
+            };
+
+            // Some valid JSON is not valid YAML. Its problems point at the start of the document.
+            let outline = Outline::parse(document.text, start).unwrap_or_else(|| Outline {
+                root: Node::leaf(range.clone()),
+                sensitive: vec![range.clone()],
+                has_aliases: false,
+            });
+            let sensitive_before = definitions.sensitive.len();
+            let index = DefinitionIndex {
+                document: index,
+                items: Vec::new(),
+            };
+            definitions.sensitive.extend(outline.sensitive);
+            definitions.add(index, &element, &outline.root, None);
+            element.wipe();
+
+            // Through an alias, a secret can be written anywhere in its document.
+            if outline.has_aliases && definitions.sensitive.len() > sensitive_before {
+                definitions.sensitive.push(range);
+            }
+        }
+        definitions
+    }
+
+    /// `implied_kind` is `Service` for an item of a `ServiceList`.
+    fn add(
+        &mut self,
+        index: DefinitionIndex,
+        element: &Element<'_>,
+        node: &Node,
+        implied_kind: Option<&str>,
+    ) {
+        let kind = element.get_str("kind").or(implied_kind).unwrap_or_default();
+        match (kind.strip_suffix("List"), element.get("items")) {
+            (Some(item_kind), Some(Element::List(items))) => {
+                for (number, item) in items.iter().enumerate() {
+                    let mut index = index.clone();
+                    index.items.push(number);
+                    self.add(index, item, item_of(node, "items", number), Some(item_kind));
+                }
+            }
+            _ if kind == "Endpoints" => self.add_endpoints(&index, element, node),
+            _ => self.add_object(&index, element, node, kind),
+        }
+        self.by_index.insert(index, node.clone());
+    }
+
+    fn add_object(
+        &mut self,
+        index: &DefinitionIndex,
+        element: &Element<'_>,
+        node: &Node,
+        kind: &str,
+    ) {
+        let (kind, metadata) = if index.items.is_empty() && ReadyPolicy::is_meant(element) {
+            (Some(Kind::Authorization), Some(element))
+        } else {
+            let known = Kind::with_api().find(|known| known.as_str() == kind);
+            (known, element.get("metadata"))
+        };
+
+        // A document without a kind is read as a policy, but can be a part of anything.
+        let is_guessed = kind == Some(Kind::Authorization) && element.get("kind").is_none();
+        if is_sensitive_kind(kind) || is_guessed {
+            self.sensitive.push(node.range.clone());
+        }
+
+        if let (Some(kind), Some(metadata)) = (kind, metadata)
+            && let Some(name) = metadata.get_str("name")
+            && (has_version_of(kind, element) || self.rejected.contains(index))
+        {
+            self.define(object_ref(kind, metadata, name), index, node);
+        }
+    }
+
+    /// The directory source converts each subset to an EndpointSlice.
+    fn add_endpoints(&mut self, index: &DefinitionIndex, element: &Element<'_>, node: &Node) {
+        let Some(metadata) = element.get("metadata") else {
+            return;
+        };
+        let service = metadata.get_str("name").unwrap_or_default();
+        for number in 0..element.items_at(["subsets"]).len() {
+            let name = format!("{service}.endpoints-{number}");
+            let slice = object_ref(Kind::EndpointSlice, metadata, &name);
+            self.define(slice, index, item_of(node, "subsets", number));
+        }
+    }
+
+    fn define(&mut self, object: ObjectRef, index: &DefinitionIndex, node: &Node) {
+        if self.in_use.contains(&object) {
+            return;
+        }
+        if !self.rejected.contains(index) {
+            self.in_use.insert(object.clone());
+        }
+        self.by_object.insert(object, node.clone());
+    }
+}
+
+/// Other APIs use the same names for their kinds, such as Istio's `Gateway`.
+fn has_version_of(kind: Kind, element: &Element<'_>) -> bool {
+    element
+        .get_str("apiVersion")
+        .is_none_or(|version| kind.api_versions().contains(&version))
+}
+
+fn object_ref(kind: Kind, metadata: &Element<'_>, name: &str) -> ObjectRef {
+    let namespace = match metadata.get_str("namespace") {
+        _ if kind.is_cluster_scoped() => "",
+        None | Some("") => "default",
+        Some(namespace) => namespace,
+    };
+    ObjectRef::new(kind, &ObjectName::new(namespace, name))
+}
+
+fn item_of<'a>(parent: &'a Node, list: &str, index: usize) -> &'a Node {
+    parent
+        .field(list)
+        .and_then(|list| list.item(index))
+        .unwrap_or(parent)
+}

@@ -1,0 +1,175 @@
+//! Finds the line and column of each diagnostic from its file, object and field.
+//!
+//! Decoders keep no positions, so that valid objects cost nothing. Instead, each file that has
+//! diagnostics is read and indexed once more.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{DefinitionIndex, Diagnostic, Position};
+use portcullis_base::text::{self, SecretText};
+use portcullis_store::manifest::files::MAX_FILE_SIZE;
+use portcullis_store::manifest::has_manifest_extension;
+use serde::Serialize;
+
+use super::definitions::Definitions;
+use super::lines::{Lines, Location};
+use crate::manifests::Manifests;
+
+#[derive(Serialize)]
+pub struct Located {
+    #[serde(flatten)]
+    pub diagnostic: Diagnostic,
+    /// `None` for a problem of a whole file, or of no file.
+    #[serde(flatten)]
+    pub location: Option<Location>,
+}
+
+/// Adds the locations, and keeps the order.
+pub fn locate(
+    diagnostics: &[Diagnostic],
+    manifests: &Manifests,
+    settings: Option<&Path>,
+) -> Vec<Located> {
+    let mut all: Vec<_> = diagnostics
+        .iter()
+        .cloned()
+        .map(|diagnostic| Located {
+            diagnostic,
+            location: None,
+        })
+        .collect();
+
+    let mut of_settings = Vec::new();
+    let mut by_file: HashMap<_, Vec<_>> = HashMap::new();
+    for (diagnostic, found) in diagnostics.iter().zip(&mut all) {
+        let file = diagnostic.file.as_ref().map(|file| file.as_path());
+        let names_setting = diagnostic.object.is_none() && !diagnostic.field.is_empty();
+        if names_setting && (file.is_none() || file == settings) {
+            of_settings.push(found);
+        } else if let Some(file) = file
+            && (diagnostic.object.is_some() || diagnostic.position.is_some())
+        {
+            by_file.entry(file).or_default().push(found);
+        }
+    }
+
+    for (file, found) in by_file {
+        locate_in_file(manifests.path_of(file), found);
+    }
+    if let Some(file) = settings
+        && !of_settings.is_empty()
+    {
+        locate_in_settings(file, of_settings);
+    }
+    all
+}
+
+fn locate_in_file(file: &Path, all: Vec<&mut Located>) {
+    // A key's problem names the file that is expected next to the certificate, even if the key
+    // was found elsewhere.
+    if !file.exists() {
+        return;
+    }
+
+    let rejected = all
+        .iter()
+        .filter_map(|found| match found.diagnostic.position.as_deref()? {
+            Position::Definition(index) => Some(index.clone()),
+            Position::Text { .. } => None,
+        });
+    // Certificates and keys are not read again.
+    let text = if has_manifest_extension(file) {
+        read(file)
+    } else {
+        None
+    };
+
+    let source = Source::new(text.unwrap_or_default(), rejected.collect());
+    for found in all {
+        found.location = source.locate(&found.diagnostic);
+    }
+}
+
+fn locate_in_settings(file: &Path, all: Vec<&mut Located>) {
+    let source = Source::new(read(file).unwrap_or_default(), HashSet::new());
+    for Located {
+        diagnostic,
+        location,
+    } in all
+    {
+        *location = source
+            .locate_setting(&diagnostic.field)
+            .or_else(|| source.locate(diagnostic));
+        // The compiler names a setting, but does not know where it was set.
+        if location.is_some() {
+            diagnostic.file = Some(Arc::new(file.to_owned()));
+        }
+    }
+}
+
+fn read(file: &Path) -> Option<SecretText> {
+    // Opening a named pipe again would block.
+    let metadata = file.metadata().ok()?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_SIZE {
+        return None;
+    }
+    let bytes = text::read(file).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned().into())
+}
+
+/// An indexed file. Its own text decides what is hidden, so a file that has changed since it was
+/// checked cannot reveal a secret.
+struct Source {
+    definitions: Definitions,
+    lines: Lines,
+}
+
+impl Source {
+    fn new(text: SecretText, rejected: HashSet<DefinitionIndex>) -> Self {
+        let definitions = Definitions::parse(&text, rejected);
+        let lines = Lines::new(text, &definitions.sensitive);
+        Self { definitions, lines }
+    }
+
+    fn locate(&self, diagnostic: &Diagnostic) -> Option<Location> {
+        let root = match diagnostic.position.as_deref() {
+            // Text that was not parsed as an object can be anything, so it gets no excerpt.
+            Some(&Position::Text { line, column }) => {
+                let column = column
+                    .or_else(|| self.lines.first_column(line))
+                    .unwrap_or(1);
+                return Some(Location {
+                    line,
+                    column,
+                    excerpt: None,
+                });
+            }
+            Some(Position::Definition(index)) => self.definitions.by_index.get(index)?,
+            None => self
+                .definitions
+                .by_object
+                .get(diagnostic.object.as_ref()?)?,
+        };
+
+        let node = match root.follow(&diagnostic.field) {
+            (_, rest) if rest == diagnostic.field => root.field("kind").unwrap_or(root),
+            (nearest, _) => nearest,
+        };
+        self.lines.locate(&node.range)
+    }
+
+    /// Settings get no excerpt: some hold keys or passwords, and an unknown one may be one of them.
+    fn locate_setting(&self, key: &str) -> Option<Location> {
+        let root = self.definitions.by_index.get(&DefinitionIndex::default())?;
+        let node = root.field("data").unwrap_or(root).field(key)?;
+        Some(Location {
+            excerpt: None,
+            ..self.lines.locate(&node.range)?
+        })
+    }
+}
