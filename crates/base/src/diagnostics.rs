@@ -32,7 +32,7 @@ use crate::names::object::{NameParts, ObjectName};
 /// An object can have thousands of hosts, and a hundred problems.
 const MAX_HOSTS: usize = 20;
 
-/// How serious a diagnostic is. Only errors make `check` fail.
+/// How serious a diagnostic is. Errors make `check` fail, and with `--strict` so do warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -58,6 +58,26 @@ pub struct Diagnostic {
     pub repair: Repair,
     /// The first hosts that the location applies to.
     pub hosts: Box<[HostPattern]>,
+    /// Set only if `object` and `field` are not enough to find the problem in `file`.
+    pub position: Option<Box<Position>>,
+}
+
+/// The part of a file that was being read when a problem was found.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Position {
+    /// Both numbers start at 1. The column counts characters.
+    Text { line: u64, column: Option<u64> },
+    /// The diagnostic's field path starts at this document or list item.
+    Definition(DefinitionIndex),
+}
+
+/// Identifies a document of a manifest, or an item of a `List`, without relying on its name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DefinitionIndex {
+    /// Empty documents do not count.
+    pub document: usize,
+    /// The index in each enclosing `List`, the outermost first.
+    pub items: Vec<usize>,
 }
 
 /// Identifies an object by its kind, namespace and name.
@@ -105,6 +125,12 @@ impl Diagnostic {
         detail: impl Into<Detail>,
     ) -> Self {
         Finding::new(severity, reason, detail).at(object, field)
+    }
+
+    #[must_use]
+    pub fn with_position(mut self, position: Position) -> Self {
+        self.position = Some(Box::new(position));
+        self
     }
 
     /// The name of the annotation in `field`, without its prefix.

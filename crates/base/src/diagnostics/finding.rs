@@ -59,6 +59,7 @@ impl Finding {
         let diagnostic = Diagnostic {
             severity: self.severity,
             file: None,
+            position: None,
             object,
             field: field.into(),
             reason: self.reason,

@@ -5,7 +5,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Position, Reason, Severity,
+};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text::printable;
@@ -152,6 +154,7 @@ impl Notice {
         let finding = Finding::new(self.severity, self.reason, message).with_effect(self.effect);
         Diagnostic {
             file,
+            position: (line > 0).then(|| Box::new(Position::Text { line, column: None })),
             ..finding.located(object, field)
         }
     }

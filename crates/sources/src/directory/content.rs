@@ -6,7 +6,9 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{self, RefusedVersion};
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    DefinitionIndex, Diagnostic, Effect, ObjectRef, Position, Reason, Severity,
+};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
@@ -208,7 +210,11 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
         None::<()>
     };
     documents_if(&text, salvage).for_each(drop);
-    manifest.reject(
+    manifest.reject_at(
+        Position::Text {
+            line: line as u64 + 1,
+            column: None,
+        },
         Reason::NotUtf8,
         format!("line {}: the text is not UTF-8", line + 1),
     );
@@ -235,7 +241,8 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
         }
     };
 
-    for document in documents_if(text, guard) {
+    for (index, document) in documents_if(text, guard).enumerate() {
+        manifest.current.document = index;
         match document.content {
             Ok(mut element) => {
                 manifest.decode(document.line, &element, None, 0);
@@ -245,12 +252,12 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
                 manifest.refuse_outline(
                     current.get(),
                     None,
-                    file_error(fault.reason, fault.to_string()),
+                    file_error(fault.reason, fault.to_string()).with_position(fault.position()),
                 );
             }
             Err(fault) => {
                 manifest.add_stand_ins(refusals::salvage_text(current.get()), current.get());
-                manifest.reject(fault.reason, fault.to_string());
+                manifest.reject_at(fault.position(), fault.reason, fault.to_string());
             }
         }
     }
@@ -285,6 +292,8 @@ struct Manifest<'a, H> {
     /// Number of objects of unsupported kinds beyond the limit.
     more_unknown: usize,
     seen: HashSet<(Kind, ObjectName)>,
+    /// The document or list item that is being decoded.
+    current: DefinitionIndex,
     hasher: &'a H,
 }
 
@@ -298,6 +307,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             unknown: HashSet::new(),
             more_unknown: 0,
             seen: HashSet::new(),
+            current: DefinitionIndex::default(),
             hasher,
         }
     }
@@ -406,8 +416,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
         match (kind.strip_suffix("List"), element.get("items")) {
             (Some(item), Some(Element::List(items))) if depth < MAX_LIST_DEPTH => {
-                for element in items {
+                for (index, element) in items.iter().enumerate() {
+                    self.current.items.push(index);
                     self.decode(line, element, Some((api_version, item)), depth + 1);
+                    self.current.items.pop();
                 }
             }
             // Only a plain `List` must have items. Other kinds may just end in that word.
@@ -429,9 +441,20 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     /// Reports a document that cannot be identified, for example because it is truncated.
     fn reject(&mut self, reason: Reason, message: String) {
-        self.diagnostics
-            .push(file_error(reason, message).with_effect(Effect::Refused));
+        self.reject_at(self.position(), reason, message);
+    }
+
+    fn reject_at(&mut self, position: Position, reason: Reason, message: String) {
+        self.diagnostics.push(
+            file_error(reason, message)
+                .with_effect(Effect::Refused)
+                .with_position(position),
+        );
         self.content.broken = true;
+    }
+
+    fn position(&self) -> Position {
+        Position::Definition(self.current.clone())
     }
 
     /// Decodes an object whose type is given, and records it, its stand-in or its unknown kind.
@@ -445,7 +468,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 let digest = self.hasher.hash_one(("refused", element));
                 self.refuse(
                     refused.refusal,
-                    refused.diagnostic,
+                    refused.diagnostic.with_position(self.position()),
                     refused.stand_in,
                     digest,
                 );
@@ -463,10 +486,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         if let Decoded::Unknown(_) = decoded
             && let Some(warning) = unknown_kind_warning(line, api_version, kind, element)
         {
-            self.diagnostics.push(warning);
+            self.diagnostics
+                .push(warning.with_position(self.position()));
             return;
         }
 
+        let objects_before = self.content.objects.len();
         match decoded {
             Decoded::Object(mut object) => {
                 // Only files may list a pod's policies. In a cluster, anyone who can annotate the
@@ -488,11 +513,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 self.content.unknown.push(unknown);
             }
         }
-        self.report(line, diagnostics);
+        self.report(line, diagnostics, objects_before);
     }
 
     fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
+        let objects_before = self.content.objects.len();
         match ReadyPolicy::decode(element, &mut diagnostics) {
             Some(object) => self.define(
                 line,
@@ -504,11 +530,16 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             // It may be any previous policy of the file, so all of them stay.
             None => self.content.broken = true,
         }
-        self.report(line, diagnostics);
+        self.report(line, diagnostics, objects_before);
     }
 
-    fn report(&mut self, line: u64, diagnostics: Diagnostics) {
+    fn report(&mut self, line: u64, diagnostics: Diagnostics, objects_before: usize) {
+        // A name identifies only the definition in use, not an unusable one or a duplicate.
+        let is_in_use = self.content.objects.len() > objects_before;
         for mut diagnostic in diagnostics.into_list() {
+            if !is_in_use {
+                diagnostic = diagnostic.with_position(self.position());
+            }
             if diagnostic.object.is_none() {
                 diagnostic.detail =
                     format!("document at line {line}: {}", diagnostic.detail).into();
@@ -524,7 +555,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             let object = ObjectRef::new(id.0, &id.1);
             self.diagnostics.push(
                 Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message)
-                    .with_effect(Effect::Ignored),
+                    .with_effect(Effect::Ignored)
+                    .with_position(self.position()),
             );
             return;
         }
