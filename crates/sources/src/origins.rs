@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
-use portcullis_certs::keys::Part;
+
 pub use portcullis_store::batch::ObjectOrigin;
-use portcullis_store::objects::PairFields;
 
 use super::directory::unit::Unit;
 
@@ -34,11 +33,12 @@ impl Origins {
             && let Some(object) = &diagnostic.object
             && let Some(file) = self.0.get(object)
         {
-            let is_about_key = diagnostic.field == PairFields::default().of(Part::Key);
-            diagnostic.file = match Unit::of(file).and_then(|unit| unit.key) {
-                Some(key) if is_about_key => Some(Arc::new(key)),
-                _ => Some(file.clone()),
-            };
+            diagnostic.file = Some(match Unit::of(file) {
+                Some(unit) if unit.is_pair() => {
+                    Arc::new(unit.file_of(&diagnostic.field).to_owned())
+                }
+                _ => file.clone(),
+            });
         }
         diagnostic
     }

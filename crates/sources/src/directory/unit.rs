@@ -191,7 +191,13 @@ impl Unit {
     /// The file for a field of the Secret.
     pub fn file_of(&self, field: &str) -> &Path {
         match &self.key {
-            Some(key) if field == PairFields::default().of(Part::Key) => key,
+            // Without that file, the key is in the one with the certificate.
+            Some(key)
+                if field == PairFields::default().of(Part::Key)
+                    && key.symlink_metadata().is_ok() =>
+            {
+                key
+            }
             _ => &self.path,
         }
     }
