@@ -173,12 +173,12 @@ spec:
       labels: { severity: critical }
       annotations:
         summary: "Certificates that require OCSP stapling are served without a staple"
-    # Abandoned requests count as 504, but have their own alert.
+    # Abandoned requests count as 504, but have their own alert. Limited ones are the fault of their client.
     - alert: PortcullisServerErrors
       expr: |
-        (sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m]))
-          - sum by (namespace, exported_namespace, ingress) (rate(portcullis_requests_abandoned_total[5m]))
-          or sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m])))
+        sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests{status=~"5.."}[5m])
+          or label_replace(-rate(portcullis_requests_abandoned_total[5m]), "status", "abandoned", "", "")
+          or label_replace(-rate(portcullis_requests_limited_total[5m]), "status", "limited", "", ""))
           / sum by (namespace, exported_namespace, ingress) (rate(nginx_ingress_controller_requests[5m])) > 0.05
       for: 10m
       labels: { severity: warning }

@@ -33,6 +33,12 @@ pub struct HostError {
 }
 
 impl HostError {
+    /// Whether the client exceeded a limit, although the status says that the server failed.
+    pub fn is_limited(&self) -> bool {
+        matches!(self.cause, Cause::Refusal(reason) if reason.is_denial())
+            && self.status.is_some_and(|status| status.is_server_error())
+    }
+
     pub fn new(cause: Cause, status: Option<StatusCode>) -> Self {
         Self {
             cause,

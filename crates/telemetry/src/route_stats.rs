@@ -84,6 +84,7 @@ pub struct Counters {
     pub connect_duration: Histogram,
     reused: AtomicU64,
     abandoned: AtomicU64,
+    limited: AtomicU64,
     /// Responses with a 5xx status that took as long as a long poll.
     slow_failures: AtomicU64,
     pub request_size: Histogram,
@@ -173,6 +174,12 @@ impl RouteStats {
         counters.abandoned.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts a request that a limit on its client refused with a 5xx status.
+    pub fn observe_limited(&self) {
+        let counters = self.0.get_or_init(Box::default).of_this_worker();
+        counters.limited.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Notes that a client left without a response. Returns for how long many clients have done so
     /// while the backend answered almost nothing, or zero.
     pub fn observe_departure(&self, now: Instant) -> Duration {
@@ -240,6 +247,7 @@ impl Default for Counters {
             connect_duration: Histogram::new(&DURATION_BOUNDS),
             reused: AtomicU64::default(),
             abandoned: AtomicU64::default(),
+            limited: AtomicU64::default(),
             slow_failures: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
             response_size: Histogram::new(&SIZE_BOUNDS),
@@ -305,9 +313,14 @@ impl Counters {
         self.abandoned.load(Ordering::Relaxed)
     }
 
-    /// Requests with a 5xx status, except the abandoned ones.
+    /// Requests that a limit on their client refused with a 5xx status. That is no server's fault.
+    pub fn limited(&self) -> u64 {
+        self.limited.load(Ordering::Relaxed)
+    }
+
+    /// Requests with a 5xx status, except the abandoned and the limited ones.
     pub fn server_errors(&self) -> u64 {
-        self.by_class()[4].saturating_sub(self.abandoned())
+        self.by_class()[4].saturating_sub(self.abandoned() + self.limited())
     }
 
     /// Count by status class, from 1xx to 5xx.

@@ -281,7 +281,7 @@ tests:
     exp_alerts:
     - exp_labels: { severity: warning }
       exp_annotations: { summary: "The CA cannot sign pod certificates or publish its ClusterTrustBundle" }
-- name: backends that hang or slow down, beside long polls and users who leave
+- name: backends that hang or slow down, beside long polls, users who leave and limited scanners
   interval: 1m
   input_series:
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="hung"}', values: 0+60x60 }
@@ -289,6 +289,9 @@ tests:
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="impatient"}', values: 0+19x60 }
   - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="impatient",status="499"}', values: 0+81x60 }
   - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="impatient",status="504"}', values: 0+19x60 }
+  - { series: 'portcullis_requests_limited_total{namespace="shop",ingress="scanned"}', values: 0+900x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="scanned",status="503"}', values: 0+900x60 }
+  - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="scanned",status="200"}', values: 0+60x60 }
   - { series: 'portcullis_requests_abandoned_total{namespace="shop",ingress="quiet"}', values: 0+1x60 }
   - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="quiet",status="504"}', values: 0+1x60 }
   - { series: 'nginx_ingress_controller_header_duration_seconds_bucket{namespace="shop",ingress="slowed",le="0.1"}', values: 0+60x40 2400x19 }

@@ -172,3 +172,34 @@ fn a_host_and_a_port_without_endpoints_fail_until_they_have_one() {
     assert_eq!(gateway.client().get("shop.example", "/").status, 200);
     assert_eq!(Client::plain(address).get("shop.example", "/").status, 200);
 }
+
+#[test]
+fn a_scanner_that_meets_a_rate_limit_is_no_outage() {
+    let backend = Backend::echo();
+    let trusted = Authority::new("trusted");
+    let limited = Ingress::new("shop", "shop.example")
+        .annotation("limit-rpm", "1")
+        .path("Prefix", "/", "web");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(limited.yaml())
+        .manifest(site("control", &Authority::new("untrusted")))
+        .start();
+
+    let mut scanner = gateway.client();
+    let refused = (0..300)
+        .filter(|_| scanner.get("shop.example", "/").status == 503)
+        .count();
+    assert!(refused > 280, "{refused}");
+
+    // The other outage shows that the monitor has judged this traffic.
+    assert_eq!(
+        reject_until_failing(&gateway, "control.example", &trusted, || ()),
+        [r#"{host="control.example",reason="HandshakesFail"} 1"#]
+    );
+    let metrics = gateway.admin("/metrics");
+    let counted = metrics
+        .lines()
+        .find(|line| line.starts_with("portcullis_requests_limited_total{"));
+    assert!(counted.unwrap().ends_with(&format!(" {refused}")));
+}

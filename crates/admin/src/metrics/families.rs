@@ -133,6 +133,8 @@ families! {
         "Backends of all routes.";
     ABANDONED: Counter "portcullis_requests_abandoned_total" ROUTE
         "Requests whose client gave up on an overdue response head. The other request metrics count them with status 504.";
+    LIMITED: Counter "portcullis_requests_limited_total" ROUTE
+        "Requests that a rate or connection limit refused with a 5xx status. Alerts do not count them as server errors.";
     ENDPOINTS: Gauge "portcullis_endpoints" []
         "Endpoints of all backends.";
     ENDPOINT_UNHEALTHY: Gauge "portcullis_endpoint_unhealthy" ["namespace", "service", "endpoint", "reason"]

@@ -158,7 +158,8 @@ pub(super) fn write_requests(
     if is_wanted(&family::REQUESTS) {
         write_counts(out, &traffic, by_class);
     }
-    write_abandoned(out, &traffic);
+    write_rare(out, &traffic, &family::ABANDONED, Counters::abandoned);
+    write_rare(out, &traffic, &family::LIMITED, Counters::limited);
     if is_wanted(&family::CONNECT_DURATION) {
         write_connect_durations(out, &traffic);
     }
@@ -244,11 +245,16 @@ fn status_label(mut status: String, by_class: bool) -> String {
     status
 }
 
-/// Only routes that have had an abandoned request get a series.
-fn write_abandoned(out: &mut Exposition, traffic: &Traffic<'_>) {
-    let mut family = out.family(&family::ABANDONED);
+/// Only routes that have had such a request get a series.
+fn write_rare(
+    out: &mut Exposition,
+    traffic: &Traffic<'_>,
+    family: &'static family::Family,
+    count: fn(&Counters) -> u64,
+) {
+    let mut family = out.family(family);
     for (labels, counters) in traffic {
-        let count: u64 = counters.iter().map(|counters| counters.abandoned()).sum();
+        let count: u64 = counters.iter().map(|counters| count(counters)).sum();
         if count > 0 {
             family.add(&labels.values(), count);
         }

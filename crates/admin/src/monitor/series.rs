@@ -29,20 +29,27 @@ impl Totals {
         let mut totals = Self::default();
         for counters in all {
             let [upgraded, ok, redirected, rejected, failed] = counters.by_class();
+            // Limits answer with 503 by default, so any client could make its host seem to fail.
+            let limited = counters.limited().min(failed);
             let durations = counters
                 .request_duration
                 .cumulative()
                 .map(|(_, count)| count);
-            let counts = [upgraded + ok, redirected, rejected, failed]
-                .into_iter()
-                .chain(durations)
-                .chain(
-                    counters
-                        .response_duration
-                        .cumulative()
-                        .map(|(_, count)| count),
-                )
-                .chain([counters.abandoned()]);
+            let counts = [
+                upgraded + ok,
+                redirected,
+                rejected + limited,
+                failed - limited,
+            ]
+            .into_iter()
+            .chain(durations)
+            .chain(
+                counters
+                    .response_duration
+                    .cumulative()
+                    .map(|(_, count)| count),
+            )
+            .chain([counters.abandoned()]);
             for (sum, count) in totals.values().zip(counts) {
                 *sum = sum.wrapping_add(count as u32);
             }

@@ -397,6 +397,9 @@ impl Record {
     /// Counts an error for the host of the route.
     pub fn count_error(&self, error: HostError) {
         if let Some(route) = &self.route {
+            if error.is_limited() {
+                route.request_stats().observe_limited();
+            }
             self.journal
                 .host_events()
                 .add_errors(route.host.clone(), error, 1);

@@ -86,7 +86,7 @@ impl Checks<'_> {
             secret = self.configuration.inventory.source_of(secret)
         );
         Some(Problem {
-            // Any client can send alerts, so they never make a host fail.
+            // Any client can send alerts, so alone they do not make a host fail.
             state: State::Degraded,
             reason: Reason::CertificateRejected,
             symptom: "Rejected certificate",

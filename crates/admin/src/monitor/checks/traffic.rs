@@ -79,6 +79,7 @@ impl Checks<'_> {
                 .error
                 .status
                 .is_some_and(|status| status.is_server_error())
+                && !entry.error.is_limited()
         });
         let cause = known
             .max_by_key(|entry| (entry.last, entry.count))
