@@ -328,7 +328,7 @@ mod tests {
         let found = check(vec![folder.path().into()], loaded).unwrap();
         let mut located = locate(&found.diagnostics, &found.manifests, None);
         for found in &mut located {
-            found.diagnostic.message = "MESSAGE".into();
+            found.diagnostic.detail = "MESSAGE".into();
         }
         let text = text(&located, None, found.objects, Colors::Off);
         let expected = "\
@@ -399,7 +399,7 @@ DIR/b.yaml
             found
                 .diagnostics
                 .into_iter()
-                .map(|it| it.message)
+                .map(|it| it.message())
                 .collect::<String>()
         };
         assert!(!messages().contains("acme-dns"));

@@ -507,8 +507,8 @@ proptest! {
         let after = world.compiled.snapshot.hosts.find("good.test").unwrap();
         prop_assert!(Arc::ptr_eq(&before, after));
         for diagnostic in world.compiled.report.all() {
-            prop_assert!(diagnostic.message.len() < 2_000, "{}", diagnostic.message.len());
-            prop_assert!(!diagnostic.message.chars().any(char::is_control), "{:?}", diagnostic.message);
+            prop_assert!(diagnostic.message().len() < 2_000, "{}", diagnostic.message().len());
+            prop_assert!(!diagnostic.message().chars().any(char::is_control), "{:?}", diagnostic.message());
             prop_assert!(!diagnostic.field.chars().any(char::is_control), "{:?}", diagnostic.field);
         }
     }

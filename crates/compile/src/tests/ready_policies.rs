@@ -116,7 +116,7 @@ fn references_to_missing_policies_deny() {
     );
     assert!(
         diagnostic
-            .message
+            .message()
             .contains("a/converted_peer_authentication_p"),
         "{diagnostic}"
     );

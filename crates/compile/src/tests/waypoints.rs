@@ -46,7 +46,7 @@ fn messages(world: &World, reason: &str) -> String {
         .report
         .all()
         .filter(|it| it.reason.as_str() == reason)
-        .map(|it| it.message.as_str())
+        .map(|it| it.message())
         .collect()
 }
 

@@ -369,7 +369,7 @@ fn strict_in_the_root_namespace_names_the_hosts_that_it_closes() {
             .report
             .all()
             .find(|it| it.reason.as_str() == "PublicHostsClosed")?
-            .message;
+            .message();
         Some(
             message
                 .split_once("403 for ")?
@@ -398,7 +398,7 @@ fn a_mode_for_the_port_of_a_service_is_reported() {
         world.apply([object]);
         let all = world.compiled.report.all();
         all.filter(|found| found.field.starts_with("spec.portLevelMtls"))
-            .map(|found| found.message.to_string())
+            .map(|found| found.message().to_string())
             .collect::<Vec<_>>()
     };
     let strict_on = |port: &str| {

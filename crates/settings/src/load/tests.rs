@@ -516,7 +516,7 @@ fn manifests_are_handled_like_config_maps() {
         ("http-prot", "UnknownSetting")
     );
     assert_eq!(
-        diagnostic.message,
+        diagnostic.message(),
         "line 4: unknown setting, did you mean http-port?"
     );
 }

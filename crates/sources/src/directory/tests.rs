@@ -613,7 +613,7 @@ async fn all_further_definitions_name_the_one_that_counts() {
             .diagnostics
             .values()
             .flatten()
-            .filter(|diagnostic| diagnostic.message == message)
+            .filter(|diagnostic| diagnostic.message() == message)
             .count()
     };
     assert_eq!(named(&fixture, "a.yaml"), 2);

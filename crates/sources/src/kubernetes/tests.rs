@@ -403,7 +403,7 @@ fn likely_mistakes_are_reported_as_in_a_folder() {
             .await;
         assert!(
             batch.object_diagnostics[0].diagnostics[0]
-                .message
+                .message()
                 .contains("without type: ExternalName")
         );
     });
@@ -472,7 +472,7 @@ fn an_unusable_object_keeps_its_last_good_version() {
             (last.reason.as_str(), &*last.field),
             ("NoUsableRule", "spec.rules")
         );
-        assert!(last.message.contains("stays in use"), "{last}");
+        assert!(last.message().contains("stays in use"), "{last}");
         let named = |name| ObjectName::new("shop", name);
         seen.until(|seen, _| seen.store.routes_of(&named("later")).is_some())
             .await;

@@ -4,6 +4,7 @@ mod values;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -83,7 +84,7 @@ fn reasons(annotations: &Annotations) -> Vec<(Severity, &'static str)> {
 
 fn message(name: &str, value: &str) -> String {
     read_under(NGINX_PREFIX, &nginx(name, value)).diagnostics[0]
-        .message
+        .message()
         .clone()
 }
 
@@ -476,7 +477,7 @@ proptest! {
     fn messages_are_short_and_printable(name in "(?s).{0,300}", value in "(?s).{0,300}") {
         for name in ["proxy-body-size", &name] {
             for found in read_under(NGINX_PREFIX, &nginx(name, &value)).diagnostics {
-                prop_assert!(found.message.len() < 2_000 && !found.message.chars().any(char::is_control));
+                prop_assert!(found.message().len() < 2_000 && !found.message().chars().any(char::is_control));
                 prop_assert!(!found.field.chars().any(char::is_control));
             }
         }

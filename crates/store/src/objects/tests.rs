@@ -207,14 +207,14 @@ fn invalid_objects_are_identified_by_name() {
         );
         assert!(
             diagnostic
-                .message
+                .message()
                 .contains("; the last valid version of the object stays in use, if there is one")
         );
     }
     let (object, diagnostics) =
         decode(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": 7}}));
     assert!(
-        object.is_none() && !diagnostics[0].message.contains("stays"),
+        object.is_none() && !diagnostics[0].message().contains("stays"),
         "{diagnostics:?}"
     );
 }

@@ -36,7 +36,8 @@ mod tests {
         };
         let row = diagnostic(Some(&crash), Timestamp::from_unix(60 + RECENT)).unwrap();
         assert!(
-            row.message.contains("at 1970-01-01 00:01 UTC") && row.message.contains(&crash.reason),
+            row.message().contains("at 1970-01-01 00:01 UTC")
+                && row.message().contains(&crash.reason),
             "{row}"
         );
         assert_eq!(

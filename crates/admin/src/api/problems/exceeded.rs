@@ -174,7 +174,7 @@ mod tests {
         errors.add([((host(0), refused(Reason::NoRoute)), 1)], Timestamp::EPOCH);
         let rows = diagnostics(&errors, Mode::Folder, Timestamp::from_unix(RECENT));
         assert!(
-            matches!(&rows[..], [row] if row.message.contains("4.example and 2 more got 413")),
+            matches!(&rows[..], [row] if row.message().contains("4.example and 2 more got 413")),
             "{rows:?}"
         );
         assert!(diagnostics(&errors, Mode::Folder, Timestamp::from_unix(RECENT + 1)).is_empty());

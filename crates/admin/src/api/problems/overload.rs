@@ -119,7 +119,7 @@ mod tests {
             panic!("not one row")
         };
         assert!(
-            row.message
+            row.message()
                 .contains("2 in this generation, the last 5 s ago. Check why shop/web:80 is"),
             "{row}"
         );

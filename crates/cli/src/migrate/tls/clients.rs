@@ -191,7 +191,7 @@ mod tests {
         fn rows_have_only_printable_text(line in "(TLSv1|AES|-SHA|::1|\\PC|\u{1b}| ){0,20}") {
             let mut counts = Counts::default();
             counts.add(&line);
-            prop_assert!(counts.report().iter().all(|it| it.message.bytes().all(|byte| matches!(byte, b' '..=b'~'))));
+            prop_assert!(counts.report().iter().all(|it| it.message().bytes().all(|byte| matches!(byte, b' '..=b'~'))));
         }
     }
 }

@@ -420,7 +420,7 @@ fn the_oldest_ingress_with_a_valid_certificate_wins() {
         conflict.object,
         Some(ObjectRef::new(Kind::Ingress, &named("c/young")))
     );
-    assert!(conflict.message.contains("b/old"), "{conflict}");
+    assert!(conflict.message().contains("b/old"), "{conflict}");
 
     // Older Ingresses without `tls` or without a usable Secret have no effect.
     world
@@ -481,7 +481,7 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
         );
         assert!(
             diagnostic
-                .message
+                .message()
                 .ends_with("stays in use: correct the name of the Secret"),
             "{diagnostic}"
         );
@@ -533,13 +533,13 @@ fn a_host_can_have_one_certificate_for_each_key_algorithm() {
     world.expect(&["02", "01"], &["HostConflict"]);
     let conflict = world.compile().diagnostics.remove(0);
     assert_eq!(
-        (conflict.object, &*conflict.field),
+        (conflict.object.clone(), &*conflict.field),
         (Some(ingress_ref("i")), "spec.tls[2].secretName")
     );
     assert!(
-        conflict.message.contains("certificate of Secret a/ecdsa"),
+        conflict.message().contains("certificate of Secret a/ecdsa"),
         "{}",
-        conflict.message
+        conflict.message()
     );
     // The same certificate under two names is no conflict.
     let same = pair(2, names);

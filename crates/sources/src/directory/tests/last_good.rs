@@ -34,7 +34,7 @@ impl Fixture {
         (
             diagnostic.object.clone(),
             diagnostic.field.clone(),
-            diagnostic.message.clone(),
+            diagnostic.message(),
         )
     }
 }

@@ -58,9 +58,9 @@ fn an_invalid_document_does_not_affect_others() {
         };
         assert_eq!(diagnostic.reason.as_str(), "InvalidYaml");
         assert!(
-            diagnostic.message.starts_with("line 8: "),
+            diagnostic.message().starts_with("line 8: "),
             "{}",
-            diagnostic.message
+            diagnostic.message()
         );
     }
 }
@@ -125,7 +125,7 @@ fn a_settings_file_is_not_an_error() {
     assert!(
         diagnostics
             .iter()
-            .all(|it| it.message.contains("--settings")),
+            .all(|it| it.message().contains("--settings")),
         "{diagnostics:?}"
     );
 }
@@ -161,7 +161,7 @@ fn malicious_files_are_rejected_with_a_reason() {
             "{name}: {diagnostic}"
         );
         assert!(
-            diagnostic.message.len() < 300 && diagnostic.file.is_some(),
+            diagnostic.message().len() < 300 && diagnostic.file.is_some(),
             "{diagnostic}"
         );
     }
@@ -261,7 +261,7 @@ fn pem_files_with_the_same_secret_name_are_reported() {
         "{diagnostic}"
     );
     assert!(
-        diagnostic.message.contains("/Shop/tls.crt "),
+        diagnostic.message().contains("/Shop/tls.crt "),
         "{diagnostic}"
     );
 }
@@ -332,12 +332,10 @@ fn pkcs_12_files_are_reported_and_do_not_affect_the_pair_beside_them() {
         (names(&events), diagnostics.len()),
         (vec!["shop".to_owned()], 2)
     );
-    for Diagnostic {
-        severity, message, ..
-    } in diagnostics
-    {
+    for found in diagnostics {
+        let message = found.message();
         assert!(
-            severity == Severity::Warning && message.contains("openssl pkcs12"),
+            found.severity == Severity::Warning && message.contains("openssl pkcs12"),
             "{message}"
         );
     }
@@ -378,17 +376,17 @@ fn diagnostics_of_one_file_are_limited() {
     assert!(
         diagnostics
             .iter()
-            .any(|it| it.message == "9800 more problems in this file are not shown")
+            .any(|it| it.message() == "9800 more problems in this file are not shown")
     );
     assert!(
         diagnostics
             .iter()
-            .any(|it| it.message == "and 9800 objects of other kinds that are not read")
+            .any(|it| it.message() == "and 9800 objects of other kinds that are not read")
     );
     assert!(
         diagnostics
             .iter()
-            .any(|it| it.message == "800 more problems in this file are not shown")
+            .any(|it| it.message() == "800 more problems in this file are not shown")
     );
 }
 

@@ -288,7 +288,8 @@ fn folders_without_a_watch_are_reported_and_retried() {
     }
     let diagnostic = fixture.diagnostics.values().flatten().next().unwrap();
     assert!(
-        diagnostic.severity == Severity::Warning && diagnostic.message.contains("max_user_watches"),
+        diagnostic.severity == Severity::Warning
+            && diagnostic.message().contains("max_user_watches"),
         "{diagnostic}"
     );
     room.store(true, Ordering::Relaxed);

@@ -178,13 +178,13 @@ fn a_near_miss_names_the_annotation_and_the_consequence() {
     };
     assert!(
         error
-            .message
+            .message()
             .contains("did you mean portcullis.dev/jwt-required-claims? Requests get 503")
     );
     let [warning] = &read_all(&[miss, ("portcullis.dev/canary", "true")]).diagnostics[..] else {
         panic!()
     };
-    assert!(warning.severity == Severity::Warning && warning.message.contains("main Ingress"));
+    assert!(warning.severity == Severity::Warning && warning.message().contains("main Ingress"));
 }
 
 #[test]

@@ -23,9 +23,9 @@ fn reports_and_ignores_invalid_values() {
         r#"metadata.annotations["nginx.ingress.kubernetes.io/proxy-body-size"]"#
     );
     assert!(
-        found[0].message.contains("a size such as `8m`"),
+        found[0].message().contains("a size such as `8m`"),
         "{}",
-        found[0].message
+        found[0].message()
     );
 }
 

@@ -156,7 +156,7 @@ fn warnings(policies: &Policies) -> String {
         .iter()
         .chain(at_api(policies).into_iter().flat_map(|it| &it.diagnostics));
     all.filter(|it| it.severity == Severity::Warning)
-        .map(|it| it.message.as_str())
+        .map(|it| it.message())
         .collect()
 }
 

@@ -113,7 +113,7 @@ fn a_certificate_that_no_longer_covers_the_host_is_reported() {
         .secret("t", &pair(2, hosts))
         .ingress("old", 1, &[(hosts, "t")]);
     let reported = world.compile().diagnostics;
-    let reported: Vec<_> = reported.iter().map(|it| it.message.as_str()).collect();
+    let reported: Vec<_> = reported.iter().map(|it| it.message()).collect();
     assert!(
         reported.len() == 1 && reported[0].ends_with("it is not used"),
         "{reported:?}"
