@@ -229,6 +229,44 @@ fn only_net_and_pss_signatures_may_be_unsafe() {
     );
 }
 
+/// A rewording must change no decision. The allowed modules read the errors of other servers.
+#[test]
+fn no_code_searches_a_message() {
+    const ALLOWED: [&str; 3] = [
+        "ca::store::kubernetes",
+        "issuers::acme",
+        "sources::kubernetes::grants",
+    ];
+    const TEXTS: [&str; 4] = ["message", "message()", "detail", "detail.to_string()"];
+    const SEARCHES: [&str; 6] = [
+        "contains",
+        "starts_with",
+        "ends_with",
+        "find",
+        "split_once",
+        "strip_prefix",
+    ];
+
+    let rule = |workspace: &Workspace| {
+        let searches = |code: &str| {
+            let code: String = code.split_whitespace().collect();
+            let code = code.replace(".contains(char::is_control)", "");
+            TEXTS.iter().any(|text| {
+                SEARCHES
+                    .iter()
+                    .any(|search| code.contains(&format!("{text}.{search}(")))
+            })
+        };
+        let mut found = workspace.modules_where("", searches);
+        found.retain(|module| !ALLOWED.iter().any(|it| is_within(module, it)));
+        found
+    };
+    check(
+        rule,
+        &[|it| it.add("cli::check", "found.message().contains(\" 503\");")],
+    );
+}
+
 /// `cli::output` and the logs escape control characters. The demo draws its own status line.
 #[test]
 fn only_the_modules_for_output_print() {
