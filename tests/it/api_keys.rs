@@ -90,7 +90,7 @@ fn the_name_replaces_the_key_until_that_is_removed_from_the_secret() {
     assert!(
         !["0123456789-of", "hunter2"]
             .iter()
-            .any(|key| gateway.log().contains(key)),
+            .any(|key| gateway.full_log().contains(key)),
         "{}",
         gateway.log()
     );

@@ -181,7 +181,22 @@ impl Gateway {
         self.process.wait()
     }
 
+    /// Both logs, without the debug lines that explain each request. Those repeat its path and
+    /// reason, so a test would take them for the access log. Lines with an error stay.
     pub fn log(&self) -> String {
+        let is_explanation = |line: &str| {
+            let has = |field| {
+                line.contains(&format!(" {field}=")) || line.contains(&format!("\"{field}\":"))
+            };
+            line.contains("DEBUG") && has("peer") && !has("error")
+        };
+        let log = self.full_log();
+        log.split_inclusive('\n')
+            .filter(|line| !is_explanation(line))
+            .collect()
+    }
+
+    pub fn full_log(&self) -> String {
         self.folder.log()
     }
 

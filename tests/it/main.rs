@@ -30,6 +30,7 @@ mod cors;
 mod coverage;
 mod crashes;
 mod cross_namespace;
+mod debug_log;
 mod demo;
 mod diff;
 mod directory;

@@ -472,7 +472,7 @@ fn no_code_token_cookie_or_secret_is_logged() {
         );
         assert_eq!(browser.open("/last").status, 200);
         assert_logged(&gateway, "/last");
-        let log = gateway.log();
+        let log = gateway.full_log();
         assert!(
             log.contains("/.portcullis/callback")
                 && log.contains("theme=dark") == (setting == format),

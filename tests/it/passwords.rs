@@ -183,7 +183,7 @@ fn requires_a_valid_password() {
         "{diagnostics}"
     );
     eventually("the log", || gateway.log().contains("reason=unauthorized"));
-    let log = gateway.log();
+    let log = gateway.full_log();
     for hidden in ["YW5uOnNlY3JldA", "$apr1$", "$2b$"] {
         assert!(
             !log.contains(hidden) && !diagnostics.contains(hidden),

@@ -226,7 +226,7 @@ fn admits_valid_tokens_and_tells_other_clients_why_not() {
         reasons.iter().all(|reason| gateway.log().contains(reason))
     });
     assert!(
-        !gateway.log().contains("eyJ"),
+        !gateway.full_log().contains("eyJ"),
         "the start of a header or a payload"
     );
 

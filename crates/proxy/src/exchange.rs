@@ -3,7 +3,7 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | logging and metrics | [`record`] (start here), [`journal`], [`log_fields`], [`trace`] |
+//! | logging and metrics | [`record`] (start here), [`journal`], [`log_fields`], [`trace`], [`debug_log`] |
 //! | mesh policies and revocation | [`guards`] |
 //! | limits | [`limiter`] for clients, [`budgets`] for the resources of a worker |
 //! | header fields | [`headers`], [`own_cookies`], [`field_case`], [`tolerant_http`] |
@@ -15,6 +15,7 @@ pub mod body_error;
 pub mod budgets;
 pub mod buffered;
 pub mod chunked;
+pub mod debug_log;
 pub mod field_case;
 pub mod field_line;
 pub mod guards;

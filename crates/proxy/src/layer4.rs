@@ -4,6 +4,7 @@
 //! The access log has one line per connection. Its status is the one that nginx logs: 200 if the
 //! connection was relayed, 403 if the client was denied, 502 to 504 if no endpoint was available.
 
+mod debug_log;
 pub mod passthrough;
 mod tcp;
 pub mod udp;
@@ -23,6 +24,7 @@ use portcullis_net::stall::MIN_PROGRESS;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::worker_stats::Relayed;
 
 pub use self::passthrough::pass_through;
@@ -155,11 +157,14 @@ async fn relay(
         .await
     };
     record.set_authorization(&guard);
+    if is_debug() {
+        let error = connected.as_ref().err();
+        debug_log::connected(client.address, record, target.cluster, &guard, error);
+    }
 
     let backend = match connected {
         Ok(backend) => backend,
         Err(error) => {
-            tracing::debug!(client = %client.address, %error, "connection not relayed");
             let counted = HostError::new(error.cause(), Some(error.status()));
             record.count_error(counted.with_client(client.address.ip()));
             refuse(record, error.status(), error.reason.name(), stats);

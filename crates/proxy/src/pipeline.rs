@@ -22,6 +22,7 @@ mod buffering;
 pub mod connection;
 mod context;
 mod cookies;
+mod debug_log;
 pub mod dry_run;
 mod fields;
 mod forward;
@@ -46,6 +47,7 @@ use std::pin::pin;
 use http::HeaderValue;
 use portcullis_base::message::{Request, Response};
 use portcullis_base::work::{self, Allowance};
+use portcullis_telemetry::logging::is_debug;
 
 use self::accel::Accel;
 use self::access::Admitted;
@@ -102,6 +104,9 @@ impl ClientConnection {
                 }
             };
 
+            if is_debug() {
+                debug_log::refused(&head, authority.as_ref(), &refusal, &context);
+            }
             if refusal.accepts_upload() {
                 Box::pin(buffering::discard(&mut head)).await;
             }

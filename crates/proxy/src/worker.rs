@@ -5,6 +5,7 @@
 mod accept;
 mod connection;
 mod datagrams;
+mod debug_log;
 mod handshake;
 mod housekeeping;
 mod listeners;

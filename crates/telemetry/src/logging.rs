@@ -35,10 +35,14 @@ const WAITING: usize = 4096;
 pub const IN_BULK: &str = "portcullis::in_bulk";
 /// The most lines that a caller may write to [`IN_BULK`] at once.
 pub const MAX_IN_BULK: usize = 100;
+/// Log target for the debug lines that explain a handshake or a request.
+pub const TRAFFIC: &str = "portcullis::traffic";
 /// The most lines that one log statement may write per [`WINDOW`].
 const BURST: u32 = 20;
 /// The same for statements with the target [`IN_BULK`].
 const BULK_BURST: u32 = MAX_IN_BULK as u32;
+/// The same for [`TRAFFIC`]. A browser sends hundreds of requests for one page.
+const TRAFFIC_BURST: u32 = 1000;
 /// Lines that each namespace may write after the burst is used up, so that another one cannot
 /// suppress them.
 const RESERVE_PER_NAMESPACE: u32 = 3;
@@ -126,6 +130,12 @@ impl Drop for Logging {
     fn drop(&mut self) {
         self.out.flush();
     }
+}
+
+/// Whether `log-level` includes debug lines. It costs one relaxed atomic load.
+#[inline]
+pub fn is_debug() -> bool {
+    LevelFilter::current() >= LevelFilter::DEBUG
 }
 
 fn targets(level: LogLevel) -> Targets {
@@ -248,7 +258,7 @@ impl Write for LineWriter<'_> {
     }
 }
 
-/// Limits each log statement to [`BURST`] or [`BULK_BURST`] lines per [`WINDOW`].
+/// Limits each log statement to [`BURST`] lines per [`WINDOW`], or to the burst of its target.
 #[derive(Default)]
 struct Repeats(Mutex<HashMap<Identifier, Window>>);
 
@@ -339,10 +349,10 @@ fn namespace_of(event: &Event<'_>) -> Option<String> {
 impl<S: Subscriber> Layer<S> for Repeats {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        let burst = if metadata.target() == IN_BULK {
-            BULK_BURST
-        } else {
-            BURST
+        let burst = match metadata.target() {
+            IN_BULK => BULK_BURST,
+            TRAFFIC => TRAFFIC_BURST,
+            _ => BURST,
         };
         let (admitted, held_back) = self.admit(
             metadata.callsite(),

@@ -149,7 +149,7 @@ fn accepts_what_istio_accepts() {
     assert!(
         [token, of_another]
             .iter()
-            .all(|token| !it.mesh.gateway.log().contains(token))
+            .all(|token| !it.mesh.gateway.full_log().contains(token))
     );
 }
 
@@ -268,5 +268,5 @@ fn rules_that_cannot_be_enforced_close_the_service() {
     eventually("the access log", || {
         it.mesh.gateway.log().contains("\" 200 ")
     });
-    assert!(!it.mesh.gateway.log().contains("hidden"));
+    assert!(!it.mesh.gateway.full_log().contains("hidden"));
 }

@@ -63,7 +63,10 @@ fn an_active_user_keeps_access_and_a_disabled_one_loses_it() {
         browser.send("POST", "/", "").status == 401
     });
     assert_eq!(browser.open("/").status, 302);
-    assert!(!gateway.log().contains("refresh-token") && !gateway.log().contains("access-token"));
+    assert!(
+        !gateway.full_log().contains("refresh-token")
+            && !gateway.full_log().contains("access-token")
+    );
 }
 
 #[test]

@@ -12,9 +12,10 @@ use portcullis_snapshot::backends::clusters::{Cluster, ClusterMap};
 use portcullis_snapshot::routing::hosts::{PassedHost, Passthrough, Route, RouteAction};
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::host_events::HostError;
+use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::reasons::{Cause, Reason};
 
-use super::{Client, RelayTarget, relay};
+use super::{Client, RelayTarget, debug_log, relay};
 use crate::client::stream::ClientStream;
 use crate::exchange::handles::Handle;
 use crate::exchange::limiter::{LimitedObject, Slot};
@@ -53,6 +54,9 @@ pub async fn pass_through(
     let (cluster, route) = match admit(pipeline, &passthrough, None, source, &mut record) {
         Ok(admitted) => admitted,
         Err((status, reason)) => {
+            if is_debug() {
+                debug_log::refused(pipeline, address, Some(&passthrough), reason);
+            }
             record.status = status;
             record.set_reason(reason.name());
             record.count_error(

@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use http::StatusCode;
 use portcullis_snapshot::routing::streams::TcpService;
 use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::logging::is_debug;
+use portcullis_telemetry::reasons::Reason;
 use tokio::net::TcpStream;
 
-use super::{Client, RelayTarget, refuse, relay};
+use super::{Client, RelayTarget, debug_log, refuse, relay};
 use crate::client::stream::ClientStream;
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
@@ -29,6 +31,9 @@ pub async fn serve_tcp(
     let settings = pipeline.settings();
     let stats = &pipeline.worker.journal.stats.tcp_services;
     if settings.blocked.contains(source) {
+        if is_debug() {
+            debug_log::refused(pipeline, address, None, Reason::SourceDenied);
+        }
         refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
         return;
     }
@@ -37,6 +42,9 @@ pub async fn serve_tcp(
         .worker
         .with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
     let Some(cluster) = cluster else {
+        if is_debug() {
+            debug_log::refused(pipeline, address, None, Reason::NoBackend);
+        }
         refuse(
             &mut record,
             StatusCode::SERVICE_UNAVAILABLE,

@@ -21,6 +21,8 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FIRST_PAUSE;
 use portcullis_snapshot::routing::gateways::UdpListener;
 use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::logging::is_debug;
+use portcullis_telemetry::reasons::Reason;
 use portcullis_telemetry::worker_stats::DroppedDatagrams;
 use tokio::io::Interest;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -28,7 +30,7 @@ use tokio::task::coop::consume_budget;
 
 use self::queue::{QueueShare, Queued};
 use self::socket::RelaySocket;
-use super::{passthrough, refuse};
+use super::{debug_log, passthrough, refuse};
 use crate::exchange::guards::{ExchangeGuard, Peer};
 use crate::exchange::handles::Handle;
 use crate::exchange::record::Record;
@@ -91,13 +93,17 @@ pub async fn serve_udp(
         Err(error) => Err(error),
     };
     record.set_authorization(&guard);
+    if is_debug() {
+        let error = opened.as_ref().err();
+        debug_log::connected(client.address, &record, &cluster, &guard, error);
+    }
+
     let (backend, choice) = match opened {
         Ok((backend, choice)) => (
             RelaySocket::new(backend, BACKEND_BUFFER, worker.journal.stats.clone()),
             choice,
         ),
         Err(error) => {
-            tracing::debug!(client = %client.address, %error, "datagrams not relayed");
             refuse(&mut record, error.status(), error.reason.name(), stats);
             return;
         }
@@ -138,6 +144,9 @@ fn admit_client(
     let stats = &worker.journal.stats.udp_services;
     let source = client.address.ip().to_canonical();
     if pipeline.settings().blocked.contains(source) {
+        if is_debug() {
+            debug_log::refused(pipeline, client.address, None, Reason::SourceDenied);
+        }
         refuse(record, StatusCode::FORBIDDEN, "source_denied", stats);
         return None;
     }
@@ -158,6 +167,9 @@ fn admit_client(
     match passthrough::admit(pipeline, &target, Some(&clusters), source, record) {
         Ok((cluster, _)) => Some(cluster),
         Err((status, reason)) => {
+            if is_debug() {
+                debug_log::refused(pipeline, client.address, Some(&target), reason);
+            }
             record.status = status;
             record.set_reason(reason.name());
             stats.denied.add_one();

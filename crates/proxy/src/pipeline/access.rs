@@ -282,7 +282,8 @@ pub fn check_without_credentials(
     }
     if let Some(readings) = &matched.readings {
         for other in &readings.limited {
-            let slot = limits::admit(request, other, certificate, context)?;
+            let slot = limits::admit(request, other, certificate, context)
+                .map_err(|refusal| refusal.by_route(other))?;
             Slot::add(&mut context.record.slot, slot);
         }
     }

@@ -7,10 +7,11 @@ use std::time::Instant;
 
 use portcullis_base::message::Response;
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_telemetry::logging::is_debug;
 
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
-use super::{accel, buffering, respond, scripted};
+use super::{accel, buffering, debug_log, respond, scripted};
 use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
 use crate::upstream::SelectedBackend;
@@ -60,6 +61,11 @@ pub async fn forward(
         ))
         .await
     };
+
+    if is_debug() {
+        let outcome = forwarded.as_ref().map(Response::status);
+        debug_log::exchanged(outcome, &destination.route, &guard, context);
+    }
 
     let has_failed = match &forwarded {
         Ok(response) => response.status().is_server_error(),

@@ -19,10 +19,12 @@ use portcullis_base::message::Request;
 use portcullis_snapshot::access::auth_filter::FieldEdit;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RoutePolicy};
 use portcullis_snippets::header_rules::InputRule;
+use portcullis_telemetry::logging::is_debug;
 
 use self::destination::Destination;
 use super::access::Admitted;
 use super::context::RequestContext;
+use super::debug_log;
 use super::fields::{self, FieldWriter};
 use super::receive::head::forwards_left;
 use super::receive::request::ClientRequest;
@@ -87,6 +89,9 @@ pub fn prepare<'a>(
         mirror::select(&request, &destination.route, mirrors, vouched, scripted)
     });
     Refusal::check_work()?;
+    if is_debug() {
+        debug_log::forwarded(&request, &destination.route, &destination.cluster, context);
+    }
 
     // From here on, the head is the backend's. The gateway's own fields come first.
     let (head, visitor) = request.into_parts();

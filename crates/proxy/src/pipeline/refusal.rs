@@ -1,12 +1,14 @@
 //! Responses that the gateway sends without forwarding the request.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderValue, StatusCode};
 use portcullis_base::message::Response;
 use portcullis_base::work;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use super::responses;
@@ -16,6 +18,16 @@ use super::responses;
 pub struct Refusal {
     answer: Answer,
     pub reason: Reason,
+    pub refused_by: RefusedBy,
+}
+
+/// Where the debug log finds the guard behind a refusal.
+pub enum RefusedBy {
+    MatchedRoute,
+    /// The guards of a Gateway, or the route of another reading of the path.
+    OtherRoute(Arc<Route>),
+    /// The name of a guard that has the same reason as an annotation.
+    Guard(&'static str),
 }
 
 enum Answer {
@@ -40,6 +52,7 @@ impl Refusal {
         Box::new(Self {
             answer: Answer::Error(status, message.into()),
             reason,
+            refused_by: RefusedBy::MatchedRoute,
         })
     }
 
@@ -84,6 +97,7 @@ impl Refusal {
         Box::new(Self {
             answer: Answer::Ready(response),
             reason,
+            refused_by: RefusedBy::MatchedRoute,
         })
     }
 
@@ -95,7 +109,19 @@ impl Refusal {
         Box::new(Self {
             answer: Answer::Deferred(Box::pin(outcome)),
             reason,
+            refused_by: RefusedBy::MatchedRoute,
         })
+    }
+
+    pub fn by_guard(mut self: Box<Self>, name: &'static str) -> Box<Self> {
+        self.refused_by = RefusedBy::Guard(name);
+        self
+    }
+
+    #[cold]
+    pub fn by_route(mut self: Box<Self>, route: &Arc<Route>) -> Box<Self> {
+        self.refused_by = RefusedBy::OtherRoute(route.clone());
+        self
     }
 
     /// Waits for the outcome if it is deferred.

@@ -32,6 +32,7 @@ use portcullis_base::clock;
 use portcullis_base::fields::Fields;
 use portcullis_base::message::{Request, Response};
 use portcullis_snippets::facts::Upstream;
+use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::RecordedBody;
@@ -42,6 +43,7 @@ use self::plan::{LoginRole, Recipient};
 use super::accel::Accel;
 use super::connection::ClientConnection;
 use super::context::RequestContext;
+use super::debug_log;
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
 use super::responses;
@@ -73,6 +75,15 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
     refusal
         .into_response(context.recipient.grpc.as_ref())
         .map(ResponseBody::from)
+}
+
+/// A response of the gateway in place of one that the client must not get.
+#[cold]
+fn refuse_response(refusal: Refusal, context: &mut RequestContext<'_>) -> Unfinished {
+    if is_debug() {
+        debug_log::replaced(&refusal, context);
+    }
+    refuse(refusal, &Fields::new(), context)
 }
 
 /// Applies `error_page` of a snippet, and then `custom-http-errors`.
@@ -172,7 +183,7 @@ pub fn redirect(
                 context.record.discard_upstream(Some(response.status()));
                 context.plan.is_from_backend = false;
                 context.record.guard = None;
-                *response = refuse(*refusal, &Fields::new(), context);
+                *response = refuse_response(*refusal, context);
             }
         }
     }
@@ -224,7 +235,7 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
         context.record.discard_upstream(Some(status));
         context.plan.is_from_backend = false;
         let refusal = Refusal::new(Reason::WebSocketNotAccepted, message);
-        *response = refuse(*refusal, &Fields::new(), context);
+        *response = refuse_response(*refusal, context);
     } else if status == StatusCode::MISDIRECTED_REQUEST {
         // The server refuses the stream instead, and an unsent body would be logged as a broken
         // response.
@@ -235,7 +246,6 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
 /// The response to a request for which no backend responded.
 #[cold]
 pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
-    tracing::debug!(client = %context.connection.peer, %error, "request failed");
     context.record.set_reason(error.name());
     let upstream_status = error.is_of_backend().then(|| error.status());
     context.record.discard_upstream(upstream_status);
@@ -281,7 +291,7 @@ pub fn from_backend(
     if context.plan.allowance.is_exhausted() {
         context.record.discard_upstream(Some(status));
         context.plan.is_from_backend = false;
-        *response = refuse(*Refusal::matching_limit(), &Fields::new(), context);
+        *response = refuse_response(*Refusal::matching_limit(), context);
     }
 }
 

@@ -8,8 +8,10 @@ use bytes::BytesMut;
 use http::Version;
 use portcullis_base::message::{Request, Response};
 use portcullis_net::relay::{Relay, RelayStream};
+use portcullis_telemetry::logging::is_debug;
 
 use super::connection::ClientConnection;
+use super::debug_log;
 use super::respond::body::{RecordedBody, UpgradeTunnel};
 use super::responses;
 use crate::client::body::RequestBody;
@@ -22,6 +24,10 @@ use crate::upstream::stream::BackendStream;
 impl ClientConnection {
     /// Returns the record of a request with an invalid head.
     fn refused(&self, error: HeadError, version: Version) -> Record {
+        if is_debug() {
+            debug_log::invalid_head(self.peer, error);
+        }
+
         let journal = &self.pipeline.worker.journal;
         let mut record = Record::unread(journal, version, self.peer.ip(), self.transport());
         record.set_reason(error.name());

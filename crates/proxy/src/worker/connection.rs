@@ -243,7 +243,7 @@ pub async fn serve(
     let (stream, mesh_client, client, is_http2) = match pin_in_place(|| {
         worker.handshake(
             stream,
-            (peer.ip(), destination),
+            (&peer, destination),
             tls,
             site,
             &settings,
@@ -318,7 +318,7 @@ async fn serve_tunnels(
         .state
         .with_snapshot(|snapshot| snapshot.hbone.clone())
     else {
-        worker.count_failure(&HandshakeError::NoTrust, None);
+        worker.record_failure(peer, &HandshakeError::NoTrust, None, None);
         return;
     };
 
@@ -346,7 +346,7 @@ async fn serve_tunnels(
             let serving = pin!(Rc::new(tunnels).serve(stream, Http2Limits::new(settings), drain));
             worker.serve_while_trusted(peer, client, serving).await;
         }
-        Err(error) => worker.count_failure(&error, None),
+        Err(error) => worker.record_failure(peer, &error, None, None),
     }
 }
 

@@ -2,7 +2,7 @@
 //! limit, and counts the outcome.
 
 use std::cell::Cell;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 
 use portcullis_base::clock;
@@ -12,14 +12,15 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::PassedHost;
-use portcullis_telemetry::handshake_failures::FailedHost;
 use portcullis_telemetry::host_events::CertificateId;
+use portcullis_telemetry::logging::is_debug;
 use portcullis_tls::accept::{
     AcceptOutcome, HandshakeError, Hello, HelloAction, ServedIdentity, TlsPort, accept,
 };
 use portcullis_tls::hello::Incoming;
 use tokio::net::TcpStream;
 
+use super::debug_log;
 use super::plain_http;
 use super::shared::Worker;
 
@@ -31,7 +32,7 @@ impl Worker {
     pub(super) async fn handshake(
         &self,
         stream: TcpStream,
-        (client, destination): (IpAddr, Option<SocketAddr>),
+        (peer, destination): (&SocketAddr, Option<SocketAddr>),
         port: TlsPort,
         site: SiteKey,
         settings: &Settings,
@@ -62,31 +63,39 @@ impl Worker {
         let host = Cell::new(None);
         let certificate = Cell::new(None);
         let decide = |hello: &Hello<'_>| {
-            let snapshot = self.state.snapshot();
-            if let Some(acme) = &snapshot.challenges
-                && let Some(challenge) = acme.on_hello(hello)
-            {
-                return Ok(HelloAction::Challenge(challenge));
-            }
+            let select = || {
+                let snapshot = self.state.snapshot();
+                if let Some(acme) = &snapshot.challenges
+                    && let Some(challenge) = acme.on_hello(hello)
+                {
+                    return Ok(HelloAction::Challenge(challenge));
+                }
 
-            host.set(
-                snapshot
-                    .host_pattern(site, hello.server_name().as_deref())
-                    .cloned(),
-            );
-            if may_pass && let Some(passed) = snapshot.passthrough(site, hello)? {
-                return Ok(HelloAction::Passthrough(passed));
-            }
+                host.set(
+                    snapshot
+                        .host_pattern(site, hello.server_name().as_deref())
+                        .cloned(),
+                );
+                if may_pass && let Some(passed) = snapshot.passthrough(site, hello)? {
+                    return Ok(HelloAction::Passthrough(passed));
+                }
 
-            let answer = snapshot.answer_client_hello(port, site, hello, local, clock::now());
-            if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
-                acme.on_answer(hello, &answer, client);
+                let answer = snapshot.answer_client_hello(port, site, hello, local, clock::now());
+                if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
+                    acme.on_answer(hello, &answer, peer.ip());
+                }
+                let parameters = answer?;
+                certificate.set(Some(CertificateId::of(
+                    &parameters.identity.certificate.pair.digest,
+                )));
+                Ok(HelloAction::Handshake(parameters))
+            };
+
+            let action = select();
+            if is_debug() {
+                debug_log::client_hello(*peer, hello, &action);
             }
-            let parameters = answer?;
-            certificate.set(Some(CertificateId::of(
-                &parameters.identity.certificate.pair.digest,
-            )));
-            Ok(HelloAction::Handshake(parameters))
+            action
         };
 
         let handshake = pin!(async {
@@ -107,7 +116,7 @@ impl Worker {
             Err(HandshakeError::ObsoleteVersion(name)) => self.host_of(site, name.as_ref()),
             _ => host.take(),
         };
-        self.record_outcome(&outcome, host, certificate.get());
+        self.record_outcome(*peer, &outcome, host, certificate.get());
         outcome.ok()
     }
 
@@ -115,13 +124,14 @@ impl Worker {
     #[inline]
     fn record_outcome(
         &self,
+        peer: SocketAddr,
         outcome: &Result<AcceptOutcome<PassedHost>, HandshakeError>,
         host: Option<HostPattern>,
         selected: Option<CertificateId>,
     ) {
         let failure = outcome.as_ref().err();
         if let Some(error) = failure {
-            self.count_failure(error, host.as_ref());
+            self.record_failure(peer, error, None, host.as_ref());
         }
 
         let Some(host) = host else { return };
@@ -144,11 +154,17 @@ impl Worker {
             .with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
     }
 
-    pub(super) fn count_failure(&self, error: &HandshakeError, host: Option<&HostPattern>) {
-        let cause = error.cause();
-        self.stats().handshakes_failed.count(cause, host);
-        if !matches!(error, HandshakeError::Closed(_)) {
-            tracing::debug!(cause = %cause.name(), host = %FailedHost::of(host), %error, "handshake failed");
+    /// Counts and logs a failed handshake. `sni` is set if the log does not have it yet.
+    pub(super) fn record_failure(
+        &self,
+        peer: SocketAddr,
+        error: &HandshakeError,
+        sni: Option<&HostName>,
+        host: Option<&HostPattern>,
+    ) {
+        self.stats().handshakes_failed.count(error.cause(), host);
+        if is_debug() {
+            debug_log::failure(peer, sni, host, error);
         }
     }
 

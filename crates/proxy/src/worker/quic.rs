@@ -15,11 +15,13 @@ use portcullis_net::subscriber::network_of;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::shared::Shared;
+use portcullis_telemetry::logging::is_debug;
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, TlsPort};
 use portcullis_tls::quic::{QuicHandshake, QuicTls};
 use tokio::task::spawn_local;
 
 use super::connection::CountedConnection;
+use super::debug_log;
 use super::shared::Worker;
 use crate::client::http3::{self, Server};
 use crate::pipeline::connection::ClientConnection;
@@ -157,12 +159,16 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
         let (quic, tls) = match outcome {
             Ok(established) => established,
             Err(error) => {
-                let host = worker.host_of(SiteKey::Https, handshake.into_server_name().as_ref());
-                worker.count_failure(&error, host.as_ref());
+                let sni = handshake.into_server_name();
+                let host = worker.host_of(SiteKey::Https, sni.as_ref());
+                worker.record_failure(peer, &error, sni.as_ref(), host.as_ref());
                 return;
             }
         };
 
+        if is_debug() {
+            debug_log::certificate(peer, &tls.identity);
+        }
         worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
         worker.stats().quic.established.add_one();
         let client = ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity))

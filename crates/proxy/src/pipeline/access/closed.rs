@@ -14,7 +14,7 @@ pub fn check_blocklists(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>>
     let addresses = &visitor.settings.blocked;
     let fields = &visitor.settings.blocked_fields;
     if !addresses.is_empty() && !visitor.address.all(|address| !addresses.contains(address)) {
-        return Err(Refusal::address_denied());
+        return Err(Refusal::address_denied().by_guard("block-cidrs"));
     }
     match fields {
         Some(fields) if fields.matches(request.headers()) => {

@@ -55,9 +55,9 @@ fn check_guards(
         .withhold_fields(|name| credentials.iter().flatten().any(|field| field == name));
 
     if addresses::requirement(view.request, guards, None) == Requirement::Denied {
-        return Err(Refusal::address_denied());
+        return Err(Refusal::address_denied().by_route(guards));
     }
-    closed::check_route(guards)?;
+    closed::check_route(guards).map_err(|refusal| refusal.by_route(guards))?;
     Ok(Some(Box::new(Matched {
         route: view.handle(guards),
         certificate: certificate::check(view)?,
@@ -79,7 +79,10 @@ pub async fn admit(
         request.remove_fields(USER_FIELDS.to_vec());
     }
 
-    let fields = super::decide(request, guards, context).await?.fields();
+    let fields = super::decide(request, guards, context)
+        .await
+        .map_err(|refusal| refusal.by_route(&guards.route))?
+        .fields();
     request.remove_fields(policy.identity_fields().cloned().collect());
 
     let filtering = context.filtering.get_or_insert_default();

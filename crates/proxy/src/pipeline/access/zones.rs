@@ -123,7 +123,10 @@ pub async fn admit(
         .find_map(|block| block.rates.status)
         .or_else(|| definitions?.rate_status);
     let status = status.unwrap_or_else(|| ExceededLimit::Requests.status(settings));
-    let refusal = || Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded");
+    let refusal = || {
+        Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded")
+            .by_guard("limit_req in a snippet")
+    };
 
     let values = scripted::values(Some(scripted), request, Some(route));
     let values = RequestValues {

@@ -8,12 +8,11 @@ use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use http_body::Body;
-use portcullis_base::fields::Fields;
 use portcullis_base::message::Response;
 use portcullis_snapshot::routing::solvers::Token;
 use portcullis_telemetry::reasons::Reason;
 
-use super::{Unfinished, discard_body, refuse};
+use super::{Unfinished, discard_body, refuse_response};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::refusal::Refusal;
 use crate::upstream::body::ResponseBody;
@@ -43,7 +42,7 @@ pub async fn keep_key_authorization(
             Reason::SolverResponseInvalid,
             "the solver did not respond with the key authorization",
         );
-        return refuse(*refusal, &Fields::new(), context);
+        return refuse_response(*refusal, context);
     };
 
     let mut response = Response::new(Bytes::copy_from_slice(authorization));

@@ -127,7 +127,9 @@ fn check_all(
             *route = Handle::new(serving);
             Ok(Some(Box::new(due)))
         }
-        Err(Conflict::AddressDenied) => Err(Refusal::address_denied()),
+        Err(Conflict::AddressDenied) => {
+            Err(Refusal::address_denied().by_guard("address rules for another reading of the path"))
+        }
         Err(Conflict::Ambiguous) if readings.len() > of_paths => Err(hidden_value()),
         Err(Conflict::Ambiguous) => Err(hidden_path()),
     }
