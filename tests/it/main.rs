@@ -37,6 +37,7 @@ mod directory;
 mod dns_answers;
 mod draining;
 mod dual_stack;
+mod effects;
 mod endpoints;
 mod error_pages;
 mod expect;

@@ -5,9 +5,11 @@ use portcullis::testing::pebble::served;
 use serde_json::json;
 
 use super::names::answering;
+use super::scripted_ca::ScriptedCa;
 use super::{certificate, ingress, pebble, setup, sharing};
 use crate::gateway::{Gateway, Setup};
 use crate::launcher::portcullis;
+use crate::manifests::Ingress;
 
 /// Waits until the answer for `name` has this state, and contains `text`.
 pub fn until_answer(gateway: &Gateway, name: &str, state: &str, text: &str) {
@@ -134,4 +136,50 @@ fn customer_domains_have_an_answer_at_each_step() {
         assert!(metrics.contains(sample), "{sample}");
     }
     assert!(!metrics.contains("stranger"));
+}
+
+#[test]
+fn a_failed_order_for_a_customer_domain_is_explained_by_the_ca() {
+    const HOST: &str = "shop.customer.example";
+    const DETAIL: &str = "a CAA record forbids this CA";
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().script = Box::new(|path, _, response| {
+        if path == "/new-order" {
+            let problem = json!({"type": "urn:ietf:params:acme:error:caa", "detail": DETAIL});
+            *response = (403, problem.to_string());
+        }
+    });
+    let app = answering(|_| 200);
+    let gateway = Setup::new()
+        .setting(&ca.settings())
+        .setting(&format!(
+            "state-dir: state\nacme-ask-url: http://{}/",
+            app.address()
+        ))
+        .service("web", &[app.address()])
+        .ingress(&Ingress::hostless("customers").path("Prefix", "/", "web"))
+        .start();
+
+    let failure = eventually("the order fails", || {
+        assert!(served(gateway.https, HOST).is_none());
+        let response = gateway.api("diagnostics");
+        let mut all = response["diagnostics"].as_array().unwrap().iter();
+        all.find(|found| found["reason"] == "CertificateNotIssued")
+            .cloned()
+    });
+    assert_eq!(failure["hosts"], json!([HOST]));
+    assert_eq!(failure["repair"], json!({"action": "unblock_order"}));
+
+    // The detail is the CA's text. No Ingress has to list a customer's domain.
+    assert_missing(&gateway, HOST, "failed", DETAIL);
+    let explained = gateway.api(&format!("explain?url=https://{HOST}/"));
+    let step = &explained["steps"][0];
+    assert_eq!(step["stage"], "TLS");
+    assert_eq!(step["state"], "fails");
+    assert!(step["text"].as_str().unwrap().contains(DETAIL), "{step}");
+    let repair = step["repair"].to_string();
+    assert!(
+        !repair.contains("spec.tls") && !repair.contains("Ingress"),
+        "{step}"
+    );
 }

@@ -1,0 +1,78 @@
+# Mistakes in files, and objects that cannot be decoded.
+groups:
+
+# A working file is damaged.
+- given: {service: {}, ingress: {}}
+  before: {}
+  hostless: true
+  gets: web
+  rows:
+    bad-yaml: {mistake: {ingress: {service: lost, extra: "["}}, says: InvalidYaml refused}
+    key-twice: {mistake: {ingress: {extra: "rules: []"}}, says: DuplicateKey refused}
+    emptied: {mistake: {ingress: {text: ""}}, says: EmptyFile kept_previous}
+    no-kind: {mistake: {ingress: {typo: {"kind: Ingress": ""}}}, says: NotAnObject refused}
+    bad-json:
+      given:
+        ingress:
+          file: manifests/<row>.json
+          text:
+            apiVersion: <api>
+            kind: Ingress
+            metadata: {name: app, namespace: <row>}
+            spec: {rules: [{host: <host>}], defaultBackend: {service: {name: web, port: {number: 80}}}}
+      mistake: {ingress: {typo: {"]}}": "]"}}}
+      says: InvalidJson refused
+    nested: {mistake: {ingress: {item: "- ", text: "<object>status:\n<300 times item>a\n"}}, says: TooComplex refused}
+    bad-yaml-new: {before: null, mistake: {ingress: {extra: "["}}, says: InvalidYaml refused, gets: status 503}
+    bad-yaml-with-guard:
+      mistake: {ingress: {extra: "[", denylist-source-range: 10.0.0.0/8}}
+      says: GuardNotApplied closed 503
+      hostless: false
+      gets: status 503
+
+# A working object becomes invalid as a whole.
+- given: {service: {}, ingress: {}}
+  before: {}
+  gets: web
+  rows:
+    old-version: {mistake: {ingress: {api: extensions/v1beta1}}, says: UnsupportedVersion refused}
+    old-version-new:
+      before: null
+      mistake: {ingress: {api: extensions/v1beta1}}
+      says: UnsupportedVersion refused
+      gets: status 503
+    no-rules: {mistake: {ingress: {rules: ""}}, says: EmptyIngress refused, hostless: true}
+    no-valid-rule: {mistake: {ingress: {label: "https://app"}}, says: NoUsableRule refused, hostless: true}
+    rules-without-dash: {mistake: {ingress: {spec: "rules: <rule>"}}, says: WrongType refused, hostless: true}
+    bad-name: {before: null, mistake: {ingress: {name: My_App}}, says: InvalidName refused, gets: status 503}
+    too-many-ports:
+      mistake: &too-many-ports
+        ingress:
+          paths: <101 times item><entry>
+          item: "{path: '/#', pathType: Exact, backend: {service: {name: web, port: {number: 1#}}}}, "
+      says: OverBudget kept_previous
+    too-many-ports-new: {before: null, mistake: *too-many-ports, says: OverBudget closed 503, gets: status 503}
+
+# The Ingress is not read.
+- given: {service: {}, ingress: {}}
+  without: {ingress: null}
+  hostless: true
+  rows:
+    misnamed: {mistake: {ingress: {file: manifests/<row>.yml.txt}}, says: MisnamedFile ignored}
+    other-kind: {mistake: {ingress: {api: traefik.io/v1alpha1, kind: IngressRoute}}, says: UnknownKind ignored}
+    deep-folder:
+      mistake: {ingress: {item: a/, file: manifests/<row>.d/<17 times item>app.yaml}}
+      says: TooDeep ignored
+
+# A file or a document is added.
+- given: {service: {}, ingress: {}}
+  hostless: true
+  rows:
+    twice-in-file: {mistake: {ingress copy: {name: app, service: lost}}, says: Duplicate ignored}
+    twice-in-folder:
+      mistake: {ingress copy: {name: app, service: lost, file: manifests/<row>.z.yaml}}
+      says: Duplicate ignored
+    settings-in-folder:
+      mistake: {file: {file: manifests/settings.yaml, text: "force-ssl-redirect: true"}}
+      says: SettingsFile ignored
+      alone: true
