@@ -2,6 +2,8 @@
 settings: |
   state-dir: state
   ocsp-allowed-cidrs: [127.0.0.0/8]
+  ocsp-must-staple-deadline: 10m
+  secret-grace-period: 10m
 groups:
 
 # The first certificate of a host.

@@ -1,5 +1,7 @@
 # The Gateway API.
-settings: "gateway-ports: '<own-ports>'"
+settings: |
+  gateway-ports: '<own-ports>'
+  secret-grace-period: 10m
 groups:
 
 # Backends and rules of an HTTPRoute.
