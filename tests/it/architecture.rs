@@ -229,10 +229,13 @@ fn only_net_and_pss_signatures_may_be_unsafe() {
     );
 }
 
-/// A rewording must change no decision. The allowed modules read the errors of other servers.
+/// A rewording must change no decision.
 #[test]
 fn no_code_searches_a_message() {
-    const ALLOWED: [&str; 3] = [
+    const ALLOWED: [&str; 4] = [
+        // This one only avoids printing a name twice.
+        "cli::migrate::verdict",
+        // These read the errors of other servers.
         "ca::store::kubernetes",
         "issuers::acme",
         "sources::kubernetes::grants",

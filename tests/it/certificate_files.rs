@@ -236,7 +236,7 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
     assert_eq!(
         repair()["text"],
         "Without --state-dir, a stop loses the previous certificate. \
-         Replace the certificate and key files of shop"
+         Replace the certificate and key files"
     );
     for command in ["problems", "changes"] {
         expect_file(&[command], "shop.pem");

@@ -129,6 +129,10 @@ fn plain(value: Value) -> String {
         .flat_map(|(_, list)| list.as_array().cloned().unwrap_or_default())
         .collect();
     for line in &mut lines {
+        // Only `check` looks positions up.
+        line.as_object_mut()
+            .unwrap()
+            .retain(|key, _| key != "line" && key != "column");
         if line["secret"].is_null() {
             for key in [
                 "serial",

@@ -390,7 +390,7 @@ fn commands_print_each_cause_once_and_watch_it() {
         "{problems}"
     );
     assert!(
-        problems.contains("b.test.example, c.test.example\n       Provide Service default/late:80"),
+        problems.contains("b.test.example, c.test.example\n       Provide Service default/late"),
         "{problems}"
     );
 

@@ -210,10 +210,12 @@ impl Diagnostic {
         text::render(&self.detail, self.effect, &self.repair)
     }
 
-    /// The message for output that shows commands on lines of their own.
-    pub fn message_without_commands(&self) -> String {
+    /// The message without how to supply a Secret, for output that has its own place for that.
+    pub fn brief_message(&self) -> String {
         match self.repair {
-            Repair::Grant(_) => text::render(&self.detail, self.effect, &Repair::Correct),
+            Repair::Grant(_) | Repair::AddCertificate { .. } => {
+                text::render(&self.detail, self.effect, &Repair::Correct)
+            }
             _ => self.message(),
         }
     }

@@ -168,7 +168,7 @@ fn issuance(name: &str, answer: &Value) -> Text {
 fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
     let mut table = Table::new([
         "NAMES",
-        "SECRET",
+        "SOURCE",
         "SERIAL",
         "ALGORITHM",
         "EXPIRES",
@@ -184,7 +184,7 @@ fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
 fn staples(answer: &Value, colors: Colors) -> Text {
     let head = [
         "NAMES",
-        "SECRET",
+        "SOURCE",
         "OCSP",
         "THIS UPDATE",
         "NEXT UPDATE",
@@ -201,7 +201,7 @@ fn staples(answer: &Value, colors: Colors) -> Text {
 /// The table of `--revocation`: what OCSP, the CRL and ARI say about each certificate.
 fn verdicts(answer: &Value, colors: Colors) -> Text {
     let mut table = Table::new([
-        "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
+        "NAMES", "SOURCE", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
     ]);
     for CertificateRow {
         names,
@@ -377,7 +377,7 @@ mod tests {
         ] });
         let table = table(&answer, datetime!(2026-11-30 00:00 UTC).into(), Colors::Off);
         insta::assert_snapshot!(table, @r"
-        NAMES                    SECRET       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
+        NAMES                    SOURCE       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
         a.example, b.example +1  shop/tls     0123456789ab…  RSA          2026-12-03 (3d)       good          a.example
         old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
@@ -416,7 +416,7 @@ mod tests {
                               "ari": { "verdict": "unknown", "last_error": "timeout" } } },
         ] });
         insta::assert_snapshot!(verdicts(&answer, Colors::Off), @r"
-        NAMES      SECRET    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
+        NAMES      SOURCE    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
         a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
     }
@@ -430,7 +430,7 @@ mod tests {
             { "names": ["b.example"], "secret": "shop/other", "ocsp": { "state": "error", "last_error": "timeout" } },
         ] });
         insta::assert_snapshot!(staples(&answer, Colors::Off), @r"
-        NAMES      SECRET      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
+        NAMES      SOURCE      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
         a.example  shop/tls    good   2026-11-29T12:00:00Z  2026-12-06T12:00:00Z  2026-12-03T00:17:42Z
         b.example  shop/other  error                                                                    timeout
         ");

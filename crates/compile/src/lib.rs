@@ -317,7 +317,7 @@ pub fn compile(
 
     // Fallbacks follow the hosts, because only then is it known which wildcards have changed.
     certificates.compile_fallbacks(scope, &mut leaves, out);
-    next.recertified.extend(certificates.finish());
+    let recertified = certificates.finish();
 
     // Staples follow the last change to the set of certificates in use.
     let staples = leaves.compile_staples(
@@ -326,6 +326,8 @@ pub fn compile(
         &mut next.completed_chains,
         out,
     );
+    tls::out_of_date::set_effects(&recertified, &previous.report, now, out);
+    next.recertified.extend(recertified);
     next.certificates.leaves = staples.leaves;
     next.staple_demand = staples.staple_demand;
     next.revocation_demand = staples.revocation_demand;

@@ -19,6 +19,7 @@ pub(crate) mod inherited_certificates;
 pub mod issuance;
 pub mod issued;
 pub(crate) mod mounted;
+pub(crate) mod out_of_date;
 pub(crate) mod revocation;
 pub mod staples;
 pub(crate) mod ticket_keys;

@@ -6,7 +6,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 
 use crate::Store;
-use crate::objects::Element;
+use crate::objects::written_hosts::one_or_all;
 use crate::routes::{HostRules, RouteSet, RuleField};
 
 impl Store {
@@ -53,37 +53,4 @@ fn of_ingress<'a>(set: &'a RouteSet, diagnostic: &Diagnostic) -> Vec<&'a HostPat
 fn has_rule(host: &HostRules, index: usize) -> bool {
     let mut fields = host.rules.iter().map(|rule| rule.field);
     fields.any(|field| matches!(field, RuleField::Path { rule, .. } if rule == index))
-}
-
-/// Adds the hosts as `object` spells them, for a version that may never reach the store.
-pub(crate) fn add_written(diagnostic: &mut Diagnostic, object: &Element<'_>) {
-    let rules = one_or_all(
-        object.items_at(["spec", "rules"]),
-        diagnostic.index_in("spec.rules"),
-    );
-    let listeners = one_or_all(
-        object.items_at(["spec", "listeners"]),
-        diagnostic.index_in("spec.listeners"),
-    );
-    let written = rules
-        .iter()
-        .filter_map(|rule| rule.get("host"))
-        .chain(
-            listeners
-                .iter()
-                .filter_map(|listener| listener.get("hostname")),
-        )
-        .chain(object.items_at(["spec", "hostnames"]));
-
-    diagnostic.set_hosts(written.filter_map(|host| match host {
-        Element::String(text) => HostPattern::parse(text).ok(),
-        _ => None,
-    }));
-}
-
-fn one_or_all<T>(items: &[T], index: Option<usize>) -> &[T] {
-    match index {
-        Some(index) => items.get(index..=index).unwrap_or_default(),
-        None => items,
-    }
 }

@@ -34,6 +34,7 @@ mod selector;
 mod service;
 #[cfg(test)]
 mod tests;
+pub(crate) mod written_hosts;
 
 use std::collections::BTreeMap;
 

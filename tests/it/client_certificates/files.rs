@@ -135,8 +135,8 @@ fn check_says_why_a_file_is_no_ca() {
             output("firm.pem", &[]),
             "save the CA certificate as firm.pem",
         ),
-        (output("firm", &[firm]), "instead, write firm.crt;"),
-        (output("firm.pem", &[firm]), "instead, write firm.crt;"),
+        (output("firm", &[firm]), "instead, write firm.crt."),
+        (output("firm.pem", &[firm]), "instead, write firm.crt."),
         (output("frim.crt", &[firm]), "(did you mean firm.crt?)"),
         (output("partners", &[firm]), "CA files include firm.crt"),
         (

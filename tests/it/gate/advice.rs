@@ -44,8 +44,8 @@ fn acceptance_is_only_offered_for_what_clients_can_work_with() {
         until_held(&gateway, reason);
         let all = messages(&gateway, "error");
         let count = |words| all.iter().filter(|message| message.contains(words)).count();
-        assert_eq!(count("replace it"), SOURCES.len(), "{all:#?}");
-        assert_eq!(count("replace its file"), 1, "{all:#?}");
+        assert_eq!(count("replace it"), SOURCES.len() - 1, "{all:#?}");
+        assert_eq!(count("replace the file"), 1, "{all:#?}");
         assert_eq!(count("accept it"), acceptable, "{all:#?}");
         assert_eq!(
             count("the setting accept-certificates"),

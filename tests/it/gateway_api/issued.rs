@@ -180,7 +180,7 @@ fn the_local_ca_does_not_take_over_a_name_that_a_renewal_has_lost() {
         let expect_hold = |gateway: &Gateway| {
             eventually(&manifest, || {
                 let problems = gateway.api("problems").to_string();
-                problems.contains("Replace the certificate and key files of own")
+                problems.contains("Replace the certificate and key files")
             });
             let presented = gateway.tls_client("a.test").wire.certificate();
             assert_eq!(*presented, *good.parse().leaf(), "{manifest}");

@@ -245,8 +245,12 @@ impl<'a> Checks<'a> {
 
         let message = format!("The route is closed, because {cause}.");
         let mut problem = self.unexplained(object, Reason::RouteClosed, &message, "503 response");
-        if let Cause::Setting(key) = cause {
-            problem.repair = self.repairs.setting(key);
+        match cause {
+            Cause::Setting(key) => problem.repair = self.repairs.setting(key),
+            Cause::RequiresHttp(name) => {
+                problem.repair = self.repairs.edit(object, &format!("Remove {name}"))
+            }
+            Cause::Object | Cause::Path | Cause::Annotation(_) => {}
         }
         problem
     }
@@ -306,7 +310,7 @@ impl<'a> Checks<'a> {
             reason: found.reason,
             symptom,
             object: Some(object.clone()),
-            message: sentence(&found.message_without_commands()),
+            message: sentence(&found.brief_message()),
             repair: self.repairs.of(found, object),
             since: self.now,
         }

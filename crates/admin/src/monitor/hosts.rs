@@ -144,7 +144,7 @@ impl HostList {
     /// Adds a listener and its routes to each `wanted` host that it serves.
     fn add_listener(&mut self, site: &Site, listener: &Arc<Listener>, wanted: &Affected) {
         for host in listener.hosts.values() {
-            if !wanted.contains(&host.pattern) {
+            if !wanted.contains(&host.pattern) || is_shadowed(listener, host) {
                 continue;
             }
             let served = self.entry(&host.pattern);
@@ -186,6 +186,20 @@ impl HostList {
                 .or_insert_with(|| ServedHost::new(pattern))
         })
     }
+}
+
+/// Whether routes with a more specific hostname leave no request for those of `host`.
+fn is_shadowed(listener: &Listener, host: &Arc<Host>) -> bool {
+    let Some(first) = listener.hosts.get(&host.pattern) else {
+        return false;
+    };
+    !Arc::ptr_eq(first, host)
+        && rules_of(first).any(|(path_match, rule)| {
+            rule.kind == Kind::HttpRoute
+                && path_match == PathMatch::Prefix
+                && *rule.path == *"/"
+                && rule.conditions().is_none()
+        })
 }
 
 /// Whether Gateways serve the host of an Ingress on both ports.

@@ -33,11 +33,36 @@ pub struct Inventory {
 
 /// The certificate files in a folder of manifests, by the Secret that each stands for.
 #[derive(Clone, Debug, Default)]
-pub struct CertificateFiles(SharedMap<ObjectName, Arc<PathBuf>>);
+pub struct CertificateFiles {
+    paths: SharedMap<ObjectName, Arc<PathBuf>>,
+    /// Since `paths` was last cleared of deleted files.
+    deletions: usize,
+}
 
 impl CertificateFiles {
+    /// A deleted file stays for a while, because its certificate is served for the grace period.
+    fn update(&mut self, name: &ObjectName, store: &Store) {
+        const MAX_DELETIONS: usize = 1000;
+
+        match store.secret(name).map(|secret| secret.file.clone()) {
+            // A mounted file is already named by its path.
+            Some(Some(file)) if !name.is_path() => drop(self.paths.insert(name.clone(), file)),
+            Some(_) => drop(self.paths.remove(name)),
+            None => self.deletions += 1,
+        }
+
+        if self.deletions > MAX_DELETIONS {
+            self.deletions = 0;
+            for (name, _) in self.paths.clone().iter() {
+                if store.secret(name).is_none() {
+                    self.paths.remove(name);
+                }
+            }
+        }
+    }
+
     pub fn path_of(&self, secret: &ObjectName) -> Option<String> {
-        Some(self.0.get(secret)?.display().to_string())
+        Some(self.paths.get(secret)?.display().to_string())
     }
 
     pub fn path_of_object(&self, object: &ObjectRef) -> Option<String> {
@@ -72,11 +97,7 @@ impl Inventory {
 
         for name in &changes.secrets {
             let secret = store.secret(name);
-            match secret.and_then(|secret| secret.file.clone()) {
-                // A mounted file is already named by its path.
-                Some(file) if !name.is_path() => self.files.0.insert(name.clone(), file),
-                _ => self.files.0.remove(name),
-            };
+            self.files.update(name, store);
             match secret.and_then(|secret| secret.cert_manager_certificate()) {
                 Some(certificate) => self.certificates.insert(name.clone(), certificate.into()),
                 None => self.certificates.remove(name),
@@ -165,7 +186,7 @@ impl Inventory {
 
     pub fn writer_of(&self, secret: &ObjectName) -> CertificateWriter {
         let certificate = self.certificates.get(secret).map(Arc::as_ref);
-        CertificateWriter::of(secret, self.files.0.get(secret), certificate)
+        CertificateWriter::of(secret, self.files.paths.get(secret), certificate)
     }
 
     /// Like [`Store::source_of`], for the threads that have no store.

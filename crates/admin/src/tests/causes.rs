@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::Repair;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::Algorithm;
@@ -181,6 +182,7 @@ fn watches_with_the_same_error_are_listed_once() {
     let warnings = watches.map(|watch| {
         let message = format!("Cannot watch {watch}.");
         Diagnostic::general(Severity::Warning, "", Reason::NotWatched, message)
+            .with_repair(Repair::RestoreWatch(error.into()))
     });
     gateway.view.diagnostics = warnings.into_iter().collect();
     let (state, _view) = gateway.state();

@@ -14,7 +14,12 @@ impl Detail {
     }
 
     pub fn add_sentence(&mut self, sentence: &str) {
-        self.0 = format!("{}. {sentence}", self.0.trim_end_matches('.'));
+        let stop = if self.0.ends_with(['.', '?']) {
+            ""
+        } else {
+            "."
+        };
+        self.0 = format!("{}{stop} {sentence}", self.0);
     }
 
     /// Extends the last sentence.

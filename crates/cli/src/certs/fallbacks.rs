@@ -15,14 +15,14 @@ pub(super) fn table(answer: &Value, colors: Colors) -> Option<Text> {
         .peekable();
     fallbacks.peek()?;
 
-    let mut table = Table::new(["SECRET", "SERIAL", "FALLBACK", "A NEW REPLICA"]);
+    let mut table = Table::new(["SOURCE", "SERIAL", "FALLBACK", "A NEW PROCESS"]);
     for certificate in fallbacks {
         let fallback = &certificate["fallback"];
         let cause = match (string(fallback, "kind"), certificate["held"].as_str()) {
             ("held", Some(reason)) => format!("renewal held ({reason})"),
             ("held", None) => "waits for its issuer".to_owned(),
             ("completed", _) => "chain completed".to_owned(),
-            ("deleted", _) => "Secret deleted".to_owned(),
+            ("deleted", _) => "deleted".to_owned(),
             (other, _) => other.to_owned(),
         };
         let outlook = if fallback["kept"] == true {

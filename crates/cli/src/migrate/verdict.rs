@@ -76,10 +76,11 @@ impl ReportedDifference {
         }
     }
 
-    /// The message, with the annotation unless that stands in place of a request.
+    /// The message, with the annotation if it does not name it.
     pub fn text(&self) -> String {
-        let is_clear =
-            self.requests.is_empty() || self.field.starts_with("spec") || self.field.is_empty();
+        let is_clear = self.requests.is_empty()
+            || self.field.starts_with("spec")
+            || self.message.contains(&self.field);
         if is_clear {
             self.message.clone()
         } else {

@@ -347,6 +347,14 @@ fn effect_on(set: &RouteSet, mention: &Mention, usual: Effect, settings: &Settin
     match mention {
         Mention::Annotation(_) => Effect::Unstated,
         Mention::Rule(_) if is_passed_through => usual.without_http(),
+        // The gateway may answer without the backend.
+        Mention::Rule(_)
+            if set.may_redirect()
+                || set.effects.snippet.is_some()
+                || set.effects.response.is_some() =>
+        {
+            Effect::Unstated
+        }
         // Only a backend without endpoints is replaced by another.
         Mention::Rule(_) if usual != Effect::UNAVAILABLE => usual,
         Mention::Rule(_) if set.is_canary() => Effect::Ignored,

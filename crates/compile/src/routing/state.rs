@@ -9,6 +9,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::Role;
 use portcullis_store::routes::effects::RouteDefaults;
 
 use super::gateways::GatewayState;
@@ -137,14 +138,23 @@ fn diagnose_ingress(input: Input<'_>, name: &ObjectName) -> Vec<Diagnostic> {
     let key = (Kind::Ingress, name.clone());
     let mut found = set.diagnostics.to_vec();
     found.extend(store.refusal(&key).or_else(|| store.removed_guard(&key)));
-    if set.is_canary() {
-        // Whatever would close its routes, the requests belong to the main Ingress.
-        for diagnostic in found.iter_mut().filter(|found| found.effect.closes()) {
-            diagnostic.effect = Effect::Ignored;
-        }
-    } else {
+    if !set.is_canary() {
         found.extend(contents::diagnose(set, store, settings));
     }
+
+    let is_passed_through =
+        settings.enable_ssl_passthrough && set.host_effects.passthrough.is_some();
+    for closing in found.iter_mut().filter(|found| found.effect.closes()) {
+        closing.effect = match set.role {
+            Role::Main if is_passed_through => closing.effect.without_http(),
+            Role::Main => closing.effect,
+            // The requests belong to the main Ingress.
+            Role::Canary(_) => Effect::Ignored,
+            // It closes only the paths that no other Ingress has.
+            Role::Unreadable => Effect::Unstated,
+        };
+    }
+
     found.extend(passthrough::diagnose(set, settings));
     found.extend(traces::diagnose(set, settings));
     found

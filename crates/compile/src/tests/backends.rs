@@ -207,7 +207,7 @@ fn a_missing_service_is_an_empty_backend_with_a_reason() {
         [
             "Ingress a/one: spec.rules[0].http.paths[0].backend.service: Service \"web\" does not exist in \
           namespace \"a\". Correct the name or the errors of the Service, or add it; for a local server, with type: ExternalName and \
-          externalName: localhost. (ServiceNotFound)"
+          externalName: localhost. Requests get 503 until this is corrected. (ServiceNotFound)"
         ]
     );
 
@@ -602,7 +602,7 @@ fn the_last_diagnostic_mentions_the_number_of_hidden_ones() {
         .collect();
     assert_eq!(diagnostics.len(), 100);
     assert!(
-        diagnostics[99].ends_with("400 more Ingresses are affected. (ServiceNotFound)"),
+        diagnostics[99].contains("400 more Ingresses are affected."),
         "{}",
         diagnostics[99]
     );

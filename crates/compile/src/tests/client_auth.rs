@@ -193,7 +193,7 @@ fn invalid_client_authentication_rejects_all_requests() {
             .contains("metadata.annotations[\"nginx.ingress.kubernetes.io/auth-tls-secret\"]")
     );
     assert!(
-        world.diagnostics()[0].contains("all requests to the host get 403"),
+        world.diagnostics()[0].contains("Requests get 403"),
         "{:?}",
         world.diagnostics()
     );

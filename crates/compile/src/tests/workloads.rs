@@ -364,20 +364,13 @@ fn strict_in_the_root_namespace_names_the_hosts_that_it_closes() {
     let mut world = World::new(public_hosts());
     let mut closed_after = |object| {
         world.apply([object]);
-        let message = &world
+        let found = world
             .compiled
             .report
             .all()
-            .find(|it| it.reason.as_str() == "PublicHostsClosed")?
-            .message();
-        Some(
-            message
-                .split_once("403 for ")?
-                .1
-                .split_once(';')?
-                .0
-                .to_owned(),
-        )
+            .find(|it| it.reason.as_str() == "PublicHostsClosed")?;
+        let hosts: Vec<_> = found.hosts.iter().map(ToString::to_string).collect();
+        Some(hosts.join(", "))
     };
     let root = decode(&json!({
         "apiVersion": "security.istio.io/v1", "kind": "PeerAuthentication",

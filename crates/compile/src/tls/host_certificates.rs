@@ -21,6 +21,7 @@ use super::certificates::{self, Outcome, RenewalGate, TlsEntries};
 use super::cipher_suites;
 use super::inherited_certificates::{InheritedCertificates, last_good_certificates};
 use super::mounted::FileAccess;
+use super::out_of_date;
 use super::staples::{LeafChanges, Leaves};
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -287,7 +288,10 @@ impl<'a> CertificateCompiler<'a> {
                 .unwrap_or_else(|| fallback_of(self.gate, &out.snapshot.certificates, host))
         };
         for found in &mut outcome.diagnostics {
-            if found.effect == Effect::UntrustedCertificate && covers(presented(), host) {
+            if found.effect == Effect::UntrustedCertificate
+                && !out_of_date::is_about_dates(found)
+                && covers(presented(), host)
+            {
                 found.effect = Effect::Ignored;
             }
         }

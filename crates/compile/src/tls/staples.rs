@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::map::{CertificateMap, HostCertificates, ServedCertificate, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
 use portcullis_store::Store;
-use portcullis_store::objects::Kind;
+use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::certificates::{RenewalGate, validity_at};
@@ -153,11 +153,17 @@ impl LeafChanges {
 
         // An annotation or a setting may have accepted a certificate that is in use.
         for name in &input.changes.secrets {
-            if let Some(secret) = input.store.secret(name)
-                && let Some(pair) = secret.key_pair()
+            let Some(secret) = input.store.secret(name) else {
+                continue;
+            };
+            if let Some(pair) = secret.key_pair()
                 && leaves.0.contains_key(&pair.fingerprint)
             {
                 touched.insert(pair.fingerprint);
+            }
+            // During a hold, the certificate with the warning is not the one in the Secret.
+            if secret.metadata.annotations.contains_key(ACCEPT_CERTIFICATE) {
+                touched.extend(previous.renewal_warnings.keys());
             }
         }
         let is_full_compile = input.scope.gateways || previous.snapshot.revision == 0;
@@ -361,12 +367,7 @@ impl LeafChange<'_> {
             if used.served > 0 {
                 let validity = validity_at(pair, gate.now);
                 recheck_at = earliest(recheck_at, validity.next_change);
-                if let Some(mut finding) = validity.finding {
-                    if finding.severity == Severity::Error {
-                        finding.repair = replacement();
-                    }
-                    findings.push(finding);
-                }
+                findings.extend(validity.finding);
                 findings.extend(gate.check_for_clients(secret, pair, warning));
                 if completed_chain(gate, used).is_some() {
                     findings.push(gate.completed_chain_warning(secret));
@@ -377,9 +378,7 @@ impl LeafChange<'_> {
                 if used.served == 0 {
                     finding.effect = Effect::Unstated;
                 }
-                let object = ObjectRef::new(Kind::Secret, secret);
-                let field = gate.store.certificate_field(secret);
-                found.push(finding.at(object, field).with_hosts(pair.names.iter()));
+                found.push(gate.about_certificate(finding, secret, pair));
             }
         }
 

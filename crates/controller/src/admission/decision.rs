@@ -228,7 +228,7 @@ fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
         "" => String::new(),
         field => format!("{field}: "),
     };
-    let message = diagnostic.message_without_commands();
+    let message = diagnostic.brief_message();
     let message = message.trim_end_matches('.');
 
     match &diagnostic.object {

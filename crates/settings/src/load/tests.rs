@@ -463,9 +463,9 @@ fn unenforced_restrictions_close_all_routes() {
         ["block-cidrs", "http-snippet", "server-snippet"]
     );
     insta::assert_snapshot!(notices(&loaded), @r#"
-    Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. All requests get 503 until this is corrected.
-    Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. All requests get 503 until this is corrected.
-    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the annotations `auth-type` and `auth-secret`. All requests get 503 until this is corrected.
+    Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. All routes are closed.
+    Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. All routes are closed.
+    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the annotations `auth-type` and `auth-secret`. All routes are closed.
     "#);
 }
 

@@ -605,15 +605,12 @@ async fn all_further_definitions_name_the_one_that_counts() {
     })
     .await;
     let named = |fixture: &Fixture, first: &str| {
-        let message = format!(
-            "{} defines it too and comes first",
-            fixture.path(first).display()
-        );
+        let message = format!("{} comes first", fixture.path(first).display());
         fixture
             .diagnostics
             .values()
             .flatten()
-            .filter(|diagnostic| diagnostic.message() == message)
+            .filter(|diagnostic| diagnostic.message().contains(&message))
             .count()
     };
     assert_eq!(named(&fixture, "a.yaml"), 2);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use http::HeaderName;
 use ipnet::IpNet;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_settings::value::{Scalar, Unit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
@@ -248,7 +248,10 @@ pub(super) fn decode_targets(
     let given = u8::from(has_selector) + u8::from(has_one) + u8::from(has_several);
     if given > 1 {
         let message = "only one of selector, targetRef and targetRefs is allowed";
+        let start = diagnostics.mark();
         diagnostics.error(spec, Reason::ConflictingTargets, message);
+        // Only one of them is closed.
+        diagnostics.revise(start, Effect::Refused, Effect::Unstated);
     }
 
     let decode = |item: &Field<'_>, diagnostics: &mut Diagnostics| {

@@ -369,6 +369,13 @@ impl Diagnostics {
         self.list.iter_mut().skip(mark.0)
     }
 
+    /// Corrects what was decided since `mark`.
+    pub(super) fn revise(&mut self, mark: Mark, old: Effect, new: Effect) {
+        for found in self.since(mark).filter(|found| found.effect == old) {
+            found.set_effect(new);
+        }
+    }
+
     /// Sets the effect of the errors since `mark`. The reader of a value cannot know what becomes
     /// of the part around it, so the decision about the outermost part counts.
     pub(super) fn decide(&mut self, mark: Mark, effect: Effect) {

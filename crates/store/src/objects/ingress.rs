@@ -195,7 +195,13 @@ impl Decode for Ingress {
             None => None,
         };
 
+        let start = diagnostics.mark();
         let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
+        // Annotations are read later, and these two can take the requests away from its paths.
+        let mut keys = ingress.metadata.annotations.keys();
+        if keys.any(|key| key.ends_with("/canary") || key.ends_with("/ssl-passthrough")) {
+            diagnostics.revise(start, Effect::UNAVAILABLE, Effect::Unstated);
+        }
         // An Ingress without rules would match all hosts. Only an empty list asks for that; a
         // mapping is more likely a rule without its dash.
         if let Some(list) = spec.get("rules")
@@ -355,7 +361,10 @@ impl IngressPath {
         let backend = match backend {
             Some(backend) if is_valid => backend,
             _ => {
-                diagnostics.decide(start, Effect::UNAVAILABLE);
+                // Unless it has a guard, a relative path claims no request.
+                if path.is_empty() || path.starts_with('/') {
+                    diagnostics.decide(start, Effect::UNAVAILABLE);
+                }
                 IngressBackend::Invalid
             }
         };

@@ -2,10 +2,10 @@
 
 use portcullis_base::diagnostics::{Effect, Reason, quoted};
 
+use super::written_hosts;
 use super::{
     Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses,
 };
-use crate::affected_hosts;
 
 /// Result of decoding one document.
 pub enum Decoded {
@@ -48,7 +48,7 @@ impl Object {
             diagnostics.decide(start, Effect::Refused);
         }
         for found in diagnostics.since(start) {
-            affected_hosts::add_written(found, element);
+            written_hosts::add(found, element);
         }
         decoded
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_snapshot::mesh::policies::Authorization;
 
 use super::policy_document::{self, reach};
@@ -74,6 +74,9 @@ impl ReadyPolicy {
         )];
         let object = match reach(element) {
             Some((scope, dry_run)) => {
+                for error in &mut found {
+                    error.effect = Effect::Refused;
+                }
                 let policy = Arc::new(Authorization {
                     dry_run,
                     ..Authorization::closed(name.clone(), scope)

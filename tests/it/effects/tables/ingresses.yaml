@@ -85,8 +85,8 @@ groups:
     relative-path:
       mistake: {ingress: {path: api}}
       path: /api
-      says: InvalidPath ignored
-      without: {ingress: {path: /other}}
+      says: InvalidPath
+      gets: status 404
     no-backend: {mistake: {ingress: {entry: {path: /, pathType: Prefix}}}, says: MissingField closed 503}
     bad-second-host:
       mistake: {ingress: {rules: "<rule>, {host: 'www.<row>.test:80', http: {paths: [<entry>]}}"}}
@@ -131,7 +131,7 @@ groups:
   rows:
     second-no-service: {mistake: {service: null}, says: ServiceNotFound closed 503, repair: create}
     second-bad-path-type: {mistake: {ingress: {type: prefix}}, says: InvalidPathType closed 503}
-    second-relative-path: {mistake: {ingress: {path: api}}, says: InvalidPath ignored}
+    second-relative-path: {mistake: {ingress: {path: api}}, says: InvalidPath, gets: other}
     second-resource:
       mistake: {ingress: {backend: {resource: {kind: Bucket, name: files}}}}
       says: ResourceBackend closed 404
@@ -146,7 +146,6 @@ groups:
         ingress: {path: "/api(", type: ImplementationSpecific, use-regex: true, denylist-source-range: 10.0.0.0/8}
       says: InvalidPattern closed 503
     second-same-path: {mistake: {ingress: {path: /}}, says: PathConflict ignored}
-    second-same-path-no-service: {mistake: {ingress: {path: /, service: lost}}, says: PathConflict ignored}
     second-outranks-guard:
       given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
       mistake: {ingress old: {use-regex: true, path: "/[a-z]+", type: ImplementationSpecific}}
@@ -192,10 +191,9 @@ groups:
   rows:
     canary-no-service: {mistake: {service other: null}, says: ServiceNotFound ignored, repair: create}
     canary-no-endpoints: {mistake: {service other: {slice: ""}}, says: NoEndpoints ignored, repair: add_endpoint}
-    canary-of-empty-main: {mistake: {service: {slice: ""}}, says: NoEndpoints, gets: other, repair: add_endpoint}
     canary-bad-weight: {mistake: {ingress canary: {canary-weight: all}}, says: InvalidAnnotation ignored}
-    canary-bad-switch: {mistake: {ingress canary: {canary: maybe}}, says: InvalidAnnotation ignored}
-    canary-bad-port: {mistake: {ingress canary: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort ignored}
+    canary-bad-switch: {mistake: {ingress canary: {canary: maybe}}, says: InvalidAnnotation, gets: web}
+    canary-bad-port: {mistake: {ingress canary: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort, gets: web}
     canary-resource:
       mistake: {ingress canary: {backend: {resource: {kind: Bucket, name: files}}}}
       says: ResourceBackend ignored

@@ -400,7 +400,10 @@ impl Checks<'_> {
                 Reason::RenewalOverdue => "Certificate not renewed",
                 _ => continue,
             };
-            return Some(self.stated(found, &secret, State::Degraded, symptom));
+            return Some(Problem {
+                repair: self.repairs.early_renewal(&secret.id),
+                ..self.stated(found, &secret, State::Degraded, symptom)
+            });
         }
         None
     }

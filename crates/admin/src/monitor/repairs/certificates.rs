@@ -89,6 +89,20 @@ impl Repairs<'_> {
         repair
     }
 
+    /// The CA wants `secret` renewed before its ACME client would do so.
+    pub fn early_renewal(self, secret: &ObjectName) -> Instructions {
+        let writer = self.0.inventory.writer_of(secret);
+        let mut repair = self.replacement(secret, &writer);
+        if matches!(
+            writer,
+            CertificateWriter::File(_) | CertificateWriter::Operator
+        ) {
+            let first = "Force a renewal in the ACME client that issued it, such as certbot. ";
+            repair.text.insert_str(0, first);
+        }
+        repair
+    }
+
     /// A reference names a certificate that does not exist.
     pub(super) fn missing_certificate(
         self,
@@ -96,7 +110,7 @@ impl Repairs<'_> {
         can_be_file: bool,
     ) -> Instructions {
         let Instructions { mut text, mut code } = self.certificate(secret);
-        if can_be_file {
+        if can_be_file && self.0.inventory.files.path_of(secret).is_none() {
             text = format!(
                 "Copy {0}.crt and {0}.key into the folder. Or: {text}",
                 secret.name

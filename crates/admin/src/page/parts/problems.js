@@ -54,7 +54,9 @@ export function precedingChange(change) {
 
 /** @param {Diagnostic} diagnostic */
 export function diagnosticArticle({ severity, message, file, object, field, reason }) {
-  const name = object && `${object.kind} ${[object.namespace, object.name].filter(Boolean).join("/")}`;
+  // A PEM file only stands in for a Secret.
+  const isPem = file && !/\.(ya?ml|json)$/i.test(file);
+  const name = object && !isPem && `${object.kind} ${[object.namespace, object.name].filter(Boolean).join("/")}`;
   const title = h("h3", {}, mark(severity === "error" ? "fails" : "degraded"), message);
   return h("article", { class: "problem" }, title, faint(commas([file, name, field, reason])));
 }

@@ -71,13 +71,15 @@ impl<'a> AddressPool<'a> {
                 let message = "Gateways share the addresses of Ingresses: remove spec.addresses \
                                and request the address in the Service of the controller, or set \
                                gateway-addresses to service for a load balancer with this address.";
-                Err(GatewayProblem::new(Reason::AddressNotUsable, message))
+                Err(GatewayProblem::new(Reason::AddressNotUsable, message)
+                    .with_effect(Effect::Ignored))
             }
             (GatewayAddresses::Service, [] | [_]) => self.service(name),
             (GatewayAddresses::Service, _) => Err(GatewayProblem::new(
                 Reason::AddressNotUsable,
                 "A Service can request only one address: remove the others.",
-            )),
+            )
+            .with_effect(Effect::Ignored)),
             (GatewayAddresses::Networks(networks), _) => self.assign(name, networks, &requested),
         }
     }
@@ -120,7 +122,8 @@ impl<'a> AddressPool<'a> {
                     "The address {text} is not in a network of gateway-addresses: add it there, \
                      or remove spec.addresses."
                 );
-                return Err(GatewayProblem::new(Reason::AddressNotUsable, message));
+                return Err(GatewayProblem::new(Reason::AddressNotUsable, message)
+                    .with_effect(Effect::Ignored));
             };
             own.push(address);
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_settings::Settings;
@@ -121,7 +121,11 @@ impl CheckedListener {
     pub fn conclude(&mut self, store: &Store) {
         self.opened = self.check_ports(store);
         if let (Ok(()), Some(problem)) = (&self.accepted, &self.closed_by) {
-            self.accepted = Err(problem.clone());
+            let effect = match self.protocol {
+                Some(Protocol::Http) => Effect::SERVER_ERROR,
+                _ => Effect::Disconnected,
+            };
+            self.accepted = Err(problem.clone().with_effect(effect));
         }
         if let (Ok(()), Some(clients)) = (&self.accepted, &self.clients) {
             self.accepted = clients.accepted.clone();
@@ -231,7 +235,9 @@ impl Clients {
 
         Self {
             auth,
-            accepted: authorities.map(drop),
+            accepted: authorities
+                .map(drop)
+                .map_err(|problem| problem.with_effect(Effect::Disconnected)),
             resolved,
         }
     }

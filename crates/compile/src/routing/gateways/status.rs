@@ -195,6 +195,20 @@ impl GatewayCompiler<'_> {
         } else if let Some(route) = route {
             diagnostics = self.about_unserved_route(store, &object, route);
         }
+
+        // A route without hostnames has those of its listeners.
+        if !diagnostics.is_empty()
+            && route.is_some_and(|route| route.hosts.is_empty())
+            && let Some(attachments) = self.state.routes.get(key)
+        {
+            let hosts: BTreeSet<_> = attachments
+                .iter()
+                .map(|attachment| &attachment.host)
+                .collect();
+            for found in &mut diagnostics {
+                found.set_hosts(hosts.iter().copied().cloned());
+            }
+        }
         self.report.set(Subject::Object(object), diagnostics);
 
         if !differs(&self.state.assessments.routes, key, assessment.as_ref()) {

@@ -171,6 +171,7 @@ impl<'a> Aliases<'a, '_> {
         let message = format!("The alias {alias} has no effect: {why}.");
         vec![
             set.warning(field, Reason::AliasConflict, message)
+                .with_hosts([alias])
                 .with_effect(Effect::Ignored),
         ]
     }

@@ -122,13 +122,20 @@ impl<'a> Hosts<'a> {
             }
 
             let patterns = has_patterns.then_some(&mut self.patterns);
+            let known = found.len();
             let key = match paths::key(set, rule, patterns, is_nginx, found) {
                 Ok(key) => key,
                 Err(covering) => {
                     // A shorter path would serve these requests without the rule's guards.
-                    if self.policies.of(&rule.effects).restricts_access {
+                    let effect = if self.policies.of(&rule.effects).restricts_access {
                         let claimed = Claimed::Refusal(rule);
                         claims.invalid.push((covering, PathClaim { set, claimed }));
+                        Effect::UNAVAILABLE
+                    } else {
+                        Effect::Ignored
+                    };
+                    for error in found.iter_mut().skip(known) {
+                        error.effect = effect;
                     }
                     continue;
                 }

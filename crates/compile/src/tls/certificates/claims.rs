@@ -624,9 +624,10 @@ impl<'a> ClaimResolver<'a> {
             self.recheck(change);
         }
         if let Some(finding) = validity.finding {
-            let object = ObjectRef::new(Kind::Secret, secret);
-            let field = self.gate.store.certificate_field(secret);
-            self.diagnostics.push(finding.at(object, field));
+            self.diagnostics.push(
+                self.gate
+                    .about_certificate(finding, secret, &certificate.pair),
+            );
         }
     }
 
@@ -641,7 +642,14 @@ impl<'a> ClaimResolver<'a> {
             // PEM files and settings always have a valid name here.
             (Claimant::PemPair | Claimant::Default, None) => return,
         };
-        self.diagnostics.push(finding.at(object, field));
+        // A file has no field that lists hosts, and all names of its certificate share one report.
+        let mut diagnostic = finding.at(object, field);
+        if claim.is_pem_pair()
+            && let Some(previous) = self.last_good_certificates(claim).first()
+        {
+            diagnostic = diagnostic.with_hosts(previous.certificate.pair.names.iter());
+        }
+        self.diagnostics.push(diagnostic);
     }
 
     pub fn recheck(&mut self, at: Timestamp) {

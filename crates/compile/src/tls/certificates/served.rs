@@ -1,8 +1,9 @@
 //! The check of each certificate that is served, whatever its source: would clients accept it, and
 //! would a new replica build the same chain?
 
-use portcullis_base::diagnostics::{Effect, Finding, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_base::digests::Fingerprint;
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
@@ -49,6 +50,22 @@ impl RenewalGate<'_> {
             message += &format!(" (this warning ends on {})", date(warning.until));
         }
         Some(Finding::warning(flaw.reason(), message).with_repair(repair))
+    }
+
+    /// Locates a problem of `pair` itself.
+    pub(crate) fn about_certificate(
+        &self,
+        mut finding: Finding,
+        secret: &ObjectName,
+        pair: &KeyPair,
+    ) -> Diagnostic {
+        if finding.reason == Reason::CertificateExpired {
+            finding.repair = self.replacement(secret, None);
+        }
+        let field = self.store.certificate_field(secret);
+        finding
+            .at(ObjectRef::new(Kind::Secret, secret), field)
+            .with_hosts(pair.names.iter())
     }
 
     /// The intermediates of `pair` that a new replica would not find in today's objects.

@@ -320,7 +320,7 @@ fn invalid_secrets_are_reported_and_the_default_certificate_is_used() {
     assert_eq!(
         diagnostic.to_string(),
         "Ingress a/i: spec.tls[0].secretName: the certificate of Secret a/s does not cover www.foo.test: it \
-         covers foo.test; it is not used: correct the host, or get a certificate for it (HostMismatch)"
+         covers foo.test; it is not used; replace it, or remove the host from spec.tls (HostMismatch)"
     );
     world
         .ingress("i", 1, &[(&["other.test"], "s")])
@@ -480,9 +480,7 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
             (Severity::Error, "spec.tls[0].secretName")
         );
         assert!(
-            diagnostic
-                .message()
-                .ends_with("stays in use: correct the name of the Secret"),
+            diagnostic.message().ends_with("stays in use"),
             "{diagnostic}"
         );
         world.after(GRACE * 2).expect(&["01"], &["SecretNotFound"]);

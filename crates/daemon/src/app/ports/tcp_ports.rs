@@ -297,8 +297,7 @@ mod tests {
             matches!(answer(&mut state, &first), Some(Requested::Open { kind: ListenerKind::Tcp(22), sockets, .. }) if sockets.len() == 1)
         );
         assert_eq!(ports(state.next_request(&wanted)), [80, 22, 5432]);
-        let refused =
-            state.refuse("cannot listen on 127.0.0.1:5432 (http-port): Address already in use");
+        let refused = state.refuse("cannot listen on 127.0.0.1:5432: Address already in use");
         assert_eq!(
             refused,
             Some(Some((

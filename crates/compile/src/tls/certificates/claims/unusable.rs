@@ -139,13 +139,14 @@ impl ClaimResolver<'_> {
             .iter()
             .find_map(|binding| self.gate.end_of_grace(binding));
         let consequence = match (kept.first(), until) {
-            (None, _) => "it is not used".to_owned(),
-            (Some(_), None) => "the previous certificate stays in use".to_owned(),
+            (None, _) if error.cause == Cause::Missing => String::new(),
+            (None, _) => "; it is not used".to_owned(),
+            (Some(_), None) => "; the previous certificate stays in use".to_owned(),
             (Some(first), Some(until)) if first.certificate.secret == claim.secret => {
-                format!("its certificate stays in use until {}", date(until))
+                format!("; its certificate stays in use until {}", date(until))
             }
             (Some(_), Some(until)) => format!(
-                "the previous certificate, which was deleted, stays in use until {}",
+                "; the previous certificate, which was deleted, stays in use until {}",
                 date(until)
             ),
         };
@@ -156,7 +157,7 @@ impl ClaimResolver<'_> {
         // Deleting a file is no problem, and problems of existing files are reported for the Secret
         // itself. Only the default certificate is named by its path, which can be wrong.
         let is_default = claim.secret == self.gate.settings.default_ssl_certificate;
-        let message = format!("{}; {consequence}", error.message);
+        let message = format!("{}{consequence}", error.message);
         let effect = if kept.is_empty() {
             Effect::UntrustedCertificate
         } else {

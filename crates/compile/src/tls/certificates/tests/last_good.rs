@@ -115,7 +115,7 @@ fn a_certificate_that_no_longer_covers_the_host_is_reported() {
     let reported = world.compile().diagnostics;
     let reported: Vec<_> = reported.iter().map(|it| it.message()).collect();
     assert!(
-        reported.len() == 1 && reported[0].ends_with("it is not used"),
+        reported.len() == 1 && reported[0].contains("it is not used"),
         "{reported:?}"
     );
 }
