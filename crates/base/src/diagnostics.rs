@@ -12,6 +12,7 @@ mod repair;
 mod set;
 mod text;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -238,7 +239,21 @@ impl fmt::Display for Diagnostic {
 
 /// Returns untrusted text in quotes, escaped and shortened. Not for values of Secrets.
 pub fn quoted(text: &str) -> String {
-    format!("\"{}\"", Short(text))
+    format!("\"{}\"", Short(&without_credentials(text)))
+}
+
+/// Hides the user and password of a URL. The URL is often invalid, so it is not parsed.
+fn without_credentials(text: &str) -> Cow<'_, str> {
+    let Some((before, host)) = text.rsplit_once('@') else {
+        return text.into();
+    };
+    match before.split_once("//") {
+        Some((scheme, _)) => format!("{scheme}//…@{host}").into(),
+        None if before.contains(':') && !before.contains(char::is_whitespace) => {
+            format!("…@{host}").into()
+        }
+        None => text.into(),
+    }
 }
 
 /// Without quotes: control characters are escaped, and the length is limited to 80 characters.

@@ -1,4 +1,4 @@
-//! A user who has no cluster does not read its words.
+//! What messages must not contain: credentials, and the words of a cluster for a user without one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,6 +10,7 @@ use portcullis_base::clock::now;
 use super::fixtures::DAY;
 use crate::gate::sites::{ingress, setup};
 use crate::launcher::{Gateway, portcullis};
+use crate::manifests::Ingress;
 
 const NAMES: [&str; 7] = [
     "unchained",
@@ -143,4 +144,20 @@ fn a_user_of_the_local_ca_reads_of_no_secret_or_replica() {
         gateway.api("issuance?name=absent.test")["state"] == "issued"
     });
     assert_no_words_of_clusters(gateway, &hosts);
+}
+
+#[test]
+fn a_mistake_next_to_a_credential_does_not_print_it() {
+    let secret =
+        "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {password: 8675309}}";
+    let mut setup = setup("").named("secret.yaml", secret);
+    for (name, url) in [("a", "htp://u:8675309@login/"), ("b", "u:8675309@login/")] {
+        let ingress = Ingress::new(name, &format!("{name}.test")).annotation("auth-url", url);
+        setup = setup.manifest(ingress.path("Prefix", "/", "web").yaml());
+    }
+
+    let diagnostics = setup.start().admin("/api/v1/diagnostics");
+    assert_eq!(diagnostics.matches("InvalidAnnotation").count(), 2);
+    assert!(diagnostics.contains("WrongType"), "{diagnostics}");
+    assert!(!diagnostics.contains("8675309"), "{diagnostics}");
 }

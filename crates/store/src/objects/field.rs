@@ -410,7 +410,12 @@ impl Diagnostics {
 
     /// Reports a value of the wrong type, with a repair for the usual mistakes in YAML.
     fn wrong_type(&mut self, field: &Field<'_>, expected: Expected) {
+        let is_secret = self
+            .object
+            .as_ref()
+            .is_some_and(|object| object.kind == Kind::Secret);
         let advice = match (field.element, expected) {
+            (Element::Integer(_), Expected::Text) if is_secret => ": put the value in quotes",
             (Element::String(text), Expected::Port) if text.parse::<u16>().is_ok() => {
                 ": remove the quotes"
             }
@@ -422,7 +427,7 @@ impl Diagnostics {
             _ => "",
         };
         let expected = match (expected, field.element) {
-            (Expected::Text, Element::Integer(number)) => {
+            (Expected::Text, Element::Integer(number)) if !is_secret => {
                 &format!("a string (\"{number}\" in quotes)")
             }
             (Expected::Text, _) => "a string",
