@@ -135,6 +135,9 @@ async fn failing_grpc_backends_result_in_a_grpc_status() {
         .await
         .unwrap();
     assert_eq!(answer.field("grpc-status"), Some("14"));
+    portcullis::testing::eventually("the failure in the metrics", || {
+        gateway.admin("/metrics").contains(r#"status="502""#)
+    });
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ pub struct Record {
     is_abandoned: Cell<bool>,
     method: Method,
     pub status: StatusCode,
-    /// The 5xx status of a failed backend, if the client gets a page with a lower one. Metrics
+    /// The 5xx status of a failure, if the client gets a page or a gRPC status instead. Metrics
     /// count the failure, or a broken release would pass its analysis.
     pub hidden_failure: Option<StatusCode>,
     pub route: Option<Handle<Route>>,

@@ -68,6 +68,7 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
         counts::count_refusal(&context.record, context.recipient.address, &refusal);
     }
 
+    count_grpc_failure(refusal.status(), context);
     context.record.set_reason(refusal.reason.name());
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);
@@ -249,9 +250,17 @@ pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinish
     context.record.set_reason(error.name());
     let upstream_status = error.is_of_backend().then(|| error.status());
     context.record.discard_upstream(upstream_status);
+    count_grpc_failure(error.status(), context);
 
     let grpc = context.recipient.grpc.as_ref();
     responses::failure(error.status(), &error.to_client(), grpc).map(ResponseBody::from)
+}
+
+/// A gRPC client gets the gateway's errors with status 200, which metrics would take for a success.
+fn count_grpc_failure(status: StatusCode, context: &mut RequestContext<'_>) {
+    if context.recipient.grpc.is_some() && status.is_server_error() {
+        context.record.hidden_failure = Some(status);
+    }
 }
 
 /// Applies the changes that only the response of a backend gets. `session` is the affinity field.
