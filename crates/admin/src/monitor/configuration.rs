@@ -118,7 +118,10 @@ impl Configuration {
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {
         let source = self.inventory.listener(id)?;
         self.about(&source.owner).find(|diagnostic| {
-            diagnostic.field == source.field && diagnostic.severity == Severity::Error
+            matches!(
+                diagnostic.field.strip_prefix(&source.field),
+                Some("" | ".tls.certificateRefs")
+            ) && diagnostic.severity == Severity::Error
         })
     }
 }

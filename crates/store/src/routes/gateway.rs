@@ -146,14 +146,6 @@ impl GatewayRoute {
         })
     }
 
-    /// The backends that requests depend on: all but mirrors and those without a weight.
-    pub fn required_backends(&self) -> impl Iterator<Item = &BackendRef> {
-        self.rules.iter().flat_map(|rule| {
-            let weighted = rule.backends.iter().filter(|backend| backend.weight > 0);
-            weighted.chain(rule.filters.auth.iter().map(|auth| &auth.backend))
-        })
-    }
-
     /// `None` if the backend is not a port of a Service.
     pub fn cluster(&self, backend: &BackendRef) -> Option<ClusterKey> {
         Some(ClusterKey {

@@ -33,7 +33,7 @@ pub struct Condition {
     /// `None` if nothing is wrong.
     pub reason: Option<Reason>,
     /// What to report for a failure. `None` if it follows from another, or is reported elsewhere.
-    pub finding: Option<Box<Finding>>,
+    pub(super) problem: Option<Box<GatewayProblem>>,
     pub message: String,
 }
 
@@ -43,7 +43,7 @@ impl Condition {
             name,
             holds: true,
             reason: None,
-            finding: None,
+            problem: None,
             message: String::new(),
         }
     }
@@ -59,7 +59,7 @@ impl Condition {
             name,
             holds: true,
             reason: Some(reason),
-            finding: None,
+            problem: None,
             message: message.into(),
         }
     }
@@ -69,7 +69,7 @@ impl Condition {
             name,
             holds: false,
             reason: Some(reason),
-            finding: None,
+            problem: None,
             message: message.into(),
         }
     }
@@ -108,8 +108,39 @@ pub(super) fn condition_list(conditions: Vec<Condition>) -> ConditionList {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GatewayProblem {
     pub reason: Reason,
-    /// Its reason can be more exact than the one that the Gateway API prescribes.
-    pub finding: Finding,
+    /// Its reason can be more exact than the one that the Gateway API prescribes. It is boxed,
+    /// because each listener stores several results.
+    pub finding: Box<Finding>,
+    pub place: Place,
+}
+
+/// Where the mistake is, seen from the part of the object that has the condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Here,
+    CertificateRefs,
+    /// `backend` is `None` for a reference in a filter.
+    Rule {
+        rule: usize,
+        backend: Option<usize>,
+    },
+}
+
+impl Place {
+    pub fn field(self, here: &str) -> String {
+        match self {
+            Self::Here => here.into(),
+            Self::CertificateRefs => format!("{here}.tls.certificateRefs"),
+            Self::Rule {
+                rule,
+                backend: Some(backend),
+            } => format!("spec.rules[{rule}].backendRefs[{backend}]"),
+            Self::Rule {
+                rule,
+                backend: None,
+            } => format!("spec.rules[{rule}].filters"),
+        }
+    }
 }
 
 impl GatewayProblem {
@@ -124,7 +155,8 @@ impl GatewayProblem {
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
-            finding: Finding::error(reason, message),
+            finding: Finding::error(reason, message).into(),
+            place: Place::Here,
         }
     }
 
@@ -147,7 +179,7 @@ impl GatewayProblem {
     /// The condition `name`, which does not hold because of this.
     pub fn fails(&self, name: &'static str) -> Condition {
         Condition {
-            finding: Some(self.finding.clone().into()),
+            problem: Some(self.clone().into()),
             ..Condition::fails(name, self.reason, self.finding.message())
         }
     }

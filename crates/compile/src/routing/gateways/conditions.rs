@@ -16,7 +16,7 @@ use portcullis_store::routes::gateway::GatewayRoute;
 use super::addresses::Placement;
 use super::assessments::{
     ACCEPTED, CLOSED, Condition, ConditionResult, GatewayAssessment, GatewayProblem, HOST_CONFLICT,
-    ListenerAssessment, PROGRAMMED, ParentAssessment, RESOLVED_REFS, RouteAssessment,
+    ListenerAssessment, PROGRAMMED, ParentAssessment, Place, RESOLVED_REFS, RouteAssessment,
     SetAssessment, condition, condition_list,
 };
 use super::backends;
@@ -349,24 +349,7 @@ struct RouteChecks {
 
 impl RouteChecks {
     fn new(route: &GatewayRoute, store: &Store, settings: &Settings) -> Self {
-        let failure = if route.is_http() {
-            Effect::SERVER_ERROR
-        } else {
-            Effect::Disconnected
-        };
-        let resolve = |backend, effect| match backends::resolve(store, route, backend) {
-            Ok(_) => Ok(()),
-            Err(problem) => Err(problem.with_effect(effect)),
-        };
-        // The condition has room for one problem, so those that clients notice come first.
-        let resolved = route
-            .required_backends()
-            .try_for_each(|backend| resolve(backend, failure))
-            .and_then(|()| {
-                route
-                    .backends()
-                    .try_for_each(|backend| resolve(backend, Effect::Ignored))
-            });
+        let resolved = check_backends(route, store);
         let has_valid_rule = route.rules.iter().any(|rule| {
             let has_backend = rule.backends.is_empty()
                 || rule
@@ -383,6 +366,49 @@ impl RouteChecks {
             closure: closure_of(route, store, settings),
         }
     }
+}
+
+/// The condition has room for one bad reference, so one that clients notice comes first.
+fn check_backends(route: &GatewayRoute, store: &Store) -> ConditionResult {
+    let failure = if route.is_http() {
+        Effect::SERVER_ERROR
+    } else {
+        Effect::Disconnected
+    };
+
+    let mut unnoticed = Ok(());
+    for (index, rule) in route.rules.iter().enumerate() {
+        let check = |reference, backend, effect| match backends::resolve(store, route, reference) {
+            Ok(_) => Ok(()),
+            Err(problem) => Err(GatewayProblem {
+                place: Place::Rule {
+                    rule: index,
+                    backend,
+                },
+                ..problem.with_effect(effect)
+            }),
+        };
+
+        for (position, backend) in rule.backends.iter().enumerate() {
+            if backend.weight > 0 {
+                check(backend, Some(position), failure)?;
+            } else {
+                unnoticed =
+                    unnoticed.and_then(|()| check(backend, Some(position), Effect::Ignored));
+            }
+            for mirror in &backend.filters.mirrors {
+                unnoticed = unnoticed
+                    .and_then(|()| check(&mirror.backend, Some(position), Effect::Ignored));
+            }
+        }
+        for auth in rule.filters.auth.iter() {
+            check(&auth.backend, None, failure)?;
+        }
+        for mirror in &rule.filters.mirrors {
+            unnoticed = unnoticed.and_then(|()| check(&mirror.backend, None, Effect::Ignored));
+        }
+    }
+    unnoticed
 }
 
 fn first_dropped_rule(route: &GatewayRoute) -> Option<String> {
@@ -530,6 +556,7 @@ fn has_certificate(listener: &CheckedListener) -> bool {
 /// The condition `ResolvedRefs` of a listener: its first problem with a reference.
 fn resolved(listener: &CheckedListener) -> ConditionResult {
     if let Err(mut problem) = listener.certificates.resolved.clone() {
+        problem.place = Place::CertificateRefs;
         if !has_certificate(listener) {
             problem.finding.effect = Effect::Disconnected;
         }

@@ -198,7 +198,9 @@ impl GatewayCompiler<'_> {
 
         // A route without hostnames has those of its listeners.
         if !diagnostics.is_empty()
-            && route.is_some_and(|route| route.hosts.is_empty())
+            && route.is_some_and(|route| {
+                route.hosts.is_empty() && !matches!(key.0, Kind::TcpRoute | Kind::UdpRoute)
+            })
             && let Some(attachments) = self.state.routes.get(key)
         {
             let hosts: BTreeSet<_> = attachments
@@ -442,14 +444,14 @@ fn differs<K: Ord, V: PartialEq>(
 
 /// The first problem is the cause of the others, such as that of `Programmed`.
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
-    let mut finding = conditions
+    let problem = conditions
         .iter()
-        .find_map(|condition| condition.finding.as_deref())?
-        .clone();
+        .find_map(|condition| condition.problem.as_deref())?;
+    let mut finding = problem.finding.clone();
     if finding.reason == Reason::Pending {
         finding.severity = Severity::Info;
     }
-    Some(finding.at(object.clone(), field))
+    Some(finding.at(object.clone(), problem.place.field(field)))
 }
 
 fn about_client_certificate(object: &ObjectRef, gateway: &CheckedGateway) -> Option<Diagnostic> {
