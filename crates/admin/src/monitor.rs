@@ -42,6 +42,7 @@ use std::{io, mem};
 
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::{Deserialize, Serialize};
@@ -214,7 +215,7 @@ impl Monitor {
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             lock(&self.saved).onsets = onsets;
-            *lock(&self.outages) = Outages::of(survey);
+            *lock(&self.outages) = Outages::of(survey, history, Moment::now());
             *lock(&self.rejected_secrets) = rejected_secrets::of_hosts(survey);
         }
         observed

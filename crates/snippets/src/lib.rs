@@ -167,6 +167,13 @@ impl Snippet {
             && self.pages.is_empty()
     }
 
+    /// Whether it answers every request itself, so that no backend is needed.
+    pub fn always_responds(&self) -> bool {
+        let mut statements = self.statements.iter();
+        let first = statements.find(|statement| !matches!(statement, Statement::Set(..)));
+        matches!(first, Some(Statement::Return(_))) && self.locations.is_empty()
+    }
+
     pub fn page(&self, name: &str) -> Option<&Arc<Self>> {
         self.pages
             .iter()

@@ -379,10 +379,17 @@ impl<'a> Given<'a> {
                         .with_effect(Effect::UNAVAILABLE),
                 )
             }
-            None => Some(
-                Finding::warning(Reason::UnknownAnnotation, self.describe_unknown())
-                    .with_effect(Effect::Ignored),
-            ),
+            None => {
+                let effect = if spelling::may_restrict(self.key) {
+                    Effect::Unguarded
+                } else {
+                    Effect::Ignored
+                };
+                Some(
+                    Finding::warning(Reason::UnknownAnnotation, self.describe_unknown())
+                        .with_effect(effect),
+                )
+            }
         }
     }
 

@@ -203,3 +203,27 @@ fn a_scanner_that_meets_a_rate_limit_is_no_outage() {
         .find(|line| line.starts_with("portcullis_requests_limited_total{"));
     assert!(counted.unwrap().ends_with(&format!(" {refused}")));
 }
+
+#[test]
+fn a_host_that_a_typo_detaches_is_an_outage() {
+    let backend = Backend::echo();
+    let shop = Ingress::new("shop", "shop.example")
+        .path("Prefix", "/", "web")
+        .yaml();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .named("shop.yaml", &shop)
+        .start();
+
+    gateway.write(
+        "shop.yaml",
+        &shop.replace("spec:\n", "spec:\n  ingressClassName: portculis\n"),
+    );
+    eventually("the outage", || {
+        outages(&gateway) == [r#"{host="shop.example",reason="IngressClassNotFound"} 1"#]
+    });
+    assert_eq!(gateway.client().get("shop.example", "/").status, 404);
+
+    gateway.write("shop.yaml", &shop);
+    eventually("its end", || outages(&gateway).is_empty());
+}

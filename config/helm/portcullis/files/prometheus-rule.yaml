@@ -12,11 +12,11 @@ spec:
     rules:
     - alert: PortcullisHostFails
       # Five of the last ten minutes. Unlike `for`, this does not start again with a new reason or a new pod.
-      # A replica may see only a scanner, while the working clients are connected to another one.
+      # A scanner can cause two of the reasons, so they do not count while any replica has a working client.
       expr: |
         max by (host, reason) (max_over_time(portcullis_host_failing[3m]))
           and on (host) count_over_time(max by (host) (portcullis_host_failing)[10m:30s]) > 10
-        unless on (host, reason) (max_over_time(portcullis_host_failing{reason="HandshakesFail"}[3m])
+        unless on (host, reason) (max_over_time(portcullis_host_failing{reason=~"HandshakesFail|ServerErrors"}[3m])
           and on (host) rate(nginx_ingress_controller_requests{status=~"2.."}[5m]) > 0)
       labels: { severity: critical }
       annotations:

@@ -136,7 +136,11 @@ impl<'a> Checks<'a> {
     }
 
     pub fn check_route(&mut self, served: &ServedRoute) -> Option<Problem> {
+        let snippet = served.route.policy.snippet.as_ref();
         match &served.route.action {
+            RouteAction::Forward(_) if snippet.is_some_and(|snippet| snippet.always_responds()) => {
+                None
+            }
             RouteAction::Forward(key) => self
                 .check_auth_services(served)
                 .or_else(|| self.check_backend(served, key)),

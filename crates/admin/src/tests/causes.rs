@@ -180,6 +180,7 @@ fn watches_with_the_same_error_are_listed_once() {
         "services: timed out",
     ];
     let warnings = watches.map(|watch| {
+        let (_, error) = watch.split_once(": ").unwrap();
         let message = format!("Cannot watch {watch}.");
         Diagnostic::general(Severity::Warning, "", Reason::NotWatched, message)
             .with_repair(Repair::RestoreWatch(error.into()))

@@ -24,6 +24,8 @@ use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
 pub const MAX_PAUSE: Duration = Duration::from_secs(80);
+/// How long after its pause a failed connection says something about the endpoint.
+const CONFIRMED_FOR: Duration = Duration::from_secs(180);
 
 /// Everything that the workers have learned about one endpoint. It is lock-free.
 #[derive(Debug, Default)]
@@ -250,6 +252,12 @@ impl EndpointHealth {
             self.start.restart();
         }
         has_recovered
+    }
+
+    /// Whether the failure is known to last. Without health checks, only a client can end one.
+    pub fn is_failure_confirmed(&self, now: Moment) -> bool {
+        let state = State::unpack(self.state.load(Ordering::Relaxed));
+        state.check_failed || state.failures > 0 && now <= state.retry_at.after(CONFIRMED_FOR)
     }
 
     pub fn failure(&self) -> Option<Failure> {

@@ -579,7 +579,6 @@ fn unknown_kind_warning(
     Some(Diagnostic {
         severity: Severity::Warning,
         ..file_error(Reason::UnknownKind, format!("line {line}: {message}"))
-            .with_effect(Effect::Ignored)
     })
 }
 /// Maximum depth of nested lists.

@@ -59,7 +59,7 @@ groups:
   hostless: true
   rows:
     misnamed: {mistake: {ingress: {file: manifests/<row>.yml.txt}}, says: MisnamedFile ignored}
-    other-kind: {mistake: {ingress: {api: traefik.io/v1alpha1, kind: IngressRoute}}, says: UnknownKind ignored}
+    other-kind: {mistake: {ingress: {api: traefik.io/v1alpha1, kind: IngressRoute}}, says: UnknownKind, gets: status 404}
     deep-folder:
       mistake: {ingress: {item: a/, file: manifests/<row>.d/<17 times item>app.yaml}}
       says: TooDeep ignored

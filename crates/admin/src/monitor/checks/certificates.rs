@@ -425,8 +425,10 @@ impl Checks<'_> {
 
         let place = found.object.as_ref()?;
         let mut problem = self.stated(found, place, state, symptom);
-        // All references to one certificate have the same problem.
-        problem.object = found.repair.object().or(problem.object);
+        // All references to one certificate have the same problem. A missing CA is the listener's.
+        if !matches!(found.repair, Repair::Create(_)) {
+            problem.object = found.repair.object().or(problem.object);
+        }
         if place.kind == Kind::Ingress && matches!(found.repair, Repair::AddCertificate { .. }) {
             problem.repair = self.repairs.or_issued(problem.repair, host);
         }

@@ -1,11 +1,14 @@
 //! Repairs of certificates, which depend on the issuers that are enabled.
 
+use std::path::PathBuf;
+
 use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::{is_for_development, is_private};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_compile::tls::certificates::gate::is_issued;
+use portcullis_store::manifest::has_manifest_extension;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
 use crate::monitor::problem::Instructions;
@@ -13,7 +16,19 @@ use crate::monitor::problem::Instructions;
 impl Repairs<'_> {
     /// How to replace the certificate of `secret`.
     pub fn certificate(self, secret: &ObjectName) -> Instructions {
-        self.replacement(secret, &self.0.inventory.writer_of(secret))
+        // A file that was never usable is known only from its error.
+        let file = self
+            .file_of(&ObjectRef::new(Kind::Secret, secret))
+            .map(PathBuf::from);
+        let writer = match self.0.inventory.writer_of(secret) {
+            CertificateWriter::Operator => file
+                .filter(|file| !has_manifest_extension(file))
+                .map_or(CertificateWriter::Operator, |file| {
+                    CertificateWriter::File(file.into())
+                }),
+            known => known,
+        };
+        self.replacement(secret, &writer)
     }
 
     pub(super) fn replacement(

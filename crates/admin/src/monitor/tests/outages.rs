@@ -2,6 +2,7 @@
 
 use http::{Method, StatusCode};
 use portcullis_base::handshake_cause::HandshakeCause;
+use portcullis_snapshot::backends::endpoint_health::Trial;
 use portcullis_telemetry::host_events::CertificateId;
 
 use super::rotations::{HOST, REJECTED};
@@ -109,4 +110,25 @@ fn the_newest_outages_are_named_and_the_rest_are_counted() {
     assert_eq!(outages.len(), MAX_NAMED_HOSTS + 1);
     assert_eq!(outages[0], "_other SecretNotFound 51");
     assert_eq!(outages[MAX_NAMED_HOSTS], "z.test SecretNotFound 1");
+}
+
+#[test]
+fn a_failed_connection_is_an_outage_only_until_clients_stop_trying() {
+    let gateway = steady_gateway();
+    for (_, cluster) in gateway.compiled.snapshot.clusters.0.iter() {
+        for health in (0..cluster.endpoints.len()).filter_map(|at| cluster.health(at)) {
+            health.connect_failed(Trial::HEALTHY, Moment(0), gateway.now);
+        }
+    }
+
+    let observed = gateway.partial.survey(Affected::All, gateway.now + 1);
+    let fails_after = |minutes: u64| {
+        let outages = Outages::of(
+            &observed.survey,
+            &observed.history,
+            Moment(minutes * 60_000),
+        );
+        !outages.hosts.is_empty()
+    };
+    assert_eq!([0, 3, 5].map(fails_after), [true, true, false]);
 }
