@@ -35,7 +35,7 @@ pub struct Inventory {
 #[derive(Clone, Debug, Default)]
 pub struct CertificateFiles {
     paths: SharedMap<ObjectName, Arc<PathBuf>>,
-    /// Since `paths` was last cleared of deleted files.
+    /// The number of deletions since `paths` was last pruned.
     deletions: usize,
 }
 

@@ -57,8 +57,10 @@ fn is_relevant(change: &Change, problem: &Problem, hosts: &[&HostPattern]) -> bo
     }
 }
 
+/// Whether a change of `setting` may have started a problem with this reason.
 fn can_cause(setting: &str, reason: Reason) -> bool {
     match reason {
+        // The problem has no value that says which setting is invalid.
         Reason::UnenforcedRestriction => true,
         Reason::RouteClosed => setting.starts_with("global-auth-"),
         Reason::MemoryLimit => setting == "memory-limit",

@@ -342,25 +342,30 @@ fn problem_of(
 
 /// What a problem of the backend means for the clients of `set`, given its `usual` effect.
 fn effect_on(set: &RouteSet, mention: &Mention, usual: Effect, settings: &Settings) -> Effect {
-    let is_passed_through =
-        settings.enable_ssl_passthrough && set.host_effects.passthrough.is_some();
-    match mention {
-        Mention::Annotation(_) => Effect::Unstated,
-        Mention::Rule(_) if is_passed_through => usual.without_http(),
-        // The gateway may answer without the backend.
-        Mention::Rule(_)
-            if set.may_redirect()
-                || set.effects.snippet.is_some()
-                || set.effects.response.is_some() =>
-        {
-            Effect::Unstated
-        }
-        // Only a backend without endpoints is replaced by another.
-        Mention::Rule(_) if usual != Effect::UNAVAILABLE => usual,
-        Mention::Rule(_) if set.is_canary() => Effect::Ignored,
-        Mention::Rule(_) if set.effects.backend.fallback.is_some() => Effect::Unstated,
-        Mention::Rule(_) => usual,
+    // Clients notice a lost `auth-url`, but not a lost mirror.
+    if let Mention::Annotation(_) = mention {
+        return Effect::Unstated;
     }
+
+    if settings.enable_ssl_passthrough && set.host_effects.passthrough.is_some() {
+        return usual.without_http();
+    }
+
+    // The gateway may answer without the backend.
+    if set.may_redirect() || set.effects.snippet.is_some() || set.effects.response.is_some() {
+        return Effect::Unstated;
+    }
+
+    // Only a backend without endpoints is replaced by another.
+    let is_replaceable = usual == Effect::UNAVAILABLE;
+    if is_replaceable && set.is_canary() {
+        return Effect::Ignored;
+    }
+    // The default backend may have no endpoints either.
+    if is_replaceable && set.effects.backend.fallback.is_some() {
+        return Effect::Unstated;
+    }
+    usual
 }
 
 enum Mention {

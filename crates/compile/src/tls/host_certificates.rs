@@ -188,6 +188,7 @@ impl<'a> CertificateCompiler<'a> {
             && !providers.guests.is_empty();
         let has_leftover = own.is_some_and(|own| own.iter().any(Binding::is_leftover));
         let needs_fallback_key = own.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
+        let fallback_decides_effect = own.is_none() && !outcome.diagnostics.is_empty();
         let rejected = own.filter(|own| gate.rejects_all(own));
         let denial = match own {
             Some(_) => None,
@@ -204,7 +205,7 @@ impl<'a> CertificateCompiler<'a> {
             || needs_fallback_key
             || rejected.is_some()
             || denial.is_some()
-            || (own.is_none() && !outcome.diagnostics.is_empty())
+            || fallback_decides_effect
         {
             self.state.hosts_using_fallback.insert(host.clone());
         } else if self.state.hosts_using_fallback.contains(host) {

@@ -13,7 +13,8 @@ const INTRODUCTION: &str = "\
 <!-- Generated from crates/base/src/diagnostics/catalog.rs; to update it: cargo xtask generate pages -->
 
 Each problem in `portcullis check`, `portcullis problems`, the log, Events and the [admin API](admin-api.md) has one of
-these reasons. Its message names the object, the field and the details. Only errors make `check` exit with 1.
+these reasons. Its message names the object, the field and the details. Errors make `check` exit with 1, and with
+`--strict` so do warnings.
 ";
 
 fn page() -> String {
