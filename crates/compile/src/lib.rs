@@ -310,6 +310,9 @@ pub fn compile(
     // These checks route example requests, so they need the hosts of both kinds.
     routing.check_hosts(input, &listeners.hosts, out);
 
+    // The routes determine what the problem of a backend means for clients.
+    backends::update::report_problems(input, previous, &routing.gateways.assessments, out);
+
     // No later phase reads these results.
     routing::state::compile_globals(input, out);
     streams::compile(input, out);

@@ -43,6 +43,8 @@ pub enum Subject {
     /// Certificates of a host.
     Certificates(HostPattern),
     Cluster(Box<ClusterKey>),
+    /// The `backendRefs` of a route of the Gateway API.
+    Backends(ObjectRef),
     /// A host of routes of the Gateway API.
     GatewayHost(HostPattern),
     /// `auth-url` and `mirror-target` of the routes of a host.

@@ -198,6 +198,7 @@ impl Scope {
                 Subject::Object(_)
                 | Subject::Listeners(_)
                 | Subject::Expiry(_)
+                | Subject::Backends(_)
                 | Subject::Refusal(_)
                 | Subject::Misplaced(_)
                 | Subject::Settings

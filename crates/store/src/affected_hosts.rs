@@ -24,6 +24,17 @@ impl Store {
         let objects = self.gateways();
         let listeners = match kind {
             Kind::Ingress => return Some(of_ingress(self.routes_of(id)?, diagnostic)),
+            Kind::BackendTlsPolicy => {
+                let services = objects.tls_policy(id)?.services();
+                let keys = services.flat_map(|target| {
+                    objects.routes_using(&(Kind::Service, target.object.name.clone()))
+                });
+                return Some(
+                    keys.filter_map(|key| objects.route(&key))
+                        .flat_map(|route| &route.hosts)
+                        .collect(),
+                );
+            }
             Kind::Gateway => &objects.gateway(id)?.listeners,
             Kind::ListenerSet => &objects.listener_set(id)?.listeners,
             _ => return Some(objects.route(&(*kind, id.clone()))?.hosts.iter().collect()),

@@ -1,11 +1,14 @@
 //! Clusters: the backends in use, each with its endpoints, health check and load balancing.
 //!
 //! A backend without endpoints is kept as an empty cluster with the reason, so that requests get
-//! 503 with an explanation. Each Ingress that uses it gets a diagnostic.
+//! 503 with an explanation. Each object that uses it gets a diagnostic.
 
 mod backend_warnings;
+mod effects;
 mod endpoints;
 pub mod not_ready;
+pub(super) mod problems;
+pub(super) mod route_problems;
 mod shared;
 mod twins;
 mod zones;
@@ -13,8 +16,8 @@ mod zones;
 use std::sync::Arc;
 
 pub(crate) use endpoints::tcp_service_port;
-use endpoints::{find_endpoints, find_port, is_scaled_to_zero};
-use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
+use endpoints::{find_endpoints, find_port};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::{Balancing, SharedByIngresses};
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
@@ -22,15 +25,10 @@ use portcullis_snapshot::backends::endpoint_health::HealthCheck;
 use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::objects::{PortProtocol, ServicePortRef};
 use portcullis_store::routes::streams::{StreamService, StreamServices};
-use portcullis_store::routes::{Role, RouteSet, RuleField, ServiceBackend};
+use portcullis_store::routes::{RouteSet, RuleField, ServiceBackend};
 use portcullis_store::{Store, annotations};
 
-use crate::access::service_annotations;
 use crate::routing::classes::Classes;
-
-/// Limit for the Ingresses with a diagnostic about the same backend. The last one mentions the
-/// number of the others.
-const MAX_DIAGNOSTICS: usize = 100;
 
 /// Why a backend cannot serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,86 +54,39 @@ impl BackendProblem {
     }
 }
 
-/// The cluster is `None` if no served Ingress, no TCP service and no route of the Gateway API uses
-/// the backend.
+/// `None` if no served Ingress, no TCP service and no route of the Gateway API uses the backend.
 pub(crate) fn compile_cluster(
     store: &Store,
     classes: &Classes,
     settings: &Settings,
     key: &ClusterKey,
     previous: Option<&Arc<Cluster>>,
-) -> (Option<Arc<Cluster>>, Vec<Diagnostic>) {
-    // The store indexes both variants of a backend under the one without `service-upstream`.
+) -> Option<Arc<Cluster>> {
     let indexed = key.via_endpoints();
-    let mut users = store
+    let first_user = store
         .routes_to(&indexed)
-        .filter(|set| classes.serves(set) && mention(set, key, settings).is_some())
-        .peekable();
-    let setting = of_settings(settings)
-        .find(|(_, named)| named == key)
-        .map(|(setting, _)| setting);
-    let backend = backend_of(key);
-    let mut services = tcp_services_to(store, key, &backend).peekable();
-    let is_used = setting.is_some() || store.gateways().uses(key);
-    if users.peek().is_none() && services.peek().is_none() && !is_used {
-        return (None, Vec::new());
+        .find(|set| uses(set, key, classes, settings));
+    let is_used = first_user.is_some()
+        || store.gateways().uses(key)
+        || of_settings(settings).any(|(_, named)| named == *key)
+        || tcp_services_to(store, key, &backend_of(key))
+            .next()
+            .is_some();
+    if !is_used {
+        return None;
     }
 
-    let (check, mut diagnostics) = health_check(store, settings, key, users.peek().copied());
-    diagnostics.extend(service_annotations::misplaced(
-        store,
-        settings,
-        &key.service,
-    ));
-    if let Some(service) = store.service(&key.service) {
-        let (_, found) = annotations::balancing(
-            &service.metadata.name,
-            &service.metadata.annotations,
-            settings,
-        );
-        diagnostics.extend(found);
-    }
+    let (check, _) = health_check(store, settings, key, first_user);
     let shared = shared::of(store, classes, settings, key);
     let options = HttpOptions { check, shared };
-    let (cluster, problem) = build(store, settings, key, PortProtocol::Tcp, options, previous);
-
-    if let Some(problem) = problem {
-        report_to_ingresses(store, users, key, settings, &problem, &mut diagnostics);
-        // The conditions of a route only cover its `backendRefs`.
-        let of_routes = store.gateways().annotations_naming(key);
-        for set in of_routes.into_iter().take(MAX_DIAGNOSTICS) {
-            diagnostics.extend(problem_of(store, set, key, settings, &problem));
-        }
-        diagnostics.extend(setting.and_then(|setting| about_setting(setting, &problem)));
-        diagnostics.extend(services.map(|(listed, service)| problem.of_service(listed, service)));
-    } else if let Some((problem, affects)) = backend_warnings::about(&cluster, settings) {
-        for set in users.filter(|set| affects(set)).take(MAX_DIAGNOSTICS) {
-            diagnostics.extend(problem_of(store, set, key, settings, &problem));
-        }
-    }
-    (Some(cluster), diagnostics)
+    let (cluster, _) = build(store, settings, key, PortProtocol::Tcp, options, previous);
+    Some(cluster)
 }
 
-/// Reports `problem` on the first users of a backend, and counts the others.
-fn report_to_ingresses<'a>(
-    store: &Store,
-    mut users: impl Iterator<Item = &'a Arc<RouteSet>>,
-    key: &ClusterKey,
-    settings: &Settings,
-    problem: &BackendProblem,
-    diagnostics: &mut Vec<Diagnostic>,
-) {
-    for set in users.by_ref().take(MAX_DIAGNOSTICS) {
-        diagnostics.extend(problem_of(store, set, key, settings, problem));
-    }
-
-    let more = users.count();
-    if more > 0
-        && let Some(last) = diagnostics.last_mut()
-    {
-        last.detail
-            .add_sentence(&format!("{more} more Ingresses are affected."));
-    }
+/// The store indexes both variants of a backend under the one without `service-upstream`, so its
+/// answers need this filter.
+fn uses(set: &RouteSet, key: &ClusterKey, classes: &Classes, settings: &Settings) -> bool {
+    classes.serves(set) && mention(set, key, settings).is_some()
 }
 
 /// The backends that settings name, each with its setting.
@@ -157,15 +108,6 @@ pub fn of_settings(
     ]
     .into_iter()
     .filter_map(|(setting, key)| Some((setting, key?)))
-}
-
-fn about_setting(setting: &str, problem: &BackendProblem) -> Option<Diagnostic> {
-    // A Service of `global-auth-url` that the gateway does not watch is reached by DNS.
-    if setting == "global-auth-url" && problem.finding.reason == Reason::ServiceNotFound {
-        return None;
-    }
-    let finding = problem.finding.clone().with_effect(Effect::Unstated);
-    Some(finding.located(None, setting))
 }
 
 /// The TCP services that use a backend.
@@ -308,64 +250,6 @@ fn build(
     };
     let cluster = cluster.with_check(check).with_balancing(balancing);
     (Arc::new(cluster), problem)
-}
-
-/// The diagnostic for the first field of `set` that names the backend.
-fn problem_of(
-    store: &Store,
-    set: &RouteSet,
-    key: &ClusterKey,
-    settings: &Settings,
-    problem: &BackendProblem,
-) -> Option<Diagnostic> {
-    let mention = mention(set, key, settings)?;
-
-    // Autoscalers and delivery controllers remove all pods on purpose, so the Ingress has no
-    // mistake. The monitor reports the routes whose clients get 503.
-    let is_resting = matches!(&set.role, Role::Canary(rules) if rules.is_resting());
-    let is_intended = problem.finding.reason == Reason::NoEndpoints
-        && matches!(mention, Mention::Rule(_))
-        && (is_resting || is_scaled_to_zero(store, &key.service));
-    let mut finding = problem.finding.clone();
-    if is_intended {
-        finding.severity = Severity::Info;
-    }
-    finding.effect = effect_on(set, &mention, finding.effect, settings);
-
-    let field = match mention {
-        Mention::Annotation(name) => annotations::field_in(set, name, settings),
-        Mention::Rule(field @ RuleField::Path { .. }) => format!("{field}.backend.service"),
-        Mention::Rule(field @ RuleField::DefaultBackend) => format!("{field}.service"),
-    };
-    Some(finding.at(set.object(), field))
-}
-
-/// What a problem of the backend means for the clients of `set`, given its `usual` effect.
-fn effect_on(set: &RouteSet, mention: &Mention, usual: Effect, settings: &Settings) -> Effect {
-    // Clients notice a lost `auth-url`, but not a lost mirror.
-    if let Mention::Annotation(_) = mention {
-        return Effect::Unstated;
-    }
-
-    if settings.enable_ssl_passthrough && set.host_effects.passthrough.is_some() {
-        return usual.without_http();
-    }
-
-    // The gateway may answer without the backend.
-    if set.may_redirect() || set.effects.snippet.is_some() || set.effects.response.is_some() {
-        return Effect::Unstated;
-    }
-
-    // Only a backend without endpoints is replaced by another.
-    let is_replaceable = usual == Effect::UNAVAILABLE;
-    if is_replaceable && set.is_canary() {
-        return Effect::Ignored;
-    }
-    // The default backend may have no endpoints either.
-    if is_replaceable && set.effects.backend.fallback.is_some() {
-        return Effect::Unstated;
-    }
-    usual
 }
 
 enum Mention {

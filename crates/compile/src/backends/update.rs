@@ -1,11 +1,11 @@
-//! Replaces the changed clusters in the snapshot.
+//! Replaces the changed clusters in the snapshot, and their diagnostics in the report.
 
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::clusters;
 use crate::phase::{Input, Output};
-use crate::report::Subject;
-use crate::same;
+use crate::routing::gateways::assessments::Assessments;
+use crate::{Compiled, same};
 
 pub(crate) fn compile_clusters(input: Input<'_>, out: &mut Output<'_>) {
     for key in &input.scope.clusters {
@@ -14,6 +14,16 @@ pub(crate) fn compile_clusters(input: Input<'_>, out: &mut Output<'_>) {
             update_cluster(input, &variant, out);
         }
     }
+}
+
+pub(crate) fn report_problems(
+    input: Input<'_>,
+    previous: &Compiled,
+    served: &Assessments,
+    out: &mut Output<'_>,
+) {
+    clusters::problems::report(input, &previous.snapshot, out);
+    clusters::route_problems::report(input, previous, served, out);
 }
 
 /// Compiles one backend again, and removes it from the snapshot if nothing uses it any more.
@@ -33,13 +43,11 @@ fn update_cluster(input: Input<'_>, key: &ClusterKey, out: &mut Output<'_>) {
         }
     }
 
-    let (after, found) =
-        clusters::compile_cluster(store, input.classes, settings, key, before.as_ref());
+    let after = clusters::compile_cluster(store, input.classes, settings, key, before.as_ref());
     if !same(&before, &after) {
         match after {
             Some(after) => clusters.insert(after.key.clone(), after),
             None => clusters.remove(key),
         };
     }
-    out.report.set(Subject::Cluster(key.clone().into()), found);
 }

@@ -13,7 +13,7 @@ pub mod assessments;
 mod attach;
 mod auth_filters;
 mod backend_tls;
-mod backends;
+pub(crate) mod backends;
 mod certificates;
 mod conditions;
 mod conflicts;

@@ -146,6 +146,7 @@ groups:
         ingress: {path: "/api(", type: ImplementationSpecific, use-regex: true, denylist-source-range: 10.0.0.0/8}
       says: InvalidPattern closed 503
     second-same-path: {mistake: {ingress: {path: /}}, says: PathConflict ignored}
+    second-same-path-no-service: {mistake: {ingress: {path: /, service: lost}}, says: PathConflict ignored}
     second-outranks-guard:
       given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
       mistake: {ingress old: {use-regex: true, path: "/[a-z]+", type: ImplementationSpecific}}
@@ -191,6 +192,7 @@ groups:
   rows:
     canary-no-service: {mistake: {service other: null}, says: ServiceNotFound ignored, repair: create}
     canary-no-endpoints: {mistake: {service other: {slice: ""}}, says: NoEndpoints ignored, repair: add_endpoint}
+    canary-of-empty-main: {mistake: {service: {slice: ""}}, says: NoEndpoints, gets: other, repair: add_endpoint}
     canary-bad-weight: {mistake: {ingress canary: {canary-weight: all}}, says: InvalidAnnotation ignored}
     canary-bad-switch: {mistake: {ingress canary: {canary: maybe}}, says: InvalidAnnotation, gets: web}
     canary-bad-port: {mistake: {ingress canary: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort, gets: web}

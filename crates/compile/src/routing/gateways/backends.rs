@@ -43,6 +43,15 @@ pub(super) fn resolve<'a>(
     Ok((cluster, port))
 }
 
+/// `None` if the reference fails the condition `ResolvedRefs`.
+pub(crate) fn resolved_cluster(
+    store: &Store,
+    route: &GatewayRoute,
+    backend: &BackendRef,
+) -> Option<ClusterKey> {
+    resolve(store, route, backend).ok().map(|(key, _)| key)
+}
+
 /// Checks that `from` may refer to the Service, and that it has the port. A Service that lists no
 /// ports, such as one of type ExternalName, accepts any number and gives `None`.
 pub(super) fn port<'a>(

@@ -1,0 +1,111 @@
+//! `backendRefs` of the Gateway API that are valid, but lead to no endpoint. The API has no
+//! condition for that.
+
+use std::collections::BTreeSet;
+
+use imbl::ordmap::DiffItem;
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::objects::PortProtocol;
+use portcullis_store::routes::gateway::{BackendRef, GatewayRoute};
+
+use super::endpoints::{find_endpoints, is_scaled_to_zero};
+use crate::Compiled;
+use crate::phase::{Input, Output};
+use crate::report::Subject;
+use crate::routing::gateways::assessments::Assessments;
+use crate::routing::gateways::backends::resolved_cluster;
+
+pub fn report(input: Input<'_>, previous: &Compiled, served: &Assessments, out: &mut Output<'_>) {
+    let objects = input.store.gateways();
+    let mut changed = BTreeSet::new();
+    changed.extend(input.changes.gateway_objects.iter().cloned());
+    for difference in previous
+        .routing
+        .gateways
+        .assessments
+        .routes
+        .diff(&served.routes)
+    {
+        if let DiffItem::Add(key, _) | DiffItem::Remove(key, _) = difference {
+            changed.insert(key.clone());
+        }
+    }
+    if input.scope.gateways {
+        changed.extend(served.routes.keys().cloned());
+    }
+    for key in &input.scope.clusters {
+        let has_endpoints = |snapshot: &Snapshot| {
+            snapshot
+                .clusters
+                .get(key)
+                .is_some_and(|cluster| cluster.unavailable.is_none())
+        };
+        if !has_endpoints(&previous.snapshot) || !has_endpoints(out.snapshot) {
+            changed.extend(objects.routes_using(&(Kind::Service, key.service.clone())));
+        }
+    }
+
+    for key in changed {
+        let object = ObjectRef::new(key.0, &key.1);
+        let route = objects
+            .route(&key)
+            .filter(|_| served.routes.contains_key(&key));
+        let found = route.map(|route| about(input, out.snapshot, route, &object));
+        out.report
+            .set(Subject::Backends(object), found.unwrap_or_default());
+    }
+}
+
+fn about(
+    input: Input<'_>,
+    snapshot: &Snapshot,
+    route: &GatewayRoute,
+    object: &ObjectRef,
+) -> Vec<Diagnostic> {
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    for (number, rule) in route.rules.iter().enumerate() {
+        for (index, backend) in rule.backends.iter().enumerate() {
+            if backend.weight > 0
+                && seen.insert((&backend.name, backend.port))
+                && let Some(finding) = problem_of(input, snapshot, route, backend)
+            {
+                found.push(finding.at(
+                    object.clone(),
+                    format!("spec.rules[{number}].backendRefs[{index}]"),
+                ));
+            }
+        }
+    }
+    found
+}
+
+fn problem_of(
+    input: Input<'_>,
+    snapshot: &Snapshot,
+    route: &GatewayRoute,
+    backend: &BackendRef,
+) -> Option<Finding> {
+    let key = resolved_cluster(input.store, route, backend)?;
+    let protocol = match route.owner.kind {
+        Kind::UdpRoute => PortProtocol::Udp,
+        _ if snapshot.clusters.get(&key)?.unavailable.is_none() => return None,
+        _ => PortProtocol::Tcp,
+    };
+
+    let mut finding = find_endpoints(input.store, input.settings, &key, protocol)
+        .err()?
+        .finding;
+    // The route is valid, and autoscalers remove all pods on purpose.
+    let is_intended =
+        finding.reason == Reason::NoEndpoints && is_scaled_to_zero(input.store, &key.service);
+    finding.severity = if is_intended {
+        Severity::Info
+    } else {
+        Severity::Warning
+    };
+    // The rule can win on one listener and lose on another.
+    Some(finding.with_effect(Effect::Unstated))
+}
