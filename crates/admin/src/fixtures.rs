@@ -344,6 +344,7 @@ pub fn object(name: &str) -> ObjectName {
 
 pub fn observe(stats: &RouteStats, method: &Method, status: u16) {
     stats.observe(&Observation {
+        is_tls: true,
         method,
         status: StatusCode::from_u16(status).unwrap(),
         duration: Duration::from_millis(30),

@@ -5,6 +5,7 @@
 //! connection was relayed, 403 if the client was denied, 502 to 504 if no endpoint was available.
 
 mod debug_log;
+mod outcome;
 pub mod passthrough;
 mod tcp;
 pub mod udp;
@@ -27,6 +28,7 @@ use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::worker_stats::Relayed;
 
+use self::outcome::{Outcome, Progress};
 pub use self::passthrough::pass_through;
 pub use self::tcp::serve_tcp;
 use super::client::stream::ClientStream;
@@ -72,15 +74,33 @@ struct RecordedRelay<'a> {
     /// Length of the PROXY protocol header.
     header_length: u64,
     started: Instant,
+    outcome: Option<Outcome>,
 }
 
 impl RecordedRelay<'_> {
+    fn observe(&mut self, polled: &Poll<io::Result<()>>) {
+        let Some(outcome) = &mut self.outcome else {
+            return;
+        };
+        let (received, sent) = self.relay.passed();
+        outcome.observe(&Progress {
+ started: self.started,
+ client_has_sent: received > self.header_length,
+ client_has_closed: self.relay.is_complete_for_b(),
+ backend_has_sent: sent > 0,
+ backend_has_closed: self.relay.is_complete_for_a(),
+ is_reset: matches!(polled, Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::TimedOut),
+ });
+    }
+
     /// Ready when the connection has ended, in order or not.
     fn poll(&mut self, guard: &ExchangeGuard, cx: &mut Context<'_>) -> Poll<()> {
         let reason = if guard.poll_denied(cx).is_ready() {
             "policy_changed"
         } else {
-            match ready!(self.relay.poll(cx)) {
+            let polled = self.relay.poll(cx);
+            self.observe(&polled);
+            match ready!(polled) {
                 Ok(()) => return Poll::Ready(()),
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => "idle",
                 Err(_) => "reset",
@@ -162,8 +182,8 @@ async fn relay(
         debug_log::connected(client.address, record, target.cluster, &guard, error);
     }
 
-    let backend = match connected {
-        Ok(backend) => backend,
+    let (backend, health) = match connected {
+        Ok(opened) => opened,
         Err(error) => {
             let counted = HostError::new(error.cause(), Some(error.status()));
             record.count_error(counted.with_client(client.address.ip()));
@@ -200,6 +220,7 @@ async fn relay(
         record,
         header_length,
         started,
+        outcome: health.map(Outcome::new),
     };
     poll_fn(|cx| recorded.poll(&guard, cx)).await;
 }

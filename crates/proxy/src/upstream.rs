@@ -72,7 +72,7 @@ use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
 use self::choice::abandonment::{AbandonmentGuard, is_subscription};
 use self::choice::outcome::RequestTimeout;
-use self::choice::{Attempts, Choice, Preference};
+use self::choice::{Attempts, Choice, Dial, Preference};
 use self::connect::Connector;
 use self::error::{FailureReason, Retry, UpstreamError, connect_timeout, no_endpoint};
 use self::head::OutgoingHead;
@@ -540,7 +540,8 @@ impl Upstream {
 
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
-            dial.conclude(self.connect_http2(key).await)
+            let opened = self.connect_http2(key, &dial).await;
+            dial.conclude(opened)
         };
         let lease = pools
             .http2
@@ -555,8 +556,12 @@ impl Upstream {
         http2::send(lease, head, &scheme, body, &attempt.response_wait).await
     }
 
-    async fn connect_http2(&self, key: &PoolKey) -> Result<Rc<SharedConnection>, UpstreamError> {
-        let stream = self.dial(key).await?;
+    async fn connect_http2(
+        &self,
+        key: &PoolKey,
+        dial: &Dial<'_>,
+    ) -> Result<Rc<SharedConnection>, UpstreamError> {
+        let stream = self.dial(key, Some(dial)).await?;
         let probe = stream.socket().map(Probe::of);
         let connection =
             SharedConnection::establish(stream, probe, http2::STREAM_WINDOW, &self.deadlines).await;
@@ -588,7 +593,8 @@ impl Upstream {
     ) -> Result<BackendStream, UpstreamError> {
         let connect = async {
             let dial = choice.dial(&self.deadlines, timeout);
-            dial.conclude(self.dial(key).await)
+            let opened = self.dial(key, Some(&dial)).await;
+            dial.conclude(opened)
         };
         let stream = self.deadlines.timeout(timeout, connect).await;
         stream.unwrap_or_else(|_| Err(connect_timeout()))

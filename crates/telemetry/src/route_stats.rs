@@ -85,6 +85,7 @@ pub struct Counters {
     reused: AtomicU64,
     abandoned: AtomicU64,
     limited: AtomicU64,
+    tls_successes: AtomicU64,
     /// Responses with a 5xx status that took as long as a long poll.
     slow_failures: AtomicU64,
     pub request_size: Histogram,
@@ -103,6 +104,7 @@ struct Slot {
 /// One finished request.
 #[derive(Clone, Copy, Debug)]
 pub struct Observation<'a> {
+    pub is_tls: bool,
     pub method: &'a Method,
     pub status: StatusCode,
     /// From the request head to the end of the response.
@@ -138,6 +140,9 @@ impl RouteStats {
             if request.status.is_server_error() && upstream > SHORTEST_POLL {
                 counters.slow_failures.fetch_add(1, Ordering::Relaxed);
             }
+        }
+        if request.is_tls && request.status.as_u16() < 300 {
+            writers.add(&counters.tls_successes, 1);
         }
         counters.request_size.observe_by(writers, request.received);
         counters.response_size.observe_by(writers, request.sent);
@@ -248,6 +253,7 @@ impl Default for Counters {
             reused: AtomicU64::default(),
             abandoned: AtomicU64::default(),
             limited: AtomicU64::default(),
+            tls_successes: AtomicU64::default(),
             slow_failures: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
             response_size: Histogram::new(&SIZE_BOUNDS),
@@ -316,6 +322,11 @@ impl Counters {
     /// Requests that a limit on their client refused with a 5xx status. That is no server's fault.
     pub fn limited(&self) -> u64 {
         self.limited.load(Ordering::Relaxed)
+    }
+
+    /// Requests over TLS with a 1xx or 2xx status.
+    pub fn tls_successes(&self) -> u64 {
+        self.tls_successes.load(Ordering::Relaxed)
     }
 
     /// Requests with a 5xx status, except the abandoned and the limited ones.
@@ -395,6 +406,7 @@ mod tests {
         let status = StatusCode::from_u16(status).unwrap();
         let duration = Duration::from_millis(7);
         stats.observe(&Observation {
+            is_tls: true,
             method,
             status,
             duration,
@@ -410,6 +422,7 @@ mod tests {
         let respond = |status, seconds| {
             let duration = Duration::from_secs(seconds);
             stats.observe(&Observation {
+                is_tls: true,
                 method: &Method::GET,
                 status,
                 duration,

@@ -366,6 +366,21 @@ tests:
   promql_expr_test:
   - { expr: ALERTS, eval_time: 24m, exp_samples: [] }
 
+- name: failed handshakes beside plain HTTP, and server errors without a working client
+  interval: 1m
+  input_series:
+  - { series: 'portcullis_host_failing{host="shop",reason="HandshakesFail",pod="p"}', values: 1x30 }
+  - { series: 'nginx_ingress_controller_requests{host="shop",status="200",pod="p"}', values: 0+9x30 }
+  - { series: 'portcullis_host_failing{host="api",reason="ServerErrors",pod="p"}', values: 1x30 }
+  alert_rule_test:
+  - alertname: PortcullisHostFails
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: { severity: critical, host: shop, reason: HandshakesFail }
+      exp_annotations: { summary: "Host shop fails its clients (HandshakesFail)" }
+    - exp_labels: { severity: critical, host: api, reason: ServerErrors }
+      exp_annotations: { summary: "Host api fails its clients (ServerErrors)" }
+
 - name: scanners and short outages
   interval: 1m
   input_series:
@@ -375,6 +390,8 @@ tests:
   # The only working client is connected to the other replica.
   - { series: 'portcullis_host_failing{host="shop",reason="HandshakesFail",pod="p"}', values: 1x30 }
   - { series: 'nginx_ingress_controller_requests{host="shop",status="200",pod="q"}', values: 0+1x30 }
+  - { series: 'portcullis_host_failing{host="fuzzed",reason="ServerErrors",pod="p"}', values: 1x30 }
+  - { series: 'nginx_ingress_controller_requests{host="fuzzed",status="200",pod="p"}', values: 0+1x30 }
   - { series: 'portcullis_host_failing{host="idle",reason="HandshakesFail"}', values: 1x3 stale }
   - { series: 'portcullis_port_failing{port="5432",transport="TCP",reason="NoEndpoints"}', values: 1x3 stale }
   promql_expr_test:

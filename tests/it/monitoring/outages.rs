@@ -1,8 +1,10 @@
 //! The series behind the alerts for failing hosts. The tests read only `/metrics`, because a
 //! request to the admin API would start a survey.
 
-use std::net::TcpStream;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::thread;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;
@@ -15,6 +17,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use crate::gateway::{Gateway, Setup};
 use crate::manifests::{Ingress, secret, service};
+use crate::properties::objects::{gateway_class, yaml};
 
 /// The host `NAME.example`, with a certificate from `issuer`.
 fn site(name: &str, issuer: &Authority) -> String {
@@ -226,4 +229,117 @@ fn a_host_that_a_typo_detaches_is_an_outage() {
 
     gateway.write("shop.yaml", &shop);
     eventually("its end", || outages(&gateway).is_empty());
+}
+
+#[test]
+fn clients_of_plain_http_do_not_hide_failing_handshakes() {
+    let backend = Backend::echo();
+    let gateway = Setup::new()
+        .setting("ssl-redirect: false")
+        .service("web", &[backend.address()])
+        .manifest(site("shop", &Authority::new("untrusted")))
+        .start();
+    let plain = || assert_eq!(gateway.client().get("shop.example", "/app").status, 200);
+    assert_eq!(
+        reject_until_failing(&gateway, "shop.example", &Authority::new("trusted"), plain),
+        [r#"{host="shop.example",reason="HandshakesFail"} 1"#]
+    );
+}
+
+#[test]
+fn a_route_that_expects_tls_of_a_plain_backend_fails_alone() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let wrong = Ingress::new("wrong", "wrong.example")
+        .annotation("backend-protocol", "HTTPS")
+        .annotation("proxy-connect-timeout", "2");
+    let gateway = Setup::new()
+        .service("web", &[silent.local_addr().unwrap()])
+        .ingress(&wrong.path("Prefix", "/", "web"))
+        .ingress(&Ingress::new("plain", "plain.example").path("Prefix", "/", "web"))
+        .start();
+    assert_eq!(gateway.client().get("wrong.example", "/").status, 504);
+    assert_eq!(
+        eventually("the outage", || Some(outages(&gateway))
+            .filter(|all| !all.is_empty())),
+        [r#"{host="wrong.example",reason="EndpointUnhealthy"} 1"#]
+    );
+}
+
+/// A Gateway with the listener `tcp` at `address`, and a route that names `section`.
+fn tcp_route(address: SocketAddr, section: &str) -> Setup {
+    let port = address.port();
+    Setup::new()
+        .setting(&format!("gateway-ports: '{port}'"))
+        .manifest(yaml([&gateway_class()]))
+        .manifest(format!(
+            "apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {{name: edge}}
+spec: {{gatewayClassName: portcullis, listeners: [{{name: tcp, protocol: TCP, port: {port}}}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1alpha2
+kind: TCPRoute
+metadata: {{name: db}}
+spec:
+  parentRefs: [{{name: edge, sectionName: {section}}}]
+  rules: [{{backendRefs: [{{name: web, port: 80}}]}}]
+"
+        ))
+}
+
+fn port_outage(address: SocketAddr, reason: &str) -> String {
+    format!(
+        r#"{{port="{}",transport="TCP",reason="{reason}"}} 1"#,
+        address.port()
+    )
+}
+
+#[test]
+fn a_port_whose_route_a_typo_detaches_is_an_outage() {
+    let backend = Backend::echo();
+    let [address] = ports::free_addresses();
+    let gateway = tcp_route(address, "tpc")
+        .service("web", &[backend.address()])
+        .start();
+    eventually("the outage", || {
+        outages(&gateway) == [port_outage(address, "NoMatchingParent")]
+    });
+}
+
+#[test]
+fn a_backend_that_closes_each_relayed_connection_is_an_outage() {
+    let closing = TcpListener::bind("127.0.0.1:0").unwrap();
+    let [address] = ports::free_addresses();
+    let passed = Ingress::new("shop", "shop.example").annotation("ssl-passthrough", "true");
+    let gateway = tcp_route(address, "tcp")
+        .setting("enable-ssl-passthrough: true")
+        .service("web", &[closing.local_addr().unwrap()])
+        .ingress(&passed.path("Prefix", "/", "web"))
+        .start();
+    // It answers only a client whose first byte is `!`.
+    thread::spawn(move || {
+        for mut stream in closing.incoming().flatten() {
+            let mut first = [0];
+            if stream.read_exact(&mut first).is_ok() && first == *b"!" {
+                stream.write_all(b"!").unwrap();
+            }
+        }
+    });
+    let is_answered = |request: &[u8]| {
+        let mut stream = eventually("the port", || TcpStream::connect(address).ok());
+        stream.write_all(request).unwrap();
+        stream.read_exact(&mut [0]).is_ok()
+    };
+
+    let expected = [
+        r#"{host="shop.example",reason="EndpointUnhealthy"} 1"#.into(),
+        port_outage(address, "EndpointUnhealthy"),
+    ];
+    eventually("the outages", || {
+        !is_answered(b"hello") && outages(&gateway) == expected
+    });
+    assert!(is_answered(b"!"));
+    eventually("their end", || {
+        !is_answered(b"hello") && outages(&gateway).is_empty()
+    });
 }

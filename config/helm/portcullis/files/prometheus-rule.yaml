@@ -13,11 +13,13 @@ spec:
     - alert: PortcullisHostFails
       # Five of the last ten minutes. Unlike `for`, this does not start again with a new reason or a new pod.
       # A scanner can cause two of the reasons, so they do not count while any replica has a working client.
+      # A replica whose handshakes fail has sent its 2xx over plain HTTP.
       expr: |
         max by (host, reason) (max_over_time(portcullis_host_failing[3m]))
           and on (host) count_over_time(max by (host) (portcullis_host_failing)[10m:30s]) > 10
         unless on (host, reason) (max_over_time(portcullis_host_failing{reason=~"HandshakesFail|ServerErrors"}[3m])
-          and on (host) rate(nginx_ingress_controller_requests{status=~"2.."}[5m]) > 0)
+          and on (host) (rate(nginx_ingress_controller_requests{status=~"2.."}[5m]) > 0
+            unless on (host, instance, pod) max_over_time(portcullis_host_failing{reason="HandshakesFail"}[3m])))
       labels: { severity: critical }
       annotations:
         summary: "Host {{ $labels.host }} fails its clients ({{ $labels.reason }})"

@@ -374,6 +374,7 @@ fn clients_cannot_create_unlimited_series() {
         let worker = &gateway.workers[number as usize % 2];
         let duration = Duration::from_micros(u64::from(number));
         worker.unrouted.observe(&Observation {
+            is_tls: true,
             method: &method,
             status,
             duration,

@@ -37,8 +37,9 @@ pub struct Checks<'a> {
     configuration: &'a Configuration,
     repairs: Repairs<'a>,
     now: Timestamp,
-    /// Cached results, because many hosts can share a backend with many endpoints.
-    backends: HashMap<Arc<ClusterKey>, Option<Problem>>,
+    /// Cached results, because many hosts can share a backend with many endpoints. The flag is set
+    /// for routes without TLS to the backend.
+    backends: HashMap<(Arc<ClusterKey>, bool), Option<Problem>>,
 }
 
 impl<'a> Checks<'a> {
@@ -102,7 +103,13 @@ impl<'a> Checks<'a> {
     ) -> impl Iterator<Item = Problem> {
         let mut found: Vec<_> = shares
             .iter()
-            .filter_map(|served| Some((served, self.check_route(served)?)))
+            .filter_map(|served| {
+                Some((
+                    served,
+                    self.check_route(served)
+                        .or_else(|| self.check_relayed(host, served))?,
+                ))
+            })
             .collect();
         let is_relayed = shares.iter().any(|served| host.relays(served));
         let failing = found
@@ -153,6 +160,11 @@ impl<'a> Checks<'a> {
             }
             RouteAction::Redirect(_) | RouteAction::Respond(_) | RouteAction::Split(_) => None,
         }
+    }
+
+    fn check_relayed(&self, host: &ServedHost, served: &ServedRoute) -> Option<Problem> {
+        let key = served.backend().filter(|_| host.relays(served))?;
+        self.dropping(self.configuration.snapshot.clusters.get(key)?)
     }
 
     pub fn check_settings(&self) -> Option<Problem> {

@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Effect, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_telemetry::handshake_failures::FailedHost;
@@ -65,6 +66,7 @@ impl Outages {
             *hosts.entry((label, reason)).or_default() += 1;
         }
 
+        let detached_routes = detached_routes(survey);
         let ports = survey.relays.iter().filter_map(|relay| {
             let is_confirmed = || {
                 let mut backends = relay
@@ -73,7 +75,11 @@ impl Outages {
                     .filter_map(|backend| backend.cluster.as_ref());
                 backends.any(|cluster| still_fails(cluster, now))
             };
-            let reason = failure(&relay.problems, is_confirmed)?.reason;
+            let reason = match failure(&relay.problems, is_confirmed) {
+                Some(problem) => problem.reason,
+                None if relay.owner.is_none() => *detached_routes.get(&relay.port.transport)?,
+                None => return None,
+            };
             Some((relay.port.number, relay.port.transport, reason))
         });
         Self {
@@ -96,19 +102,13 @@ fn still_fails(cluster: &Cluster, now: Moment) -> bool {
     let cluster = cluster.live();
     (0..cluster.endpoints.len())
         .filter_map(|at| cluster.health(at))
-        .any(|health| health.is_failure_confirmed(now))
+        .any(|health| health.is_failure_confirmed(now) || health.relayed.drops_all(now))
 }
 
 /// Hosts without a verdict, because their only object has no class or parent that serves it.
 fn detached_hosts(survey: &Survey) -> BTreeMap<&HostPattern, Reason> {
     let mut hosts = BTreeMap::new();
-    let all = survey.configuration.diagnostics.iter();
-    for found in all.take_while(|found| found.severity > Severity::Info) {
-        let is_attachment =
-            found.field == "spec.ingressClassName" || found.field.starts_with("spec.parentRefs");
-        if !is_attachment || found.effect != Effect::Ignored {
-            continue;
-        }
+    for found in detachments(survey) {
         for host in found
             .hosts
             .iter()
@@ -118,4 +118,28 @@ fn detached_hosts(survey: &Survey) -> BTreeMap<&HostPattern, Reason> {
         }
     }
     hosts
+}
+
+/// A listener without a route is a spare one, unless a route has failed to attach. A misspelled
+/// reference does not say which listener it meant.
+fn detached_routes(survey: &Survey) -> BTreeMap<Transport, Reason> {
+    let mut routes = BTreeMap::new();
+    for found in detachments(survey) {
+        let transport = match found.object.as_ref().map(|object| object.kind) {
+            Some(Kind::TcpRoute) => Transport::Tcp,
+            Some(Kind::UdpRoute) => Transport::Udp,
+            _ => continue,
+        };
+        routes.entry(transport).or_insert(found.reason);
+    }
+    routes
+}
+
+fn detachments(survey: &Survey) -> impl Iterator<Item = &Diagnostic> {
+    let all = survey.configuration.diagnostics.iter();
+    all.take_while(|found| found.severity > Severity::Info)
+        .filter(|found| found.effect == Effect::Ignored)
+        .filter(|found| {
+            found.field == "spec.ingressClassName" || found.field.starts_with("spec.parentRefs")
+        })
 }

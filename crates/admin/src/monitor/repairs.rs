@@ -170,6 +170,9 @@ impl<'a> Repairs<'a> {
             Some(ConnectFault::StoppedListening) => {
                 format!("Start the backend at {endpoint} again. To check it")
             }
+            Some(ConnectFault::NoHandshake) => format!(
+                "Correct the protocol of the backend at {endpoint}, or restart it. To check it"
+            ),
             Some(ConnectFault::Unreachable) => {
                 format!("Check that the machine of {endpoint} runs, and that no firewall blocks it")
             }
@@ -372,6 +375,22 @@ impl<'a> Repairs<'a> {
                 text: "Read the log of the backend. To see where requests go".into(),
                 code: self.command(&format!("explain {}", quote(&example_name(host)))),
             },
+        }
+    }
+
+    /// The gateway answers with errors itself, for example because a login server is down.
+    pub fn refusals(self, host: &HostPattern) -> Instructions {
+        Instructions {
+            text: "These requests did not reach the backend. To see what they depend on".into(),
+            ..self.responses(host, None)
+        }
+    }
+
+    /// The Service as its user knows it. Those of `portcullis proxy` are generated.
+    pub fn name_of(self, service: &ObjectName) -> String {
+        match self.mode() {
+            Mode::Proxy => "the target".into(),
+            _ => format!("Service {service}"),
         }
     }
 

@@ -22,6 +22,7 @@ pub struct Totals {
     /// Cumulative buckets of the time until the response head of the backend.
     waits: [u32; 12],
     abandoned: u32,
+    tls_successes: u32,
 }
 
 impl Totals {
@@ -49,7 +50,7 @@ impl Totals {
                     .cumulative()
                     .map(|(_, count)| count),
             )
-            .chain([counters.abandoned()]);
+            .chain([counters.abandoned(), counters.tls_successes()]);
             for (sum, count) in totals.values().zip(counts) {
                 *sum = sum.wrapping_add(count as u32);
             }
@@ -83,7 +84,7 @@ impl Totals {
             .iter_mut()
             .chain(&mut self.durations)
             .chain(&mut self.waits)
-            .chain([&mut self.abandoned])
+            .chain([&mut self.abandoned, &mut self.tls_successes])
     }
 }
 
@@ -157,14 +158,27 @@ pub struct Sample {
     pub p99: Latency,
     /// The median time until the response head, which streams and downloads do not raise.
     pub wait: Latency,
-    /// Very long waits occurred beside fast responses.
-    has_long_polls: bool,
+    flags: u8,
     /// They are also among the 5xx.
     pub abandoned: Count,
 }
 
 impl Sample {
+    /// Very long waits occurred beside fast responses.
+    const LONG_POLLS: u8 = 1;
+    const TLS_SUCCESS: u8 = 2;
+
     pub fn new(requests: &Totals, handshakes: HandshakeCounts) -> Self {
+        let mut flags = 0;
+        if quantile(requests.waits, 0.1).milliseconds() < SLOW_MILLISECONDS
+            && quantile(requests.waits, 0.99).milliseconds() >= LONGEST_MILLISECONDS
+        {
+            flags |= Self::LONG_POLLS;
+        }
+        if requests.tls_successes > 0 {
+            flags |= Self::TLS_SUCCESS;
+        }
+
         Self {
             classes: requests.classes.map(Count::new),
             handshakes: Count::new(handshakes.completed),
@@ -173,8 +187,7 @@ impl Sample {
             p99: quantile(requests.durations, 0.99),
             wait: quantile(requests.waits, 0.5),
             abandoned: Count::new(requests.abandoned),
-            has_long_polls: quantile(requests.waits, 0.1).milliseconds() < SLOW_MILLISECONDS
-                && quantile(requests.waits, 0.99).milliseconds() >= LONGEST_MILLISECONDS,
+            flags,
         }
     }
 
@@ -182,10 +195,10 @@ impl Sample {
         self.classes.map(Count::get).iter().sum()
     }
 
-    /// Requests count because clients on open connections make no handshakes. Redirects do not,
-    /// because plain HTTP still sends clients to a broken HTTPS port.
+    /// Requests count because clients on open connections make no handshakes. Those over plain HTTP
+    /// say nothing about TLS.
     fn has_working_client(&self) -> bool {
-        self.handshakes.get() > 0 || self.classes[0].get() > 0
+        self.handshakes.get() > 0 || self.flags & Self::TLS_SUCCESS != 0
     }
 
     fn server_errors(&self) -> u32 {
@@ -340,7 +353,9 @@ impl Series {
         let now = self.latency()?;
 
         // Long polls become the median whenever the other traffic ebbs.
-        let with_polls = samples.iter().filter(|sample| sample.has_long_polls);
+        let with_polls = samples
+            .iter()
+            .filter(|sample| sample.flags & Sample::LONG_POLLS != 0);
         if now >= LONGEST_MILLISECONDS && with_polls.count() >= PER_MINUTE {
             return None;
         }

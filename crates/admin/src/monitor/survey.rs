@@ -12,6 +12,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_telemetry::host_events::CertificateId;
 
 use super::affected::Affected;
@@ -77,10 +78,13 @@ impl Survey {
 
     /// The hosts whose verdict can differ at `now`, with the same configuration.
     pub(super) fn hosts_to_recheck(&self, history: &History, now: Timestamp) -> Affected {
+        let moment = Moment::now();
         let clusters = self.configuration.snapshot.clusters.0.iter();
         let failing = clusters.filter(|(_, cluster)| {
             let live = cluster.live();
-            live.failing().next().is_some() || live.unresponsive_endpoints().next().is_some()
+            live.failing().next().is_some()
+                || live.unresponsive_endpoints().next().is_some()
+                || live.dropping_endpoints(moment).next().is_some()
         });
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
         let is_unsteady = |verdict: &&HostVerdict| {

@@ -423,6 +423,7 @@ fn an_idle_survey_checks_only_hosts_with_errors_in_their_traffic() {
             .unwrap();
         let (method, duration) = (&http::Method::GET, Duration::ZERO);
         let request = Observation {
+            is_tls: true,
             method,
             status,
             duration,

@@ -33,6 +33,7 @@ fn reasons(state: &AdminState, now: Timestamp) -> Vec<Value> {
 fn respond(stats: &RouteStats, count: usize, status: StatusCode, milliseconds: u64) {
     for _ in 0..count {
         stats.observe(&Observation {
+            is_tls: true,
             method: &Method::GET,
             status,
             duration: Duration::from_secs(60),

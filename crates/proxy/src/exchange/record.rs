@@ -46,6 +46,7 @@ pub struct Record {
     /// The attempt was dropped while its response was overdue.
     is_abandoned: Cell<bool>,
     method: Method,
+    transport: ClientTransport,
     pub status: StatusCode,
     /// The 5xx status of a failure, if the client gets a page or a gRPC status instead. Metrics
     /// count the failure, or a broken release would pass its analysis.
@@ -89,6 +90,7 @@ impl Record {
             is_broken: false,
             is_abandoned: Cell::new(false),
             method: request.method().clone(),
+            transport,
             status: StatusCode::from_u16(CLIENT_LEFT).unwrap_or(StatusCode::BAD_REQUEST),
             hidden_failure: None,
             route: None,
@@ -375,6 +377,7 @@ impl Record {
 
         let status = self.hidden_failure.unwrap_or(self.status);
         let observation = Observation {
+            is_tls: self.transport == ClientTransport::Tls,
             method: &self.method,
             status,
             duration,

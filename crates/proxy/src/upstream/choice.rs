@@ -9,6 +9,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -65,6 +66,8 @@ pub struct Dial<'a> {
     precise_start: Instant,
     failure_after: Duration,
     concluded: bool,
+    /// The endpoint has accepted the connection, and TLS is next.
+    pub awaits_tls: Cell<bool>,
 }
 
 /// Endpoints that were tried for a request.
@@ -112,11 +115,16 @@ impl<'a> Choice<'a> {
             precise_start: Instant::now(),
             failure_after,
             concluded: false,
+            awaits_tls: Cell::new(false),
         }
     }
 
     pub fn health(&self) -> Option<&'a EndpointHealth> {
-        self.cluster.health(self.at).map(Arc::as_ref)
+        self.shared_health().map(Arc::as_ref)
+    }
+
+    pub fn shared_health(&self) -> Option<&'a Arc<EndpointHealth>> {
+        self.cluster.health(self.at)
     }
 
     /// Whether the endpoint was unhealthy when it was selected.
@@ -210,6 +218,11 @@ impl Drop for Dial<'_> {
         }
         if !self.concluded && self.deadlines.now().since(self.started) >= self.failure_after {
             self.choice.failed(FailureReason::ConnectTimeout);
+            if self.awaits_tls.get()
+                && let Some(health) = self.choice.health()
+            {
+                health.connects.tls_unanswered();
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use portcullis_snapshot::mesh::policies;
 use portcullis_tls::client::{Alpn, SecuredStream};
 use tokio::net::TcpStream;
 
+use super::choice::Dial;
 use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
 use super::resolver::NameResolver;
@@ -48,7 +49,11 @@ impl Connector {
 
     /// Opens the connection that `key` describes: an HBONE tunnel, a Unix socket, TCP or TLS. All
     /// errors are safe to retry, because no request was sent.
-    pub async fn connect(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
+    pub async fn connect(
+        &self,
+        key: &PoolKey,
+        dial: Option<&Dial<'_>>,
+    ) -> Result<BackendStream, UpstreamError> {
         if let (Endpoint::Address(address), Some(via)) = (&key.endpoint, &key.via) {
             let tunnel = self.tunnels.open(*address, via).await;
             return tunnel
@@ -71,6 +76,9 @@ impl Connector {
         let Some(identity) = &key.tls else {
             return Ok(BackendStream::Tcp(tcp));
         };
+        if let Some(dial) = dial {
+            dial.awaits_tls.set(true);
+        }
         let alpn = match key.protocol {
             PoolProtocol::Http1 => Alpn::Http1,
             PoolProtocol::Http2 => Alpn::Http2,

@@ -3,6 +3,7 @@
 use std::rc::Weak;
 
 use super::Upstream;
+use super::choice::Dial;
 use super::error::UpstreamError;
 use super::pool::PoolKey;
 use super::stream::BackendStream;
@@ -15,13 +16,17 @@ impl Upstream {
 
     /// Opens a connection. Only new connections need descriptors, so idle ones are counted here,
     /// and only from time to time.
-    pub(super) async fn dial(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
+    pub(super) async fn dial(
+        &self,
+        key: &PoolKey,
+        dial: Option<&Dial<'_>>,
+    ) -> Result<BackendStream, UpstreamError> {
         let interval = self.max_idle / 4;
         if self.opened.replace(self.opened.get() + 1) >= interval {
             self.opened.set(1);
             self.close_idle_above(self.max_idle - interval);
         }
-        self.connector.connect(key).await
+        self.connector.connect(key, dial).await
     }
 
     /// Any client can leave connections for logins, so these keep at most half.

@@ -1,9 +1,11 @@
 //! Connections to backends without HTTP.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::EndpointHealth;
 use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_tls::hbone_client::TunnelTls;
 use tokio::net::UdpSocket;
@@ -26,7 +28,7 @@ impl Upstream {
         timeout: Duration,
         retries: Retries<'_>,
         admit: &Admit<'_>,
-    ) -> Result<BackendStream, UpstreamError> {
+    ) -> Result<(BackendStream, Option<Arc<EndpointHealth>>), UpstreamError> {
         let cluster = &*self.live(cluster, timeout, admit).await?;
         let mut tried = Attempts::relayed();
         loop {
@@ -49,7 +51,7 @@ impl Upstream {
                 via,
             };
             let error = match self.open(&key, &choice, timeout).await {
-                Ok(stream) => return Ok(stream),
+                Ok(stream) => return Ok((stream, choice.shared_health().cloned())),
                 Err(error) => error,
             };
 
@@ -77,7 +79,7 @@ impl Upstream {
             protocol: PoolProtocol::Opaque,
             via,
         };
-        let connected = self.deadlines.timeout(timeout, self.dial(&key)).await;
+        let connected = self.deadlines.timeout(timeout, self.dial(&key, None)).await;
         connected.map_err(|_| FailureReason::ConnectTimeout)?
     }
 

@@ -68,11 +68,13 @@ impl Services for Worker {
             .upstream
             .open_stream(&cluster, None, timeout, settings.retries, &admit)
             .await;
-        opened.map_err(|error| match error.reason {
-            FailureReason::Denied(reason) => TunnelRefusal::denied(reason),
-            FailureReason::Exhausted(budget) => TunnelRefusal::exhausted(budget),
-            _ => TunnelRefusal::unavailable(error.to_string()),
-        })
+        opened
+            .map(|(stream, _)| stream)
+            .map_err(|error| match error.reason {
+                FailureReason::Denied(reason) => TunnelRefusal::denied(reason),
+                FailureReason::Exhausted(budget) => TunnelRefusal::exhausted(budget),
+                _ => TunnelRefusal::unavailable(error.to_string()),
+            })
     }
 
     async fn serve_http(&self, tunnel: Rc<ServiceTunnel>, stream: ClientStream, is_http2: bool) {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const HAS_CONNECTED: u8 = 1;
 const REFUSED: u8 = 2;
 const UNANSWERED: u8 = 4;
+const TLS_UNANSWERED: u8 = 8;
 
 /// Whether this generation has ever connected to an endpoint, and how it last failed to.
 #[derive(Debug, Default)]
@@ -20,6 +21,8 @@ pub enum ConnectFault {
     StoppedListening,
     /// The machine does not answer.
     Unreachable,
+    /// It accepts connections, but answers no TLS handshake. Routes without TLS may work.
+    NoHandshake,
 }
 
 impl ConnectHistory {
@@ -38,6 +41,10 @@ impl ConnectHistory {
         self.failed(UNANSWERED);
     }
 
+    pub fn tls_unanswered(&self) {
+        self.failed(TLS_UNANSWERED);
+    }
+
     fn failed(&self, how: u8) {
         _ = self
             .0
@@ -50,6 +57,7 @@ impl ConnectHistory {
             REFUSED => Some(ConnectFault::NeverListened),
             bits if bits & REFUSED != 0 => Some(ConnectFault::StoppedListening),
             bits if bits & UNANSWERED != 0 => Some(ConnectFault::Unreachable),
+            bits if bits & TLS_UNANSWERED != 0 => Some(ConnectFault::NoHandshake),
             _ => None,
         }
     }

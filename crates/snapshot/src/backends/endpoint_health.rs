@@ -20,6 +20,7 @@ use super::connect_history::ConnectHistory;
 use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
+use super::relay_outcomes::RelayOutcomes;
 use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -38,6 +39,7 @@ pub struct EndpointHealth {
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
     pub connects: ConnectHistory,
+    pub relayed: RelayOutcomes,
     pub load: Arc<EndpointLoad>,
     /// The last request with `Expect` had to send its body without `100 Continue`, and got none
     /// later.

@@ -8,6 +8,7 @@ use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 
 use super::{Checks, NO_RESPONSE};
 use crate::monitor::hosts::ServedRoute;
@@ -43,17 +44,24 @@ impl Checks<'_> {
             });
         };
 
-        if let Some(known) = self.backends.get(key) {
+        let is_plain = matches!(
+            served.route.policy.protocol,
+            BackendProtocol::Http1 | BackendProtocol::H2c
+        );
+        let cache_key = (key.clone(), is_plain);
+        if let Some(known) = self.backends.get(&cache_key) {
             return known.clone();
         }
-        let problems = self
-            .denied(cluster, None)
-            .into_iter()
-            .chain(self.unhealthy(cluster, None));
+
+        // Another route may expect TLS of a backend that has none.
+        let unhealthy = self
+            .unhealthy(cluster, None)
+            .filter(|_| !(is_plain && fails_only_tls(cluster)));
+        let problems = self.denied(cluster, None).into_iter().chain(unhealthy);
         let worst = problems.min_by_key(|problem| problem.state);
         // A single endpoint is quick to check again.
         if cluster.endpoints.len() > 1 {
-            self.backends.insert(key.clone(), worst.clone());
+            self.backends.insert(cache_key, worst.clone());
         }
         worst
     }
@@ -202,7 +210,8 @@ impl Checks<'_> {
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} {fault}.{others}{health}{zone}{hint}"
+                "Endpoint {endpoint} of {} {fault}.{others}{health}{zone}{hint}",
+                self.repairs.name_of(service)
             ),
             repair,
             since: failure.since,
@@ -231,14 +240,25 @@ impl Checks<'_> {
             symptom: NO_RESPONSE,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} does not respond before its clients \
+                "Endpoint {endpoint} of {} does not respond before its clients \
                  give up. It can be ejected only if proxy-read-timeout is shorter than their \
-                 timeout."
+                 timeout.",
+                self.repairs.name_of(service)
             ),
             repair: self.repairs.ejected(service, endpoint),
             since: self.now,
         })
     }
+}
+
+fn fails_only_tls(cluster: &Cluster) -> bool {
+    let cluster = &*cluster.live();
+    let all = (0..cluster.endpoints.len()).filter_map(|at| cluster.health(at));
+    let mut failing = all
+        .filter_map(|health| Some((health.failure()?.kind, health.connects.fault())))
+        .peekable();
+    failing.peek().is_some()
+        && failing.all(|how| how == (FailureKind::Connect, Some(ConnectFault::NoHandshake)))
 }
 
 fn connect_fault(cluster: &Cluster, endpoint: &Endpoint) -> Option<ConnectFault> {
@@ -258,6 +278,7 @@ fn describe_connect_fault(fault: ConnectFault) -> &'static str {
             " It has refused every connection: the port is wrong, or the backend has not started."
         }
         ConnectFault::StoppedListening => " It has accepted some before: the backend has stopped.",
+        ConnectFault::NoHandshake => " Its port is open, but answers no TLS handshake.",
         ConnectFault::Unreachable => " Its address does not answer at all.",
     }
 }

@@ -86,8 +86,9 @@ impl Checks<'_> {
             symptom: "502 response",
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Cannot resolve {}, the name of Service {service}: {error}.",
-                &**host
+                "Cannot resolve {}, the name of {}: {error}.",
+                &**host,
+                self.repairs.name_of(service)
             ),
             repair: self.repairs.name(host),
             since: cluster

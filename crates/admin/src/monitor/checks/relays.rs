@@ -1,6 +1,9 @@
 //! Problems of TCP and UDP ports.
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::routes::streams::field_of;
 
@@ -103,8 +106,34 @@ impl Checks<'_> {
         let problems = self
             .denied(cluster, None)
             .into_iter()
-            .chain(self.unhealthy(cluster, Some(transport)));
+            .chain(self.unhealthy(cluster, Some(transport)))
+            .chain(self.dropping(cluster));
         problems.min_by_key(|problem| problem.state)
+    }
+
+    /// Reports endpoints that accept relayed connections, and then close them.
+    pub(super) fn dropping(&self, cluster: &Cluster) -> Option<Problem> {
+        let cluster = &*cluster.live();
+        let dropping: Vec<_> = cluster.dropping_endpoints(Moment::now()).collect();
+        let endpoint = dropping.first()?;
+        let service = &cluster.key.service;
+        Some(Problem {
+            state: if dropping.len() == cluster.endpoints.len() {
+                State::Fails
+            } else {
+                State::Degraded
+            },
+            reason: Reason::EndpointUnhealthy,
+            symptom: CLOSED_CONNECTION,
+            object: Some(ObjectRef::new(Kind::Service, service)),
+            message: format!(
+                "Endpoint {endpoint} of Service {service} closes connections without an answer."
+            ),
+            repair: self
+                .repairs
+                .backend(service, endpoint, Some(Transport::Tcp)),
+            since: self.now,
+        })
     }
 
     /// Errors of the entry in the ConfigMap.

@@ -112,6 +112,12 @@ impl Checks<'_> {
                 ..problem
             });
         }
+        if let Some(Cause::Refusal(_)) = cause {
+            return Some(Problem {
+                repair: self.repairs.refusals(&host.pattern),
+                ..problem
+            });
+        }
         Some(problem)
     }
 
@@ -138,7 +144,8 @@ impl Checks<'_> {
             object: Some(route.owner()),
             message: format!(
                 "In {share}% of the requests of the last minute, the client gave up before \
-                 Service {service} responded."
+                 {} responded.",
+                self.repairs.name_of(service)
             ),
             repair: self.repairs.responses(&host.pattern, Some(service)),
             since: history.end.min(self.now) - series.age_of_failures(ABANDONED),

@@ -124,13 +124,14 @@ impl Repairs<'_> {
         secret: &ObjectName,
         can_be_file: bool,
     ) -> Instructions {
-        let Instructions { mut text, mut code } = self.certificate(secret);
         if can_be_file && self.0.inventory.files.path_of(secret).is_none() {
-            text = format!(
-                "Copy {0}.crt and {0}.key into the folder. Or: {text}",
-                secret.name
-            );
+            return Instructions {
+                text: format!("Copy {0}.crt and {0}.key into the folder", secret.name),
+                code: format!("ls -l {}", self.folders()),
+            };
         }
+
+        let Instructions { text, mut code } = self.certificate(secret);
 
         // Only the Secret would show whether cert-manager owns it.
         if self.is_cluster() && !secret.is_path() {

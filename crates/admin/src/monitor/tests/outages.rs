@@ -27,6 +27,7 @@ impl Gateway {
     fn respond(&self, status: StatusCode) {
         let host = self.compiled.snapshot.hosts.find(HOST).unwrap();
         host.routes.find("/").unwrap().stats.observe(&Observation {
+            is_tls: true,
             method: &Method::GET,
             status,
             duration: Duration::ZERO,

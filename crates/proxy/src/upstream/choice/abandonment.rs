@@ -110,6 +110,7 @@ mod tests {
     fn respond(stats: &RouteStats, milliseconds: u64) {
         let duration = Duration::from_millis(milliseconds);
         stats.observe(&Observation {
+            is_tls: true,
             method: &Method::GET,
             status: StatusCode::OK,
             duration,

@@ -216,7 +216,7 @@ async fn the_kernel_queues_little_data_of_a_shared_connection() {
         protocol: PoolProtocol::Http2,
         via: None,
     };
-    let stream = upstream().connector.connect(&key).await;
+    let stream = upstream().connector.connect(&key, None).await;
     let Ok(BackendStream::Tcp(tcp)) = &stream else {
         panic!("no socket")
     };
