@@ -5,6 +5,7 @@
 
 mod claims;
 mod client;
+mod files;
 mod fixtures;
 mod repairs;
 mod site;

@@ -239,7 +239,17 @@ impl fmt::Display for Diagnostic {
 
 /// Returns untrusted text in quotes, escaped and shortened. Not for values of Secrets.
 pub fn quoted(text: &str) -> String {
-    format!("\"{}\"", Short(&without_credentials(text)))
+    format!("\"{}\"", Short(&without_query(&without_credentials(text))))
+}
+
+/// Hides the query of a URL, which often has a token.
+fn without_query(text: &str) -> Cow<'_, str> {
+    match text.split_once('?') {
+        Some((url, query)) if url.contains("//") && query.contains('=') => {
+            format!("{url}?…").into()
+        }
+        _ => text.into(),
+    }
 }
 
 /// Hides the user and password of a URL. The URL is often invalid, so it is not parsed.

@@ -45,5 +45,5 @@ Needs a CRL within two seconds, which a shared gateway can miss (it/gate.rs): [C
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]
 Needs a folder that disappears (it/directory.rs): [Unreadable]
 
-A row cannot provoke it, because it only writes text into a folder; no test sends the request:
-  [NoManifests, NotAFile, NotAManifest, NotUtf8, InvalidTlsSettings]
+Needs more than text in a folder (it/effects/files.rs): [NoManifests, NotAFile, NotAManifest, NotUtf8]
+The loader refuses such settings first (it/effects/files.rs): [InvalidTlsSettings]

@@ -26,7 +26,7 @@ fn pem(pair: &PemPair) -> String {
     pair.certificates_pem() + &pair.key_pem
 }
 
-/// Each host has the fault in its name. The local CA cannot issue for the last one.
+/// Each host has the fault in its name. The local CA cannot issue for the public name.
 fn with_faulty_files(settings: &str, reasons: &[&str]) -> (Gateway, Vec<String>) {
     let authority = Authority::new("test");
     let issue = |name: &str| authority.leaf(&[&format!("{name}.test")]).issue();
@@ -43,6 +43,8 @@ fn with_faulty_files(settings: &str, reasons: &[&str]) -> (Gateway, Vec<String>)
     for host in &hosts {
         setup = setup.manifest(ingress(host, None));
     }
+    setup = setup.manifest(ingress("dangling.test", Some("dangling")));
+    hosts.push("dangling.test".into());
     for name in ["held", "renamed", "rekeyed", "deleted"] {
         setup = setup.named(&format!("{name}.pem"), &pem(&issue(name)));
     }
@@ -151,13 +153,17 @@ fn a_mistake_next_to_a_credential_does_not_print_it() {
     let secret =
         "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {password: 8675309}}";
     let mut setup = setup("").named("secret.yaml", secret);
-    for (name, url) in [("a", "htp://u:8675309@login/"), ("b", "u:8675309@login/")] {
+    for (name, url) in [
+        ("a", "htp://u:8675309@login/"),
+        ("b", "u:8675309@login/"),
+        ("c", "htp://login/?key=8675309"),
+    ] {
         let ingress = Ingress::new(name, &format!("{name}.test")).annotation("auth-url", url);
         setup = setup.manifest(ingress.path("Prefix", "/", "web").yaml());
     }
 
     let diagnostics = setup.start().admin("/api/v1/diagnostics");
-    assert_eq!(diagnostics.matches("InvalidAnnotation").count(), 2);
+    assert_eq!(diagnostics.matches("InvalidAnnotation").count(), 3);
     assert!(diagnostics.contains("WrongType"), "{diagnostics}");
     assert!(!diagnostics.contains("8675309"), "{diagnostics}");
 }

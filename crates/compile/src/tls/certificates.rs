@@ -47,6 +47,7 @@ use portcullis_store::objects::Kind;
 use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 pub(crate) use predecessors::Predecessors;
 pub use preview::preview;
+pub use repairs::can_be_file;
 pub(crate) use validity::{date, validity_at};
 
 use super::issued::issued_secret;

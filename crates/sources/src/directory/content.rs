@@ -403,7 +403,9 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             .or(list.map(|(_, kind)| kind).filter(|kind| !kind.is_empty()));
         let (Some(api_version), Some(kind)) = (api_version, kind) else {
             let message = match element {
-                Element::Map(_) => format!("line {line}: {}", near_misses::untyped(element)),
+                Element::Map(_) => {
+                    format!("document at line {line}: {}", near_misses::untyped(element))
+                }
                 other => format!(
                     "line {line}: an object is expected here, not {}",
                     other.shape()
@@ -578,7 +580,10 @@ fn unknown_kind_warning(
     let message = near_misses::intended_kind(api_version, kind)?;
     Some(Diagnostic {
         severity: Severity::Warning,
-        ..file_error(Reason::UnknownKind, format!("line {line}: {message}"))
+        ..file_error(
+            Reason::UnknownKind,
+            format!("document at line {line}: {message}"),
+        )
     })
 }
 /// Maximum depth of nested lists.

@@ -8,6 +8,7 @@ groups:
 - given: {service: {}, gateway: {}, route: {}}
   rows:
     route-no-service: {mistake: {service: null}, says: BackendNotFound closed 500, repair: create}
+    route-no-endpoints: {mistake: {service: {slice: ""}}, says: NoEndpoints, gets: status 503, repair: add_endpoint}
     route-no-port: {mistake: {route: {backend: {name: web, port: 81}}}, says: BackendNotFound closed 500}
     route-without-hostnames:
       given: {route: {hostnames: ""}}
@@ -175,7 +176,7 @@ groups:
     listener-no-grant:
       mistake: {gateway: {typo: {"name: tls": "name: tls, namespace: <row>-2"}}, secret: {namespace: <row>-2}}
       says: RefNotPermitted disconnected
-    listener-other-name: {mistake: {secret: {label: www}}, says: HostMismatch untrusted_certificate}
+    listener-other-name: {mistake: {secret: {label: www}}, says: HostMismatch untrusted_certificate, repair: replace_certificate}
     listener-expired:
       mistake: {secret: {certificate: expired}}
       says: CertificateExpired untrusted_certificate
@@ -200,7 +201,6 @@ groups:
 
 # BackendTLSPolicies.
 - given: {service: {port: <secure>}, gateway: {}, route: {}, backend-tls: {}, configmap ca: {data: {ca.crt: <ca>}}}
-  hostless: true
   rows:
     policy-no-ca:
       mistake: {configmap ca: null}
@@ -211,7 +211,7 @@ groups:
       mistake: {backend-tls: {extra: "options: {example.com/version: '1.3'}"}}
       says: UnsupportedValue closed 500
     policy-twice: {mistake: {backend-tls new: {year: 2025, label: www}}, says: Conflicted ignored}
-    policy-no-target: {mistake: {backend-tls new: {service: lost}}, says: TargetNotFound, gets: secure, repair: create}
+    policy-no-target: {hostless: true, mistake: {backend-tls new: {service: lost}}, says: TargetNotFound, gets: secure, repair: create}
     no-client-certificate:
       mistake: {gateway: {extra: "tls: {backend: {clientCertificateRef: {name: own}}}"}}
       says: InvalidClientCertificateRef
@@ -249,6 +249,7 @@ groups:
   hostless: true
   rows:
     tcp-no-service: {mistake: {service: null}, says: BackendNotFound disconnected, repair: create}
+    tcp-no-endpoints: {mistake: {service: {slice: ""}}, says: NoEndpoints, gets: nothing, repair: add_endpoint}
     tcp-weight-zero:
       mistake: {route: {backends: "<backend>, {name: lost, port: 80, weight: 0}"}}
       says: BackendNotFound ignored

@@ -79,12 +79,7 @@ impl Certificates {
             _ => vec![HostCertificates::new(binding, []).into()],
         };
 
-        let problem = match key_pair(
-            gate.store,
-            gateway,
-            secret,
-            Reason::InvalidClientCertificateRef,
-        ) {
+        let problem = match key_pair(gate, gateway, secret, Reason::InvalidClientCertificateRef) {
             Err(problem) => problem,
             Ok(pair) => {
                 let certificate = match previous.map(|served| &served.first().certificate) {
@@ -156,26 +151,39 @@ pub(super) fn with_fallback_note(
 }
 
 pub(super) fn key_pair(
-    store: &Store,
+    gate: &RenewalGate<'_>,
     owner: &ObjectKey,
     secret: &Referent,
     reason: Reason,
 ) -> Result<Arc<KeyPair>, GatewayProblem> {
+    let store = gate.store;
     check_reference(store, owner, secret, Kind::Secret, reason)?;
     let name = &secret.name;
     let message = match store.secret(name).map(|secret| &secret.pair) {
         Some(Some(Ok(pair))) => return Ok(pair.clone()),
         Some(Some(Err(error))) => format!("{} is invalid: {error}.", store.source_of(name)),
         Some(None) => format!("Secret {name} has no certificate: tls.crt and tls.key are missing."),
-        None => return Err(absent_secret(store, secret, reason)),
+        None => {
+            let detail = sentence(&format!(
+                "{} {}",
+                gate.name_of_missing(name),
+                store.absence_of(name)
+            ));
+            return Err(absent_secret(store, secret, reason, detail));
+        }
     };
     let repair = Repair::CorrectOther(ObjectRef::new(Kind::Secret, name), "data".into());
     Err(GatewayProblem::new(reason, message).with_repair(repair))
 }
 
-fn absent_secret(store: &Store, secret: &Referent, reason: Reason) -> GatewayProblem {
+fn absent_secret(
+    store: &Store,
+    secret: &Referent,
+    reason: Reason,
+    detail: String,
+) -> GatewayProblem {
     let absence = store.absence_of(&secret.name);
-    let mut problem = GatewayProblem::new(reason, format!("Secret {} {absence}.", secret.name));
+    let mut problem = GatewayProblem::new(reason, detail);
     if matches!(absence, Absence::NotGranted { .. }) {
         problem.finding.reason = absence.reason();
     }
@@ -281,9 +289,13 @@ fn read_bundle(
     }
 
     if kind == Kind::Secret && store.ca_secret(name).is_none() {
-        let mut problem = absent_secret(store, reference, Reason::InvalidCACertificateRef);
-        problem.finding.detail = format!("Secret {name} {}.", store.absence_of_ca(name)).into();
-        return Err(problem);
+        let detail = format!("Secret {name} {}.", store.absence_of_ca(name));
+        return Err(absent_secret(
+            store,
+            reference,
+            Reason::InvalidCACertificateRef,
+            detail,
+        ));
     }
     if kind == Kind::ConfigMap && store.config_map(name).is_none() {
         let mut problem = GatewayProblem::missing(Reason::InvalidCACertificateRef, kind, name);
@@ -333,4 +345,16 @@ fn read_bundle(
 
 fn invalid_bundle(message: impl Into<String>) -> GatewayProblem {
     GatewayProblem::new(Reason::InvalidCACertificateRef, message)
+}
+
+/// Conditions have whole sentences, with a capital letter and a full stop.
+pub(super) fn sentence(message: &str) -> String {
+    let mut characters = message.chars();
+    characters
+        .next()
+        .map(|first| first.to_ascii_uppercase())
+        .into_iter()
+        .chain(characters)
+        .chain(['.'])
+        .collect()
 }

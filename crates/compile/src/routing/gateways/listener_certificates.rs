@@ -16,12 +16,12 @@ use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_settings::certificate_folders::allows;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
-use portcullis_store::Store;
+
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 
 use super::assessments::GatewayProblem;
-use super::certificates::{Certificates, key_pair, secret_of, with_fallback_note};
+use super::certificates::{Certificates, key_pair, secret_of, sentence, with_fallback_note};
 use super::hostnames::intersection;
 use super::listener_id::ListenerId;
 use crate::rechecks::earliest;
@@ -110,7 +110,7 @@ impl<'a> ListenerCertificates<'a> {
         });
 
         let bindings = result.served.iter().map(|served| served.first());
-        let other_name = report_other_name(self.gate.store, id, &spec.host, &result.served);
+        let other_name = report_other_name(self.gate, id, &spec.host, &result.served);
         let no_suite = cipher_suites::diagnose(&self.snapshot.tls, &spec.host, bindings);
         result.diagnostics.extend(other_name);
         result.diagnostics.extend(no_suite);
@@ -230,7 +230,7 @@ impl<'a> ListenerCertificates<'a> {
         let mut dropped = before.iter().copied().filter(|old| !is_named(old));
         let mut replaced = Vec::new();
         for secret in secrets {
-            let problem = match key_pair(self.gate.store, &id.parent, secret, reason) {
+            let problem = match key_pair(self.gate, &id.parent, secret, reason) {
                 // A reference that is not allowed gets no fallback either.
                 Err(problem)
                     if problem.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret) =>
@@ -573,7 +573,7 @@ fn report_awaiting(id: &ListenerId, name: &HostPattern, until: Timestamp) -> Dia
 /// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
 /// condition.
 fn report_other_name(
-    store: &Store,
+    gate: &RenewalGate<'_>,
     id: &ListenerId,
     host: &HostPattern,
     served: &[Arc<HostCertificates>],
@@ -585,26 +585,15 @@ fn report_other_name(
         return None;
     }
 
-    let source = store.source_of(secret_of(served.first()?)?);
+    let secret = secret_of(served.first()?)?;
+    let source = gate.store.source_of(secret);
     let message = format!(
-        "the certificate of {source} does not cover {host}, the hostname of listener {}: \
-         correct the hostname, or get a certificate for it",
+        "the certificate of {source} does not cover {host}, the hostname of listener {}",
         id.name
     );
     let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    let finding =
-        Finding::warning(Reason::HostMismatch, message).with_effect(Effect::UntrustedCertificate);
+    let finding = Finding::warning(Reason::HostMismatch, message)
+        .with_repair(gate.replacement(secret, None))
+        .with_effect(Effect::UntrustedCertificate);
     Some(finding.at(object, "spec.listeners").with_hosts([host]))
-}
-
-/// Conditions have whole sentences, with a capital letter and a full stop.
-fn sentence(message: &str) -> String {
-    let mut characters = message.chars();
-    characters
-        .next()
-        .map(|first| first.to_ascii_uppercase())
-        .into_iter()
-        .chain(characters)
-        .chain(['.'])
-        .collect()
 }

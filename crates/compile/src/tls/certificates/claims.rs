@@ -428,12 +428,12 @@ impl<'a> ClaimResolver<'a> {
     ) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), LookupError> {
         let store = self.gate.store;
         let Some(secret) = claim.secret.as_ref().and_then(|name| store.secret(name)) else {
-            return Err(LookupError::missing(claim, store));
+            return Err(LookupError::missing(claim, self.gate));
         };
         // By now, a Secret from a manifest may have this name, but it is not used for its DNS
         // names.
         if claim.is_pem_pair() && secret.origin != SecretOrigin::PemPair {
-            return Err(LookupError::missing(claim, store));
+            return Err(LookupError::missing(claim, self.gate));
         }
 
         let pair = match &secret.pair {

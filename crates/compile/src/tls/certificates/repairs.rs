@@ -7,6 +7,7 @@ use portcullis_base::diagnostics::{Alternative, CertificateWriter, Repair, Repla
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
+use portcullis_settings::Settings;
 use portcullis_store::grants::Absence;
 
 use super::gate::{RenewalGate, is_issued};
@@ -32,12 +33,20 @@ impl RenewalGate<'_> {
         }))
     }
 
+    /// Names a certificate that does not exist. In a folder, it need not be a Secret.
+    pub(crate) fn name_of_missing(&self, name: &ObjectName) -> String {
+        if can_be_file(self.settings, name) {
+            format!("certificate {name}")
+        } else {
+            name.as_source()
+        }
+    }
+
     fn addition(&self, name: &ObjectName) -> Repair {
         match self.store.absence_of(name) {
             Absence::NotFound(secret) => Repair::AddCertificate {
                 secret,
-                can_be_file: !self.settings.source.capabilities().api_server
-                    && *name.namespace == *self.settings.pem_namespace,
+                can_be_file: can_be_file(self.settings, name),
             },
             not_granted => not_granted.repair(),
         }
@@ -81,4 +90,9 @@ impl RenewalGate<'_> {
             Flaw::inherent(pair).or(Flaw::suspected(pair))
         }
     }
+}
+
+/// Whether a certificate file would satisfy a reference to `name`.
+pub fn can_be_file(settings: &Settings, name: &ObjectName) -> bool {
+    !settings.source.capabilities().api_server && *name.namespace == *settings.pem_namespace
 }

@@ -6,6 +6,7 @@ use http::StatusCode;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
+use portcullis_compile::tls::certificates::can_be_file;
 use portcullis_tls::accept::HandshakeError;
 
 use super::{Stage, Step, Steps};
@@ -138,10 +139,25 @@ impl Steps<'_> {
                 problem.reason,
                 Reason::NoCertificate | Reason::CertificateNotIssued
             );
+        let expected_file = self.expected_file(&problem);
         self.add_problem(Stage::Tls, Some(problem));
+        if let Some(step) = self.list.last_mut()
+            && step.file.is_none()
+        {
+            step.file = expected_file;
+        }
         if !is_about_issuance {
             self.explain_issuance(name);
         }
+    }
+
+    /// The file that would provide a missing certificate.
+    fn expected_file(&self, problem: &Problem) -> Option<String> {
+        let secret = problem.object.as_ref()?;
+        let settings = &self.survey.configuration.snapshot.settings;
+        let is_missing =
+            problem.reason == Reason::SecretNotFound && can_be_file(settings, &secret.id);
+        is_missing.then(|| format!("{}.crt", secret.name))
     }
 
     /// Adds to the last step why the name has no certificate from an issuer.

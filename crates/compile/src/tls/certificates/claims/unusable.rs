@@ -5,10 +5,9 @@ use portcullis_base::diagnostics::{Alternative, Effect, Finding, Reason, Repair}
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
-use portcullis_store::Store;
 
 use super::{Claim, ClaimResolver, Claimant};
-use crate::tls::certificates::gate::{RECHECK, is_issued};
+use crate::tls::certificates::gate::{RECHECK, RenewalGate, is_issued};
 use crate::tls::certificates::validity::date;
 
 /// Limit for the DNS names of a certificate in one message.
@@ -30,7 +29,8 @@ pub(super) enum Cause {
 }
 
 impl LookupError {
-    pub fn missing(claim: &Claim<'_>, store: &Store) -> Self {
+    pub fn missing(claim: &Claim<'_>, gate: &RenewalGate<'_>) -> Self {
+        let store = gate.store;
         let mut reason = Reason::SecretNotFound;
         let message = match &claim.secret {
             Some(name) if is_issued(name) => {
@@ -42,7 +42,7 @@ impl LookupError {
             Some(name) => {
                 let absence = store.absence_of(name);
                 reason = absence.reason();
-                format!("the {} {absence}", claim.source(store))
+                format!("the {} {absence}", gate.name_of_missing(name))
             }
             None => format!("the {} does not exist", claim.source(store)),
         };
