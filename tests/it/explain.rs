@@ -117,7 +117,7 @@ fn predicts_the_status_of_real_requests() {
             "partners",
             "/",
             403,
-            "certificate default/missing does not exist",
+            "Secret default/missing does not exist",
         ),
         ("http", "login", "/", 401, "password are required"),
         ("http", "route", "/", 200, "HTTPRoute default/route"),

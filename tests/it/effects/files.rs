@@ -56,7 +56,7 @@ fn a_file_that_is_no_text_keeps_its_objects_until_it_is_deleted() {
             .success()
     );
     fs::rename(&next, &file).unwrap();
-    assert_eq!(effect_of(&gateway, "NotAFile"), "refused");
+    assert_eq!(effect_of(&gateway, "NotAFile"), "kept_previous");
     assert_eq!(status(&gateway), 200);
 
     fs::remove_file(&file).unwrap();
