@@ -4,10 +4,12 @@
 
 mod advice;
 mod chains;
+mod damage;
 mod issuers;
 mod moves;
 mod new_replicas;
 pub mod sites;
+mod verification;
 mod withdrawals;
 
 use std::fs;

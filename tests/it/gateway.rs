@@ -41,6 +41,8 @@ pub struct Setup {
     standard_output: Option<Stdio>,
 }
 
+const MACHINE_ROOT: &str = "machine-root.crt";
+
 impl Setup {
     pub fn new() -> Self {
         let launcher = Launcher::new(Folder::new(SETTINGS));
@@ -98,6 +100,12 @@ impl Setup {
         unshare.args(["--mount", "sh", "-c", &script, PROGRAM]);
         self.wrapper = Some(unshare);
         self
+    }
+
+    /// Adds a root to those of the machine, also for later starts.
+    pub fn trusting(self, root_pem: &str) -> Self {
+        self.launcher.folder.write(MACHINE_ROOT, root_pem);
+        self.variable("SSL_CERT_FILE", MACHINE_ROOT)
     }
 
     /// Default: the file of the log.
@@ -225,11 +233,15 @@ impl Gateway {
     pub fn stop_and_start(mut self) -> Self {
         self.terminate();
         self.wait();
-        Setup {
+        let machine_root = std::fs::read_to_string(self.path(MACHINE_ROOT));
+        let setup = Setup {
             launcher: Launcher::new(self.folder),
             ..Setup::new()
+        };
+        match machine_root {
+            Ok(pem) => setup.trusting(&pem).start(),
+            Err(_) => setup.start(),
         }
-        .start()
     }
 
     /// Starts another generation and waits until it serves. Older ones may still drain.

@@ -23,7 +23,12 @@ pub enum Flaw {
     IntermediateMissing,
     /// The chain of a public CA stops short of every root that the gateway knows.
     UnknownPublicRoot,
+    /// The chain fails path validation, whoever its root is.
+    InvalidChain,
     // An operator may intend the following ones.
+    /// The `ca.crt` beside it has issued its predecessor, but not this chain.
+    OutsideOwnCa,
+    PublicTrustLost,
     /// A leaf alone, whose issuer is either a new intermediate or a new root.
     UnknownIssuer,
     OtherRoot,
@@ -144,7 +149,7 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 17] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
@@ -154,6 +159,9 @@ impl Flaw {
         Self::Temporary,
         Self::IntermediateMissing,
         Self::UnknownPublicRoot,
+        Self::InvalidChain,
+        Self::OutsideOwnCa,
+        Self::PublicTrustLost,
         Self::UnknownIssuer,
         Self::OtherRoot,
         Self::SelfSigned,
@@ -195,6 +203,7 @@ impl Flaw {
             | Self::NotForServers
             | Self::Precertificate
             | Self::Temporary
+            | Self::InvalidChain
             | Self::IntermediateMissing => false,
             // The clients of a test site can trust a staging CA.
             Self::Staging
@@ -203,6 +212,8 @@ impl Flaw {
             | Self::OtherRoot
             | Self::SelfSigned
             | Self::KeyTypeLost
+            | Self::OutsideOwnCa
+            | Self::PublicTrustLost
             | Self::OnlyCommonName => true,
         }
     }
@@ -258,6 +269,8 @@ impl Flaw {
             Self::IntermediateMissing | Self::UnknownPublicRoot | Self::UnknownIssuer => {
                 Reason::IntermediateMissing
             }
+            Self::InvalidChain | Self::OutsideOwnCa => Reason::InvalidChain,
+            Self::PublicTrustLost => Reason::PublicTrustLost,
             Self::OtherRoot => Reason::RootChanged,
             Self::SelfSigned => Reason::SelfSignedCertificate,
             Self::KeyTypeLost => Reason::KeyTypeLost,
@@ -288,6 +301,12 @@ impl Flaw {
             Self::OtherRoot => {
                 "leads to another root than its predecessor, and that is not a public one"
             }
+            Self::InvalidChain => "has a chain that clients reject",
+            Self::OutsideOwnCa => {
+                "does not lead to a CA in its ca.crt, unlike its predecessor, so an intermediate \
+                 is missing or ca.crt is out of date"
+            }
+            Self::PublicTrustLost => "is not publicly trusted, unlike its predecessor",
             Self::SelfSigned => "is self-signed, unlike its predecessor",
             Self::KeyTypeLost => "has another key type than its predecessor",
             Self::OnlyCommonName => "has no subject alternative name, which browsers require",

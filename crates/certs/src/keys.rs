@@ -69,6 +69,8 @@ pub struct KeyPair {
     /// Period in which leaf and intermediates are valid.
     pub accepted_from: Timestamp,
     pub accepted_until: Timestamp,
+    /// The expiry of its private root, if the chain or `ca.crt` has that. Otherwise `Timestamp::MAX`.
+    pub root_until: Timestamp,
     pub lineage: Lineage,
     /// Where the next certificate of a chain that may be incomplete can be downloaded. Not
     /// validated.
@@ -213,6 +215,11 @@ impl KeyPair {
     /// Whether leaf and intermediates are valid at `now`.
     pub fn is_accepted_at(&self, now: Timestamp) -> bool {
         (self.accepted_from..=self.accepted_until).contains(&now)
+    }
+
+    /// When clients stop accepting it, unless they have a renewed copy of its root.
+    pub fn trusted_until(&self) -> Timestamp {
+        self.accepted_until.min(self.root_until)
     }
 
     /// Whether the certificate is valid for `host`. A wildcard host requires the same wildcard

@@ -30,7 +30,7 @@ use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain, progress}
 use super::spiffe::SpiffeId;
 
 mod backend;
-mod default_roots;
+pub(crate) mod default_roots;
 mod faults;
 #[cfg(test)]
 mod tests;

@@ -13,6 +13,7 @@ mod link;
 mod lists;
 mod name_constraints;
 mod names;
+pub mod own_chain;
 mod policies;
 mod pss;
 mod revocation;

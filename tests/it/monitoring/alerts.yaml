@@ -95,7 +95,7 @@ tests:
     eval_time: 1h
     exp_alerts:
     - exp_labels: { severity: warning, namespace: shop, secret_name: c }
-      exp_annotations: { summary: "An intermediate certificate in Secret shop/c expires before its leaf" }
+      exp_annotations: { summary: "A CA certificate in Secret shop/c expires before its leaf" }
   - alertname: PortcullisCertificateHeld
     eval_time: 1h
     exp_alerts:

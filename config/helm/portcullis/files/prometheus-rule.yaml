@@ -56,7 +56,7 @@ spec:
           < clamp_max(portcullis_certificate_lifetime_seconds / 4, 10 * 86400))
       labels: { severity: warning }
       annotations:
-        summary: "An intermediate certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} expires before its leaf"
+        summary: "A CA certificate in Secret {{ or $labels.exported_namespace $labels.namespace }}/{{ $labels.secret_name }} expires before its leaf"
         description: "Clients then reject the chain. Replace it with the current one of the CA."
     - alert: PortcullisCertificateHeld
       expr: max by (namespace, exported_namespace, secret_name, reason) (portcullis_certificate_held)

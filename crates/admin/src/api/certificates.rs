@@ -322,7 +322,7 @@ impl<'a> CertificateJson<'a> {
             algorithm: algorithm_name(pair.algorithm),
             not_before: Time(pair.not_before),
             not_after: Time(pair.not_after),
-            expires: Time(pair.accepted_until),
+            expires: Time(pair.trusted_until()),
             issuer: Dated::of_certificate(pair.leaf())
                 .map(|leaf| leaf.issuer)
                 .unwrap_or_default(),

@@ -37,13 +37,13 @@ fn write_per_host(out: &mut Exposition, all: &[Served], class: &str) {
         expire.add(&row.labels(), row.pair.not_after);
     }
 
-    // A chain only has this series if an intermediate expires before the leaf.
+    // A chain only has this series if an intermediate or its private root expires before the leaf.
     let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
     for row in rows
         .iter()
-        .filter(|row| row.pair.accepted_until < row.pair.not_after)
+        .filter(|row| row.pair.trusted_until() < row.pair.not_after)
     {
-        intermediate.add(&row.labels(), row.pair.accepted_until);
+        intermediate.add(&row.labels(), row.pair.trusted_until());
     }
 
     let mut lifetime = out.family(&family::LIFETIME);

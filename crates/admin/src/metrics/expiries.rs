@@ -43,7 +43,7 @@ fn write_expiry_times(out: &mut Exposition, served: &[Served], snapshot: &Snapsh
             && let Some(leaf) = Dated::of_certificate(certificate.pair.leaf())
         {
             let times = Times {
-                expires: certificate.pair.accepted_until,
+                expires: certificate.pair.trusted_until(),
                 warning_from: None,
             };
             leaves.push((secret, leaf, times));

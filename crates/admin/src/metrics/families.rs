@@ -155,7 +155,7 @@ families! {
         "Time from notBefore to notAfter of the certificates of each host, for thresholds relative to it.";
     INTERMEDIATE_EXPIRE_TIME: Gauge "portcullis_certificate_intermediate_expire_time_seconds"
         ["namespace", "class", "host", "secret_name", "identifier"]
-        "Expiry of an intermediate certificate, in Unix seconds; only if that is before the expiry of the leaf.";
+        "Expiry of an intermediate certificate or private root, in Unix seconds; only if that is before the expiry of the leaf.";
     HELD: Gauge "portcullis_certificate_held" ["namespace", "secret_name", "reason"]
         "1 for each certificate that stays in use because the gate holds its replacement.";
     NOT_KEPT: Gauge "portcullis_certificate_not_kept" ["namespace", "secret_name", "fallback"]

@@ -331,6 +331,12 @@ topics! {
         KeyTypeLost: "A new certificate has another key type than the previous one.",
             "Add a certificate of the old type if clients need it, or [accept it](certificates.md#release-a-held-renewal).";
         Precertificate: "A certificate is the copy for transparency logs.", "Get the final certificate from its CA.";
+        InvalidChain: "A new chain fails verification, in itself or against its `ca.crt`; the previous one stays in use.",
+            "Provide the current chain of its CA, and that CA's root in `ca.crt`.";
+        PublicTrustLost: "A new certificate is not publicly trusted, unlike the previous one, which stays in use.",
+            "Restore a public certificate, or [accept it](certificates.md#release-a-held-renewal).";
+        RootExpiring: "The private root of a served chain expires soon or has expired, before its leaf.",
+            "Renew the root, give it to clients, and update it in `ca.crt` or the chain.";
         RootChanged: "A new certificate leads to another root that is not public.",
             "Restore the previous CA, or [accept it](certificates.md#release-a-held-renewal).";
         SelfSignedCertificate: "A self-signed certificate follows an issued one.",

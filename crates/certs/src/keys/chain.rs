@@ -17,7 +17,8 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use super::error::{KeyPairError, KeyPairWarning, Part};
 use super::name::NameId;
 use super::{
-    Algorithm, KeyPair, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, interned, pem, sha256,
+    Algorithm, KeyPair, Lineage, MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES, Origin, interned, pem,
+    sha256,
 };
 
 /// The extension that makes clients reject a precertificate (RFC 6962, section 3.1).
@@ -80,6 +81,7 @@ impl KeyPair {
             not_after: Timestamp::from_unix(validity.not_after.timestamp()),
             accepted_from: accepted.from,
             accepted_until: accepted.until,
+            root_until: private_root_expiry(&chain, &lineage).unwrap_or(Timestamp::MAX),
             lineage,
             issuer_url,
             ocsp_responder: access_url(leaf, &OCSP),
@@ -181,6 +183,21 @@ fn accepted_period(chain: &[ChainCertificate<'_>]) -> Period {
         }
     }
     periods[0]
+}
+
+fn private_root_expiry(chain: &[ChainCertificate<'_>], lineage: &Lineage) -> Option<Timestamp> {
+    if lineage.origin != Origin::Private {
+        return None;
+    }
+    chain
+        .iter()
+        .filter(|certificate| is_self_issued(certificate))
+        .map(expiry)
+        .max()
+}
+
+pub(super) fn expiry(certificate: &ChainCertificate<'_>) -> Timestamp {
+    Timestamp::from_unix(certificate.x509.validity().not_after.timestamp())
 }
 
 pub(super) fn is_self_issued(certificate: &ChainCertificate<'_>) -> bool {

@@ -8,7 +8,7 @@ use portcullis_base::digests::Fingerprint;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::chain::{self, ChainCertificate, is_self_issued, may_have_issued};
+use super::chain::{self, ChainCertificate, expiry, is_self_issued, may_have_issued};
 use super::error::Part;
 use super::{KeyPair, Origin, encoding, sha256};
 
@@ -24,6 +24,7 @@ pub struct CaCertificate {
     /// Digest of its subject, as in [`Lineage::absent_issuers`](super::Lineage::absent_issuers).
     pub name: u64,
     pub is_root: bool,
+    pub not_after: Timestamp,
     pub fingerprint: Fingerprint,
 }
 
@@ -35,11 +36,13 @@ impl CaCertificate {
             .filter(|parsed| parsed.x509.is_ca())?;
         let name = parsed.subject.short();
         let is_root = is_self_issued(&parsed);
+        let not_after = expiry(&parsed);
         let fingerprint = fingerprint_of(&der);
         Some(Self {
             der,
             name,
             is_root,
+            not_after,
             fingerprint,
         })
     }
@@ -77,15 +80,14 @@ impl KeyPair {
     /// cross-signature on purpose, which [`Self::completed`] must then not add again.
     pub fn with_own_issuers(self, own: &[CaCertificate]) -> Self {
         let mut pair = self.completed(own).unwrap_or(self);
-        if pair.lineage.origin == Origin::Private && pair.ends_at_one_of(own) {
+        if pair.lineage.origin == Origin::Private
+            && let Some(root) = pair.find_next_issuer(own).filter(|ca| ca.is_root)
+        {
+            pair.root_until = root.not_after;
             pair.lineage.is_complete = true;
             pair.issuer_url = None;
         }
         pair
-    }
-
-    fn ends_at_one_of(&self, known: &[CaCertificate]) -> bool {
-        self.find_next_issuer(known).is_some_and(|ca| ca.is_root)
     }
 
     /// The fingerprints of the certificates that are sent after the leaf.
@@ -155,9 +157,6 @@ impl KeyPair {
             .filter(|child| !chain.iter().any(|issuer| may_have_issued(issuer, child)))
             .collect();
 
-        let expiry = |issuer: &ChainCertificate<'_>| {
-            Timestamp::from_unix(issuer.x509.validity().not_after.timestamp())
-        };
         let mut issuers: Vec<_> = self
             .named_as_issuers(known)
             .filter_map(|ca| Some((ca, ChainCertificate::parse(0, &ca.der).ok()?)))

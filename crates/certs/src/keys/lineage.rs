@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use x509_parser::asn1_rs::{Oid, oid};
 
 use super::chain::{ChainCertificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
-use super::{Algorithm, sha256};
+use super::{Algorithm, KeyPair, sha256};
 use crate::roots;
 
 /// Signed certificate timestamps (RFC 6962, section 3.3), which only public CAs embed.
@@ -18,6 +18,9 @@ const STAGING: [&str; 3] = ["(STAGING)", "Fake LE ", "Buypass Class 2 Test"];
 
 /// The issuer of the certificate that cert-manager stores until the real one is issued.
 const TEMPORARY: &str = "cert-manager.local";
+
+/// Part of the name of the CAs that only Cloudflare trusts, for the servers behind it.
+const CDN_ORIGIN: &str = "CloudFlare Origin SSL";
 
 /// The kind of CA that issued a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -202,6 +205,13 @@ impl Lineage {
         self.issuers
             .iter()
             .any(|own| other.issuers.iter().any(|issuer| own.is_same_ca(issuer)))
+    }
+}
+
+impl KeyPair {
+    /// Whether its only client is a CDN, which needs no public trust. This parses the leaf.
+    pub fn is_for_cdn(&self) -> bool {
+        ChainCertificate::parse(0, self.leaf()).is_ok_and(|leaf| issuer_contains(&leaf, CDN_ORIGIN))
     }
 }
 

@@ -61,7 +61,7 @@ impl Error {
         match &self.0 {
             Cause::KeyPair(KeyPairError::KeyMismatch) => ErrorKind::KeyMismatch,
             Cause::KeyPair(error) if error.part() == Part::Key => ErrorKind::InvalidKey,
-            Cause::KeyPair(_) => ErrorKind::InvalidCertificate,
+            Cause::KeyPair(_) | Cause::Flaw(Flaw::InvalidChain) => ErrorKind::InvalidCertificate,
             Cause::Cidr(_) => ErrorKind::InvalidSetting,
             Cause::NameMissing(_) => ErrorKind::NameMissing,
             Cause::Flaw(Flaw::Expired) => ErrorKind::Expired,
@@ -72,7 +72,9 @@ impl Error {
             Cause::Flaw(
                 Flaw::IntermediateMissing | Flaw::UnknownPublicRoot | Flaw::UnknownIssuer,
             ) => ErrorKind::IntermediateMissing,
-            Cause::Flaw(Flaw::OtherRoot | Flaw::SelfSigned) => ErrorKind::RootChanged,
+            Cause::Flaw(
+                Flaw::OtherRoot | Flaw::SelfSigned | Flaw::OutsideOwnCa | Flaw::PublicTrustLost,
+            ) => ErrorKind::RootChanged,
             Cause::Flaw(Flaw::OnlyCommonName) => ErrorKind::NameMissing,
             Cause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,
         }

@@ -496,3 +496,20 @@ fn a_hold_ends_when_the_previous_certificate_is_revoked_or_expires() {
         assert_eq!(serial(&world), &*new.serial);
     }
 }
+
+#[test]
+fn a_revoked_certificate_is_not_kept_for_a_secret_that_has_lost_its_name() {
+    let old = stapled(&["a.test"]);
+    let mut world = serving(&old);
+    world.apply([secret("tls", &plain(&["b.test"]))]);
+    assert_eq!(serial(&world), &*old.serial);
+    world.hear(status(&old, OcspState::Revoked));
+    assert!(
+        world
+            .compiled
+            .snapshot
+            .certificates
+            .find("a.test")
+            .is_none()
+    );
+}

@@ -20,6 +20,7 @@ mod served;
 #[cfg(test)]
 mod tests;
 mod validity;
+mod verification;
 mod waits;
 pub(crate) mod withdrawals;
 
@@ -48,7 +49,7 @@ use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 pub(crate) use predecessors::Predecessors;
 pub use preview::preview;
 pub use repairs::can_be_file;
-pub(crate) use validity::{date, validity_at};
+pub(crate) use validity::{date, root_validity_at, validity_at};
 
 use super::issued::issued_secret;
 use super::mounted::{self, FileAccess};

@@ -16,7 +16,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
-use super::certificates::{RenewalGate, validity_at};
+use super::certificates::{RenewalGate, root_validity_at, validity_at};
 use super::revocation;
 use crate::Compiled;
 use crate::phase::{Input, Output};
@@ -102,9 +102,9 @@ impl Leaves {
     }
 }
 
-/// Whether both have the same chain from the same Secret.
+/// Whether both have the same chain and root from the same Secret.
 fn is_same(a: &ServedCertificate, b: &ServedCertificate) -> bool {
-    a.secret == b.secret && a.pair.digest == b.pair.digest
+    a.secret == b.secret && a.pair.digest == b.pair.digest && a.pair.root_until == b.pair.root_until
 }
 
 /// Prefers a certificate with its issuer, which OCSP and CRLs require.
@@ -365,9 +365,11 @@ impl LeafChange<'_> {
             }
             // No client gets a certificate that is only awaited.
             if used.served > 0 {
-                let validity = validity_at(pair, gate.now);
-                recheck_at = earliest(recheck_at, validity.next_change);
-                findings.extend(validity.finding);
+                let of_chain = [validity_at(pair, gate.now)].into_iter();
+                for validity in of_chain.chain(root_validity_at(pair, gate.now)) {
+                    recheck_at = earliest(recheck_at, validity.next_change);
+                    findings.extend(validity.finding);
+                }
                 findings.extend(gate.check_for_clients(secret, pair, warning));
                 if completed_chain(gate, used).is_some() {
                     findings.push(gate.completed_chain_warning(secret));

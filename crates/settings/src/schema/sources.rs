@@ -120,6 +120,10 @@ super::generate::topic! {
     /// intermediate.
     strict_renewals: bool = false,
         Dynamic, None, "true";
+    /// [Holds](certificates.md#the-gate) a renewal that would replace a publicly trusted certificate
+    /// with a private or self-signed one. With `false`, it is served with a warning.
+    keep_public_trust: bool = true,
+        Dynamic, None, "false";
     /// Serial numbers of certificates that are served although [the gate](certificates.md#the-gate)
     /// would hold or report them. For a Secret, the annotation `portcullis.dev/accept-certificate`
     /// does the same.

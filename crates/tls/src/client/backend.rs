@@ -137,6 +137,10 @@ impl IssuedBy {
             names: Box::default(),
         }
     }
+
+    pub(crate) fn trust(&self) -> &Trust {
+        &self.trust
+    }
 }
 
 impl ExpectedPeer for IssuedBy {

@@ -13,7 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};
 
 use super::IssuedBy;
-use crate::path::{PathCertificate, Profile, Trust};
+use crate::path::{PathCertificate, Profile, Purpose, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 
 static PRIVATE: LazyLock<Option<IssuedBy>> = LazyLock::new(|| issued_by(&[]));
@@ -30,6 +30,20 @@ fn issued_by(further: &[CertificateDer<'static>]) -> Option<IssuedBy> {
 
     let trust = Trust::new(Profile::Edge, &roots, &[[]; 0]).ok()?;
     Some(IssuedBy::new(trust))
+}
+
+/// Unlike a verifier, this logs no refusal.
+pub fn admit(chain: &PresentedChain<'_>) -> bool {
+    verify_with_mozilla(chain).is_ok()
+        || PRIVATE
+            .as_ref()
+            .is_some_and(|private| private.trust().admits(chain, Purpose::Server).is_ok())
+}
+
+fn verify_with_mozilla(chain: &PresentedChain<'_>) -> Result<(), Error> {
+    let leaf = ParsedCertificate::try_from(chain.leaf)?;
+    let all = provider().signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&leaf, &PUBLIC, chain.above, chain.now, all)
 }
 
 pub fn verifier() -> Arc<dyn ServerCertVerifier> {
@@ -53,17 +67,7 @@ impl DefaultRoots {
 impl ExpectedPeer for DefaultRoots {
     /// Tries the public roots with webpki, then the private ones with our own path validation.
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
-        let algorithms = provider().signature_verification_algorithms.all;
-        let public = ParsedCertificate::try_from(chain.leaf).and_then(|leaf| {
-            verify_server_cert_signed_by_trust_anchor(
-                &leaf,
-                &PUBLIC,
-                chain.above,
-                chain.now,
-                algorithms,
-            )
-        });
-        let Err(public_error) = public else {
+        let Err(public_error) = verify_with_mozilla(chain) else {
             return Ok(());
         };
         let Some(private) = self.private() else {

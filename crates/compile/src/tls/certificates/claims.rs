@@ -18,9 +18,10 @@ use portcullis_certs::map::{Awaited, Binding, Hold, HostCertificates, ServedCert
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
+use portcullis_tls::path::ChainError;
 
 use self::unusable::{Cause, LookupError};
-use super::gate::{RenewalGate, is_issued};
+use super::gate::{RECHECK, RenewalGate, is_issued};
 use super::validity::{date, limiting_certificate, validity_at};
 use crate::rechecks::earliest;
 
@@ -222,11 +223,7 @@ impl<'a> ClaimResolver<'a> {
         let warning = match choice {
             Choice::Serve(warning) => warning,
             Choice::Hold { flaw, until } => {
-                let ends = kept.iter().map(|binding| self.gate.last_second_of(binding));
-                let until = ends.max().unwrap_or(until);
-                self.record_hold(claim, secret, &candidate, flaw, until);
-                let hold = Hold::Replacement(flaw.reason());
-                return kept.into_iter().map(|binding| binding.held(hold)).collect();
+                return self.hold(claim, secret, &candidate, kept, flaw, until);
             }
         };
 
@@ -237,6 +234,13 @@ impl<'a> ClaimResolver<'a> {
         if let Some(until) = self.end_of_wait(&candidate) {
             self.record_wait(claim, &candidate, until);
             return kept;
+        }
+
+        // This follows the wait, because the first verification reads the roots of the machine, which
+        // would use up the time for an answer.
+        if let Some(flaw) = self.gate.verify(&kept, secret, pair) {
+            let until = previous.certificate.pair.accepted_until;
+            return self.hold(claim, secret, &candidate, kept, flaw, until);
         }
 
         if let Some(flaw) = warning {
@@ -288,6 +292,24 @@ impl<'a> ClaimResolver<'a> {
         }
     }
 
+    /// Returns the `kept` certificates in place of `candidate`. `until` applies if there are none.
+    fn hold(
+        &mut self,
+        claim: &Claim<'_>,
+        secret: &ObjectName,
+        candidate: &Binding,
+        kept: Vec<Binding>,
+        flaw: Flaw,
+        until: Timestamp,
+    ) -> Vec<Binding> {
+        let ends = kept.iter().map(|binding| self.gate.last_second_of(binding));
+        let until = ends.max().unwrap_or(until);
+        self.record_hold(claim, secret, candidate, flaw, until);
+
+        let hold = Hold::Replacement(flaw.reason());
+        kept.into_iter().map(|binding| binding.held(hold)).collect()
+    }
+
     /// Reports that the gate holds back `candidate`, and schedules the end of the hold.
     fn record_hold(
         &mut self,
@@ -297,20 +319,33 @@ impl<'a> ClaimResolver<'a> {
         flaw: Flaw,
         until: Timestamp,
     ) {
-        // Unless it is awaited, its revocation would be forgotten, or its issuer not downloaded.
+        // Unless it is awaited, its revocation or the end of its wait would be forgotten, and its
+        // issuer not downloaded.
         if matches!(
             flaw,
             Flaw::Revoked
                 | Flaw::IntermediateMissing
                 | Flaw::UnknownPublicRoot
                 | Flaw::UnknownIssuer
+                | Flaw::InvalidChain
+                | Flaw::OutsideOwnCa
+                | Flaw::PublicTrustLost
         ) {
             self.add_awaited(candidate);
         }
         self.recheck(until + 1);
 
         let source = claim.source(self.gate.store);
-        let what = describe(flaw, &source, &candidate.certificate.pair);
+        let mut what = describe(flaw, &source, &candidate.certificate.pair);
+        if flaw == Flaw::InvalidChain
+            && let Some(defect) = self.gate.defect(secret, &candidate.certificate.pair)
+        {
+            what += &format!(" ({defect})");
+            if defect.error == ChainError::NotYetValid {
+                self.recheck(self.gate.now + RECHECK);
+            }
+        }
+
         let repair = self
             .gate
             .repair_for_flaw(secret, &candidate.certificate.pair, flaw);
@@ -471,7 +506,7 @@ impl<'a> ClaimResolver<'a> {
             if known.secret != claim.secret {
                 continue;
             }
-            if known.pair.digest == pair.digest {
+            if known.pair.digest == pair.digest && known.pair.root_until == pair.root_until {
                 return self.binding_for(claim, known.clone());
             }
             handshakes = Some(&known.handshakes);
@@ -588,7 +623,10 @@ impl<'a> ClaimResolver<'a> {
 
     fn is_served(&self, certificate: &Arc<ServedCertificate>) -> bool {
         self.bindings()
-            .any(|binding| Arc::ptr_eq(&binding.certificate, certificate))
+            .map(|binding| &binding.certificate)
+            .any(|served| {
+                served.secret == certificate.secret && served.pair.digest == certificate.pair.digest
+            })
     }
 
     /// Current certificates of the host from this Secret.

@@ -17,6 +17,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
+use super::verification::Verified;
 use crate::Compiled;
 use crate::tls::mounted::FileAccess;
 
@@ -25,7 +26,7 @@ pub(crate) const RECHECK: i64 = 60;
 
 /// Decides, during one compile, whether a new certificate may replace those in use.
 ///
-/// The rules are those of [`gate::choose`].
+/// The rules are those of [`gate::choose`]. What passes them is verified.
 pub struct RenewalGate<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
@@ -39,6 +40,7 @@ pub struct RenewalGate<'a> {
     routed: OnceCell<BTreeSet<HostPattern>>,
     /// The certificates that hold back a replacement, by their Secret. Also listed on demand.
     held: OnceCell<BTreeMap<ObjectName, Vec<Binding>>>,
+    pub(super) verified: Verified,
 }
 
 impl<'a> RenewalGate<'a> {
@@ -58,6 +60,7 @@ impl<'a> RenewalGate<'a> {
             new_warnings: RefCell::default(),
             routed: OnceCell::new(),
             held: OnceCell::new(),
+            verified: Verified::default(),
         }
     }
 
@@ -112,7 +115,7 @@ impl<'a> RenewalGate<'a> {
             Strictness::Lenient
         };
         match gate::choose(&pairs, candidate, strictness, self.now) {
-            Choice::Serve(_) if reverts => Choice::Serve(None),
+            Choice::Serve(Some(_)) if reverts || pair.is_for_cdn() => Choice::Serve(None),
             choice => choice,
         }
     }

@@ -661,7 +661,10 @@ fn the_validity_of_the_whole_chain_counts() {
     let below = cross_signed.intermediate_valid("below", NOW - DAY, NOW + 70 * DAY);
     world
         .secret("s", &Arc::new(of(&below, 5).parse()))
-        .expect(&["05"], &[]);
+        .expect(&["04"], &["CertificateExpiring", "InvalidChain"]);
+    // The clients of the previous chain know only the old root, but a first chain has no such clients.
+    world.served = None;
+    world.expect(&["05"], &[]);
 
     // The leaf alone: its issuer was in the chain before.
     let alone = PemPair {

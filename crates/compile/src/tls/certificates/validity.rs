@@ -3,7 +3,7 @@
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Effect, Finding, Reason};
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::lifetime::warning_time;
+use portcullis_certs::lifetime::{warning_period, warning_time};
 
 /// What to report about the validity period of a chain at one time.
 pub(crate) struct Validity {
@@ -51,6 +51,26 @@ pub(crate) fn validity_at(pair: &KeyPair, now: Timestamp) -> Validity {
             next_change: Some(soon),
         }
     }
+}
+
+/// Judges a private root that ends before its chain. That is only a warning, because clients may
+/// have a renewed copy.
+pub(crate) fn root_validity_at(pair: &KeyPair, now: Timestamp) -> Option<Validity> {
+    let until = pair.root_until;
+    if until >= pair.accepted_until {
+        return None;
+    }
+
+    let soon = until - warning_period(pair.not_before, pair.not_after);
+    let message = format!(
+        "its root certificate is valid only until {}: renew the root, give it to clients, and \
+         update the copy here",
+        date(until)
+    );
+    Some(Validity {
+        finding: (now >= soon).then(|| Finding::warning(Reason::RootExpiring, message)),
+        next_change: (now < soon).then_some(soon),
+    })
 }
 
 /// The certificate of the chain that limits the validity: the leaf or an intermediate.

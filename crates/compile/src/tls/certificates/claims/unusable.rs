@@ -104,6 +104,15 @@ impl ClaimResolver<'_> {
         error: &LookupError,
         mut binding: Binding,
     ) -> Option<Binding> {
+        // Unlike an expired key, a revoked one may be in other hands.
+        if self
+            .gate
+            .store
+            .is_revoked(&binding.certificate.pair.fingerprint)
+        {
+            return None;
+        }
+
         let is_good = self.gate.is_good(&binding);
         let is_deleted =
             error.cause == Cause::Missing && binding.certificate.secret == claim.secret;
