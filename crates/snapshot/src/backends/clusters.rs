@@ -345,6 +345,20 @@ impl Cluster {
             .map(|(endpoint, _)| &**endpoint)
     }
 
+    /// The endpoints that drop all relayed connections.
+    pub fn dropping_endpoints(&self, now: Moment) -> impl Iterator<Item = &Endpoint> {
+        let drops = move |at| {
+            self.health(at)
+                .is_some_and(|health| health.relayed.drops_all(now))
+        };
+        // A pod with addresses of both families gets its connections at one of them.
+        self.endpoints
+            .iter()
+            .enumerate()
+            .filter(move |(at, _)| drops(*at) || self.twin(*at).is_some_and(drops))
+            .map(|(_, endpoint)| &**endpoint)
+    }
+
     /// Positions of the endpoints in slow start.
     pub fn starting(&self) -> impl Iterator<Item = usize> {
         let duration = self.balancing.slow_start;

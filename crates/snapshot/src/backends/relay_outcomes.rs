@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
-use super::clusters::{Cluster, Endpoint};
 use super::moment::Moment;
 
 /// Drops in a row that are worth a report.
@@ -45,22 +44,6 @@ impl RelayOutcomes {
         self.drops.load(Relaxed) >= REPORT_THRESHOLD
             && self.open_and_working.load(Relaxed) == 0
             && only_drops.contains(&now.millis())
-    }
-}
-
-impl Cluster {
-    /// The endpoints that drop all relayed connections.
-    pub fn dropping_endpoints(&self, now: Moment) -> impl Iterator<Item = &Endpoint> {
-        let drops = move |at| {
-            self.health(at)
-                .is_some_and(|health| health.relayed.drops_all(now))
-        };
-        // A pod with addresses of both families gets its connections at one of them.
-        self.endpoints
-            .iter()
-            .enumerate()
-            .filter(move |(at, _)| drops(*at) || self.twin(*at).is_some_and(drops))
-            .map(|(_, endpoint)| &**endpoint)
     }
 }
 
