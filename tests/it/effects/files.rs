@@ -1,10 +1,10 @@
 //! The effects of mistakes that a row cannot make.
 
 use std::fs;
-use std::process::Command;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually;
+use rustix::fs::{CWD, Mode, mkfifoat};
 use serde_json::Value;
 
 use crate::gateway::{Gateway, Setup};
@@ -48,13 +48,7 @@ fn a_file_that_is_no_text_keeps_its_objects_until_it_is_deleted() {
     assert_eq!(effect_of(&gateway, "NotUtf8"), "refused");
     assert_eq!(status(&gateway), 200);
 
-    assert!(
-        Command::new("mkfifo")
-            .arg(&next)
-            .status()
-            .unwrap()
-            .success()
-    );
+    mkfifoat(CWD, &next, Mode::RUSR).unwrap();
     fs::rename(&next, &file).unwrap();
     assert_eq!(effect_of(&gateway, "NotAFile"), "kept_previous");
     assert_eq!(status(&gateway), 200);
