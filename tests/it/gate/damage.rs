@@ -34,6 +34,9 @@ pub enum Edit {
     ExcludesOwn,
     BadSignature,
     LeftOut,
+    NoConstraints,
+    SubjectOfIssuer,
+    OtherIssuerSerial,
 }
 
 pub fn all_edits() -> impl Iterator<Item = (Edit, Position)> {
@@ -49,6 +52,7 @@ pub fn all_edits() -> impl Iterator<Item = (Edit, Position)> {
         BadSignature,
     ];
     let of_cas = [
+        NoConstraints,
         NoCa,
         PathLengthZero,
         PermitsOthers,
@@ -60,7 +64,10 @@ pub fn all_edits() -> impl Iterator<Item = (Edit, Position)> {
         .into_iter()
         .chain(of_cas)
         .flat_map(|edit| [(edit, Position::Lower), (edit, Position::Upper)]);
-    above.chain(of_all.map(|edit| (edit, Position::Leaf)))
+    let of_leaf = of_all
+        .into_iter()
+        .chain([SubjectOfIssuer, OtherIssuerSerial]);
+    above.chain(of_leaf.map(|edit| (edit, Position::Leaf)))
 }
 
 pub fn ca_params(name: &str) -> CertificateParams {
@@ -140,6 +147,22 @@ fn apply(edit: Option<Edit>, params: &mut CertificateParams) {
         Edit::PermitsOthers => params.name_constraints = constraints(&["internal"], &[]),
         Edit::PermitsOwn => params.name_constraints = constraints(&["example"], &[]),
         Edit::ExcludesOwn => params.name_constraints = constraints(&[], &["example"]),
+        Edit::NoConstraints => {
+            params.is_ca = IsCa::NoCa;
+            params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+        }
+        Edit::SubjectOfIssuer => params.distinguished_name.push(
+            DnType::CommonName,
+            format!("lower {:?}", Some((edit, Position::Leaf))),
+        ),
+        Edit::OtherIssuerSerial => {
+            params
+                .custom_extensions
+                .push(CustomExtension::from_oid_content(
+                    &[2, 5, 29, 35],
+                    vec![0x30, 3, 0x82, 1, 7],
+                ))
+        }
         Edit::BadSignature | Edit::LeftOut => {}
     }
 }
