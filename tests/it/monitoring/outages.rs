@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use portcullis::testing::backend::Backend;
+use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::client::Client;
 use portcullis::testing::wire::Wire;
@@ -341,5 +341,34 @@ fn a_backend_that_closes_each_relayed_connection_is_an_outage() {
     assert!(is_answered(b"!"));
     eventually("their end", || {
         !is_answered(b"hello") && outages(&gateway).is_empty()
+    });
+}
+
+#[test]
+fn a_listener_on_a_port_that_is_not_allowed_is_an_outage() {
+    let [address, allowed] = ports::free_addresses();
+    let gateway = tcp_route(address, "tcp")
+        .setting(&format!("gateway-ports: '{}'", allowed.port()))
+        .start();
+    eventually("the outage", || {
+        outages(&gateway) == [port_outage(address, "PortUnavailable")]
+    });
+}
+
+#[test]
+fn redirects_to_failing_requests_do_not_hide_the_outage() {
+    let backend = Backend::answering(
+        "HTTP/1.1 500 Error\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
+        After::Close,
+    );
+    let trusted = Authority::new("trusted");
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(site("shop", &trusted))
+        .start();
+    eventually("the outage", || {
+        assert_eq!(gateway.client().get("shop.example", "/app").status, 308);
+        assert_eq!(visit(&gateway, "shop.example", &trusted), Some(500));
+        outages(&gateway) == [r#"{host="shop.example",reason="ServerErrors"} 1"#]
     });
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
+use portcullis_base::diagnostics::{CertificateWriter, Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -195,6 +195,17 @@ impl Inventory {
             Some(file) => format!("file {file}"),
             None => secret.as_source(),
         }
+    }
+
+    /// The listener that `found` is about.
+    pub fn listener_of(&self, found: &Diagnostic) -> Option<&ListenerSpec> {
+        let sources = self
+            .listeners
+            .get(found.object.as_ref()?.to_string().as_str())?;
+        let source = sources
+            .iter()
+            .find(|source| found.field.starts_with(&source.field))?;
+        Some(&source.spec)
     }
 
     /// `id` has the form `OWNER/NAME`.

@@ -84,7 +84,7 @@ impl Outages {
         });
         Self {
             hosts,
-            ports: ports.collect(),
+            ports: ports.chain(unopened_ports(survey)).collect(),
         }
     }
 }
@@ -118,6 +118,24 @@ fn detached_hosts(survey: &Survey) -> BTreeMap<&HostPattern, Reason> {
         }
     }
     hosts
+}
+
+/// Ports without a verdict, because an error keeps their listener out of the snapshot.
+fn unopened_ports(survey: &Survey) -> impl Iterator<Item = (u16, Transport, Reason)> {
+    let all = survey.configuration.diagnostics.iter();
+    let errors = all.take_while(|found| found.severity == Severity::Error);
+    errors
+        .filter_map(|found| {
+            let listener = survey.configuration.inventory.listener_of(found)?;
+            let transport = [Transport::Tcp, Transport::Udp]
+                .into_iter()
+                .find(|transport| transport.name() == listener.protocol)?;
+            let mut open = survey.relays.iter().map(|relay| relay.port);
+            let is_open =
+                open.any(|port| port.number == listener.port && port.transport == transport);
+            (!is_open).then_some((listener.port, transport, found.reason))
+        })
+        .take(MAX_NAMED_HOSTS)
 }
 
 /// A listener without a route is a spare one, unless a route has failed to attach. A misspelled

@@ -95,7 +95,8 @@ impl<'a> Repairs<'a> {
             ),
             code: format!(
                 "apiVersion: v1\nkind: Endpoints\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
-                 subsets: [{{ addresses: [{{ ip: ADDRESS }}], ports: [{{ name: NAME, port: PORT }}] }}]"
+                 subsets: [{{ addresses: [{{ ip: ADDRESS }}], ports: [{{ name: NAME, port: PORT }}] }}]\n\
+                 # For UDP, add protocol: UDP to the port."
             ),
         }
     }
@@ -379,11 +380,8 @@ impl<'a> Repairs<'a> {
     }
 
     /// The gateway answers with errors itself, for example because a login server is down.
-    pub fn refusals(self, host: &HostPattern) -> Instructions {
-        Instructions {
-            text: "These requests did not reach the backend. To see what they depend on".into(),
-            ..self.responses(host, None)
-        }
+    pub fn refusals(self, owner: &ObjectRef, advice: &str) -> Instructions {
+        self.edit(owner, &format!("{advice} The options are"))
     }
 
     /// The Service as its user knows it. Those of `portcullis proxy` are generated.

@@ -210,6 +210,7 @@ impl Sample {
 #[derive(Clone, Copy, Default)]
 pub struct Minute {
     pub requests: u64,
+    pub redirects: u64,
     pub server_errors: u64,
     pub abandoned: u64,
     pub handshakes: u64,
@@ -233,6 +234,7 @@ impl From<&[Sample]> for Minute {
         let sum = |pick: fn(&Sample) -> u32| samples.iter().map(pick).map(u64::from).sum();
         Self {
             requests: sum(Sample::requests),
+            redirects: sum(|sample| sample.classes[1].get()),
             server_errors: sum(Sample::server_errors),
             abandoned: sum(|sample| sample.abandoned.get()),
             handshakes: sum(|sample| sample.handshakes.get()),

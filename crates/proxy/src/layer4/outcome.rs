@@ -20,54 +20,105 @@ pub struct Progress {
 
 pub struct Outcome {
     health: Arc<EndpointHealth>,
-    /// `None` until it is known. A load balancer's probe sends nothing, and ends like this.
-    works: Option<bool>,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum State {
+    /// A load balancer's probe sends nothing, and ends like this.
+    Unknown,
+    Working,
+    Dropped,
 }
 
 impl Outcome {
     pub fn new(health: Arc<EndpointHealth>) -> Self {
         Self {
             health,
-            works: None,
+            state: State::Unknown,
         }
     }
 
     pub fn observe(&mut self, progress: &Progress) {
-        if self.works.is_some() {
+        if self.state == State::Working {
             return;
         }
 
-        self.works = progress.works();
-        match self.works {
-            Some(true) => self.health.relayed.start_working(),
-            Some(false) => self.health.relayed.dropped(Moment::now()),
-            None => {}
+        self.state = self.state.after(progress);
+        if self.state == State::Working {
+            self.health.relayed.start_working();
         }
     }
 }
 
 impl Drop for Outcome {
     fn drop(&mut self) {
-        if self.works == Some(true) {
-            self.health.relayed.end_working(Moment::now());
+        match self.state {
+            State::Working => self.health.relayed.end_working(Moment::now()),
+            State::Dropped => self.health.relayed.dropped(Moment::now()),
+            State::Unknown => {}
         }
     }
 }
 
-impl Progress {
-    fn works(&self) -> Option<bool> {
-        if self.backend_has_sent {
-            return Some(true);
+impl State {
+    fn after(self, progress: &Progress) -> Self {
+        if progress.backend_has_sent {
+            return Self::Working;
         }
 
-        // A server that closes with unread data resets the connection.
-        let is_dropped = self.backend_has_closed || self.is_reset && self.client_has_sent;
-        if is_dropped && !self.client_has_closed {
-            return Some(false);
+        if !progress.client_has_sent {
+            let has_closed_first = progress.backend_has_closed && !progress.client_has_closed;
+            return if has_closed_first {
+                Self::Dropped
+            } else {
+                self
+            };
         }
 
-        let is_taken =
-            self.client_has_sent && (self.client_has_closed || self.started.elapsed() >= KEPT_OPEN);
-        is_taken.then_some(true)
+        // A server that closes with unread data resets the connection. After an orderly close, it may
+        // have taken a message that needs no answer.
+        if progress.is_reset {
+            return Self::Dropped;
+        }
+        let is_taken = progress.client_has_closed || progress.started.elapsed() >= KEPT_OPEN;
+        if is_taken && !progress.backend_has_closed {
+            Self::Working
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_backend_that_takes_nothing_drops_a_connection() {
+        for (events, expected) in [
+            (&["close", "client close"][..], State::Dropped),
+            (&["request", "reset"], State::Dropped),
+            (&["client close", "close"], State::Unknown),
+            (&["reset"], State::Unknown),
+            (&["request", "close", "client close"], State::Unknown),
+            (&["close", "request", "client close"], State::Unknown),
+            (&["request", "client close", "close"], State::Working),
+            (&["request", "answer", "reset"], State::Working),
+        ] {
+            let mut outcome = Outcome::new(Arc::default());
+            for end in 0..events.len() {
+                let has = |event| events[..=end].contains(&event);
+                outcome.observe(&Progress {
+                    started: Instant::now(),
+                    client_has_sent: has("request"),
+                    client_has_closed: has("client close"),
+                    backend_has_sent: has("answer"),
+                    backend_has_closed: has("close"),
+                    is_reset: has("reset"),
+                });
+            }
+            assert_eq!(outcome.state, expected, "{events:?}");
+        }
     }
 }

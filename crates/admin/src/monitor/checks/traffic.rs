@@ -86,8 +86,10 @@ impl Checks<'_> {
             .map(|entry| entry.error.cause);
         let why = cause.map_or("", describe);
 
+        // A redirect to HTTPS or to a login can precede each failure, and serves nobody by itself.
+        let final_errors = percent(minute.server_errors, minute.requests - minute.redirects);
         let problem = Problem {
-            state: if errors >= FAILS {
+            state: if final_errors >= FAILS {
                 State::Fails
             } else {
                 State::Degraded
@@ -112,9 +114,11 @@ impl Checks<'_> {
                 ..problem
             });
         }
-        if let Some(Cause::Refusal(_)) = cause {
+        if let Some(Cause::Refusal(reason)) = cause
+            && let Some(advice) = reason.repair()
+        {
             return Some(Problem {
-                repair: self.repairs.refusals(&host.pattern),
+                repair: self.repairs.refusals(&route.owner(), advice),
                 ..problem
             });
         }
