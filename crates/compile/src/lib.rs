@@ -4,7 +4,8 @@
 //! It does no I/O, reads no clock and never panics. An invalid object causes a diagnostic in the
 //! [`Report`] and does not affect other objects. Only changed hosts, backends and Ingresses are
 //! recompiled; everything else keeps its `Arc`, so the cost depends on the size of the change. The
-//! result does not depend on the order of events.
+//! result does not depend on the order of events. One exception: the first verification of a
+//! renewal may read the machine's roots (ADR 98).
 //!
 //! Start reading at [`compile`], which lists the phases. The folders have the same subjects as
 //! those of the snapshot. A Secret reaches the SNI map through [`tls`].

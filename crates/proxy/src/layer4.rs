@@ -83,14 +83,18 @@ impl RecordedRelay<'_> {
             return;
         };
         let (received, sent) = self.relay.passed();
+        let is_reset = match polled {
+            Poll::Ready(Err(error)) => error.kind() != io::ErrorKind::TimedOut,
+            _ => false,
+        };
         outcome.observe(&Progress {
- started: self.started,
- client_has_sent: received > self.header_length,
- client_has_closed: self.relay.is_complete_for_b(),
- backend_has_sent: sent > 0,
- backend_has_closed: self.relay.is_complete_for_a(),
- is_reset: matches!(polled, Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::TimedOut),
- });
+            started: self.started,
+            client_has_sent: received > self.header_length,
+            client_has_closed: self.relay.is_complete_for_b(),
+            backend_has_sent: sent > 0,
+            backend_has_closed: self.relay.is_complete_for_a(),
+            is_reset,
+        });
     }
 
     /// Ready when the connection has ended, in order or not.

@@ -73,6 +73,7 @@ fn a_named_file_without_the_extension_of_a_manifest_is_ignored() {
 fn tls_settings_without_a_common_cipher_keep_the_previous_ones() {
     let backend = Backend::echo();
     let gateway = Setup::new().manifest(site(&backend)).start();
+    assert_eq!(gateway.reasons(), [""; 0]);
     gateway.set("ssl-protocols: TLSv1.2\nssl-ciphers: TLS_AES_128_GCM_SHA256");
     eventually("the refusal", || !gateway.reasons().is_empty());
     assert_eq!(

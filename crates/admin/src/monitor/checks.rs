@@ -101,16 +101,14 @@ impl<'a> Checks<'a> {
         host: &ServedHost,
         shares: &[ServedRoute],
     ) -> impl Iterator<Item = Problem> {
-        let mut found: Vec<_> = shares
-            .iter()
-            .filter_map(|served| {
-                Some((
-                    served,
-                    self.check_route(served)
-                        .or_else(|| self.check_relayed(host, served))?,
-                ))
-            })
-            .collect();
+        let mut found = Vec::new();
+        for served in shares {
+            let of_route = self.check_route(served);
+            if let Some(problem) = of_route.or_else(|| self.check_relayed(host, served)) {
+                found.push((served, problem));
+            }
+        }
+
         let is_relayed = shares.iter().any(|served| host.relays(served));
         let failing = found
             .iter()

@@ -235,6 +235,16 @@ impl<'a> Repairs<'a> {
         }
     }
 
+    /// An endpoint accepts relayed connections, and then closes them.
+    pub fn dropping(self, service: &ObjectName, endpoint: &Endpoint) -> Instructions {
+        let text =
+            format!("Read the log of the server at {endpoint}, and of any that it forwards to");
+        Instructions {
+            text,
+            ..self.backend(service, endpoint, Some(Transport::Tcp))
+        }
+    }
+
     /// How to edit `object`, wherever it is defined. `action` is the start of a sentence, such as
     /// `Correct the backend`.
     pub fn edit(self, object: &ObjectRef, action: &str) -> Instructions {

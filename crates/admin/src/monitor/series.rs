@@ -158,6 +158,7 @@ pub struct Sample {
     pub p99: Latency,
     /// The median time until the response head, which streams and downloads do not raise.
     pub wait: Latency,
+    /// One byte for both flags, because each busy host has 60 samples.
     flags: u8,
     /// They are also among the 5xx.
     pub abandoned: Count,

@@ -76,6 +76,7 @@ pub(crate) fn compile_cluster(
         return None;
     }
 
+    // `problems` reports what these find, once the routes are known.
     let (check, _) = health_check(store, settings, key, first_user);
     let shared = shared::of(store, classes, settings, key);
     let options = HttpOptions { check, shared };

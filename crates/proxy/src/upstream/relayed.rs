@@ -20,7 +20,7 @@ use super::{Admit, Upstream};
 
 impl Upstream {
     /// Opens a connection to an endpoint of `cluster`, with retries. `timeout` applies to each
-    /// attempt.
+    /// attempt. Also returns that endpoint's health, for the outcome of the connection.
     pub async fn open_stream(
         &self,
         cluster: &Cluster,

@@ -10,7 +10,8 @@ use super::{ChainError, ChainRefusal, PathCertificate, Profile, Purpose, Trust};
 use crate::client::default_roots;
 use crate::peer_verifier::PresentedChain;
 
-/// Whether it verifies against Mozilla's roots or those of the machine.
+/// Whether it verifies against Mozilla's roots or those of the machine. Those are read from disk on
+/// first use.
 pub fn is_public(pair: &KeyPair, now: Timestamp) -> bool {
     check_leaf(pair).is_ok()
         && check_issuer_serials(pair, &[]).is_ok()
@@ -21,12 +22,13 @@ pub fn is_public(pair: &KeyPair, now: Timestamp) -> bool {
         })
 }
 
+/// The refusal names the certificate at fault. Malformed `authorities` give `UnknownIssuer`.
 pub fn verify_against(
     pair: &KeyPair,
     authorities: &[CertificateDer<'_>],
     now: Timestamp,
 ) -> Result<(), ChainRefusal> {
-    // `validate` skips these checks for a self-signed leaf that is among the authorities.
+    // `validate` is more lenient than clients: for example, it checks nothing of a pinned leaf.
     check_leaf(pair)?;
     check_issuer_serials(pair, authorities)?;
 
@@ -62,23 +64,26 @@ pub fn verify_in_itself(pair: &KeyPair, now: Timestamp) -> Result<(), ChainRefus
 
 fn check_leaf(pair: &KeyPair) -> Result<(), ChainRefusal> {
     let leaf = PathCertificate::parse(pair.leaf()).ok_or_else(ChainRefusal::unreadable)?;
+    let refuse = |error| Err(ChainRefusal::new(error, &leaf));
+
+    if let Some(defect) = leaf.extensions.defect {
+        return refuse(defect);
+    }
+    if !leaf.has_extended_usage(Purpose::Server) {
+        return refuse(ChainError::Purpose);
+    }
+    if !leaf.has_key_usage(Purpose::Server) {
+        return refuse(ChainError::KeyUsage);
+    }
+
     // Its own key shows whether it is self-signed, and whether its algorithm is still accepted.
-    let with_own_key = leaf.signed.verify(&leaf.key, &mut SignatureBudget(1));
     let seems_self_signed = leaf.is_self_issued() && leaf.extensions.issuer_key_id.is_none();
-    let error = match leaf.extensions.defect {
-        Some(defect) => defect,
-        None if !leaf.has_extended_usage(Purpose::Server) => ChainError::Purpose,
-        None if !leaf.has_key_usage(Purpose::Server) => ChainError::KeyUsage,
+    match leaf.signed.verify(&leaf.key, &mut SignatureBudget(1)) {
         // It has the subject of its CA, so OpenSSL looks for no issuer.
-        None if seems_self_signed && with_own_key == Err(ChainError::BadSignature) => {
-            ChainError::SelfSigned
-        }
-        None if !leaf.is_self_issued() && with_own_key == Err(ChainError::Algorithm) => {
-            ChainError::Algorithm
-        }
-        None => return Ok(()),
-    };
-    Err(ChainRefusal::new(error, &leaf))
+        Err(ChainError::BadSignature) if seems_self_signed => refuse(ChainError::SelfSigned),
+        Err(ChainError::Algorithm) if !leaf.is_self_issued() => refuse(ChainError::Algorithm),
+        _ => Ok(()),
+    }
 }
 
 /// A certificate can name its issuer's serial number. To RFC 5280 that is a hint, but OpenSSL then
@@ -94,19 +99,11 @@ fn check_issuer_serials(
         .filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1))
         .collect();
     for child in all.iter().take(chain.len()) {
-        let wanted =
-            child
-                .extensions()
-                .iter()
-                .find_map(|extension| match extension.parsed_extension() {
-                    ParsedExtension::AuthorityKeyIdentifier(issuer) => issuer.authority_cert_serial,
-                    _ => None,
-                });
         let mut editions = all
             .iter()
             .filter(|ca| ca.subject() == child.issuer())
             .peekable();
-        if let Some(wanted) = wanted
+        if let Some(wanted) = issuer_serial(child)
             && editions.peek().is_some()
             && editions.all(|ca| ca.raw_serial() != wanted)
         {
@@ -117,6 +114,15 @@ fn check_issuer_serials(
         }
     }
     Ok(())
+}
+
+fn issuer_serial<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
+    for extension in certificate.extensions() {
+        if let ParsedExtension::AuthorityKeyIdentifier(issuer) = extension.parsed_extension() {
+            return issuer.authority_cert_serial;
+        }
+    }
+    None
 }
 
 fn above(pair: &KeyPair) -> &[CertificateDer<'static>] {

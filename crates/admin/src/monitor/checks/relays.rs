@@ -8,7 +8,7 @@ use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::routes::streams::field_of;
 
 use super::{CLOSED_CONNECTION, Checks, is_error};
-use crate::monitor::problem::{Instructions, Problem, State};
+use crate::monitor::problem::{Problem, State};
 use crate::monitor::relays::{Relay, RelayBackend, Transport};
 
 impl Checks<'_> {
@@ -129,14 +129,7 @@ impl Checks<'_> {
             message: format!(
                 "Endpoint {endpoint} of Service {service} closes connections without an answer."
             ),
-            repair: Instructions {
-                text: format!(
-                    "Read the log of the server at {endpoint}, and of any that it forwards to"
-                ),
-                ..self
-                    .repairs
-                    .backend(service, endpoint, Some(Transport::Tcp))
-            },
+            repair: self.repairs.dropping(service, endpoint),
             since: self.now,
         })
     }

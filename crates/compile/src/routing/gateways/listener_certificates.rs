@@ -16,7 +16,6 @@ use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_settings::certificate_folders::allows;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
-
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 

@@ -506,6 +506,7 @@ impl<'a> ClaimResolver<'a> {
             if known.secret != claim.secret {
                 continue;
             }
+            // A renewed root in `ca.crt` leaves the digest as it is.
             if known.pair.digest == pair.digest && known.pair.root_until == pair.root_until {
                 return self.binding_for(claim, known.clone());
             }

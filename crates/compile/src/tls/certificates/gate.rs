@@ -115,7 +115,7 @@ impl<'a> RenewalGate<'a> {
             Strictness::Lenient
         };
         match gate::choose(&pairs, candidate, strictness, self.now) {
-            Choice::Serve(Some(_)) if reverts || pair.is_for_cdn() => Choice::Serve(None),
+            Choice::Serve(Some(_)) if reverts || self.is_for_cdn(pair) => Choice::Serve(None),
             choice => choice,
         }
     }

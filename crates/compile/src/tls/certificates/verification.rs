@@ -21,6 +21,7 @@ type Cache<K, V> = RefCell<HashMap<K, V>>;
 #[derive(Default)]
 pub(super) struct Verified {
     is_public: Cache<ChainDigest, bool>,
+    is_for_cdn: Cache<ChainDigest, bool>,
     in_itself: Cache<ChainDigest, Verdict>,
     against_ca: Cache<(ChainDigest, ObjectName), Option<Verdict>>,
 }
@@ -39,6 +40,7 @@ impl RenewalGate<'_> {
             return None;
         }
 
+        // A hold only helps if clients accept the predecessor.
         let works = |old: &&KeyPair| {
             let is_placeholder = Flaw::inherent(old).is_some()
                 || old.lineage.origin == Origin::SelfSigned
@@ -58,7 +60,7 @@ impl RenewalGate<'_> {
         } else {
             return None;
         };
-        (!next.is_for_cdn()).then_some(flaw)
+        (!self.is_for_cdn(next)).then_some(flaw)
     }
 
     /// What is wrong with a chain, other than that its root is unknown.
@@ -71,6 +73,10 @@ impl RenewalGate<'_> {
             })
             .err(),
         }
+    }
+
+    pub(super) fn is_for_cdn(&self, pair: &KeyPair) -> bool {
+        cached(&self.verified.is_for_cdn, pair.digest, || pair.is_for_cdn())
     }
 
     fn is_public(&self, pair: &KeyPair) -> bool {
