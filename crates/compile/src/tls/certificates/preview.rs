@@ -9,7 +9,7 @@ use portcullis_settings::Settings;
 use portcullis_store::objects::Kind;
 use portcullis_store::{Changes, Store};
 
-use super::waits::FIRST_ANSWER;
+use super::waits::CRL_DOWNLOAD;
 use crate::{Compiled, compile};
 
 /// The reasons to report besides those of a [`Flaw`] or an unusable Secret. Their messages name no
@@ -30,13 +30,13 @@ pub fn preview(
     now: Timestamp,
 ) -> Vec<Diagnostic> {
     let mut next = compile(store, changes, settings, previous, now);
-    if next.recheck_at().is_some_and(|at| at <= now + FIRST_ANSWER) {
+    if next.recheck_at().is_some_and(|at| at <= now + CRL_DOWNLOAD) {
         next = compile(
             store,
             &Changes::default(),
             settings,
             &next,
-            now + FIRST_ANSWER,
+            now + CRL_DOWNLOAD,
         );
     }
 

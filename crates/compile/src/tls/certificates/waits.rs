@@ -12,7 +12,10 @@ use super::gate::RenewalGate;
 
 /// How many seconds a rotation waits for a server. A response or a failure of OCSP ends the wait
 /// early, and so does a completed chain.
-pub(super) const FIRST_ANSWER: i64 = 2;
+const FIRST_ANSWER: i64 = 2;
+
+/// The same for a CRL, which can have megabytes.
+pub(super) const CRL_DOWNLOAD: i64 = 8;
 
 impl RenewalGate<'_> {
     /// Total delay of a rotation to `pair` in seconds; `None` if it need not wait.
@@ -34,9 +37,10 @@ impl RenewalGate<'_> {
         if pair.ocsp_responder.is_none() {
             let is_checked = store
                 .revocation(&pair.fingerprint)
-                .is_some_and(|status| status.crl_answer().is_some());
+                .and_then(|status| status.crl.as_ref())
+                .is_some_and(|check| check.answer.is_some() || check.error.is_some());
             return (pair.has_crl && settings.enable_crl_checks && !is_checked)
-                .then_some(FIRST_ANSWER);
+                .then_some(CRL_DOWNLOAD);
         }
 
         let state = match store.staple(&pair.fingerprint) {
