@@ -195,6 +195,8 @@ impl Mesh {
 
     pub fn waits_for(&self, what: &str, status: u16, client: impl Fn() -> Client) -> Response {
         eventually(what, || match client().get("a.example", "/") {
+            // A policy that arrives during a request cuts it off, also with 403.
+            cut_off if cut_off.text().contains("policy_changed") => Err("cut off".to_owned()),
             response if response.status == status => Ok(response),
             other => Err(format!("{} {}", other.status, other.text())),
         })
