@@ -63,8 +63,7 @@ groups:
   rows:
     not-issued:
       mistake: {tls-ingress: {secret: "''"}}
-      says: CertificateNotIssued
-      gets: untrusted
+      says: CertificateNotIssued untrusted_certificate
       repair: unblock_order
     awaiting-order: {before: {}, mistake: {tls-ingress: {secret: "''"}}, says: AwaitingCertificate kept_previous}
 

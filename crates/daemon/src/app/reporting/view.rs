@@ -66,7 +66,8 @@ impl Control {
             found.extend_from_slice(&ca.problem().borrow());
         }
         let fallbacks = self.certificates.fallbacks.diagnostics.iter().cloned();
-        for diagnostic in fallbacks.chain(self.certificates.issuers.diagnostics()) {
+        let of_issuers = self.certificates.issuers.diagnostics(&self.config.compiled);
+        for diagnostic in fallbacks.chain(of_issuers) {
             found.push(self.reporting.diagnostics.locate(diagnostic));
         }
 

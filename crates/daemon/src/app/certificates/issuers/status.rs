@@ -1,11 +1,14 @@
 //! Reports the state of the issuers: as diagnostics, and for each name to the admin port.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use portcullis_admin::issuance::{Issuance, IssuanceCounts, Progress};
-use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
+use portcullis_base::clock::now;
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::Requester;
 use portcullis_issuers::acme::{Activity, AskResult, CustomerOrder, Issued, Subject};
 use portcullis_issuers::local_ca::CurrentCa;
@@ -128,7 +131,7 @@ impl Issuers {
     }
 
     /// Reports the issuers that cannot work at all, and then each host whose certificate failed.
-    pub fn diagnostics(&self) -> Vec<Diagnostic> {
+    pub fn diagnostics(&self, compiled: &Compiled) -> Vec<Diagnostic> {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
         let mut found = Vec::new();
 
@@ -144,6 +147,7 @@ impl Issuers {
             ));
         }
 
+        let certified = LazyCell::new(|| certified_names(compiled));
         let mut reported_customers = 0;
         for (host, request) in &self.requests {
             let failure = match &request.source {
@@ -158,6 +162,7 @@ impl Issuers {
             let diagnostic = match &request.origin {
                 Origin::Object(Requester { object, field, .. }) => {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
+                        .with_effect(effect_of_failure(host, &certified))
                 }
                 Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
                 // There can be thousands of customer domains, so only the first ones are reported.
@@ -175,5 +180,31 @@ impl Issuers {
         }
 
         found
+    }
+}
+
+/// The names in all valid certificates of hosts and listeners.
+fn certified_names(compiled: &Compiled) -> BTreeSet<&HostPattern> {
+    let now = now();
+    compiled
+        .certificates_in_use()
+        .filter(|certificate| certificate.pair.is_accepted_at(now))
+        .flat_map(|certificate| certificate.pair.names.iter())
+        .collect()
+}
+
+/// Clients need not notice a failed order while any certificate has the name.
+fn effect_of_failure(host: &HostPattern, certified: &BTreeSet<&HostPattern>) -> Effect {
+    // The names below a wildcard can have their own certificates, and an address is no name.
+    let is_one_name = matches!(host, HostPattern::Exact(name) if name.address().is_none());
+    let is_covered = certified.contains(host)
+        || host
+            .wildcard()
+            .is_some_and(|wildcard| certified.contains(&wildcard));
+
+    if is_one_name && !is_covered {
+        Effect::UntrustedCertificate
+    } else {
+        Effect::Unstated
     }
 }
