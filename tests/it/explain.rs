@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
 use portcullis::testing::grpc::Grpc;
 use serde_json::{Value, json};
 
@@ -369,4 +370,28 @@ fn names_the_right_url_for_the_port_of_the_other_scheme() {
             "{explained}"
         );
     }
+}
+
+#[test]
+fn shows_a_failure_that_only_traffic_reveals() {
+    let backend = Backend::echo();
+    let stopped = format!("http://{}/", refusing_address());
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&site("guarded", "web").annotation("auth-url", &stopped))
+        .ingress(&site("open", "web"))
+        .start();
+    let explain = |name| {
+        run_against(
+            &gateway,
+            &["explain", &format!("http://{name}.test.example/")],
+        )
+    };
+
+    eventually("the failure", || {
+        assert!(gateway.client().get("guarded.test.example", "/").status >= 500);
+        let (code, text, _) = explain("guarded");
+        (code == 1).then_some(()).ok_or(text)
+    });
+    assert_eq!(explain("open").0, 0);
 }

@@ -237,11 +237,28 @@ impl<'a> Repairs<'a> {
 
     /// An endpoint accepts relayed connections, and then closes them.
     pub fn dropping(self, service: &ObjectName, endpoint: &Endpoint) -> Instructions {
-        let text =
-            format!("Read the log of the server at {endpoint}, and of any that it forwards to");
+        let text = format!(
+            "Read the log of the server at {endpoint}, and of any that it forwards to. To find it"
+        );
+        if self.is_cluster() {
+            return Instructions {
+                text,
+                ..self.backend(service, endpoint, Some(Transport::Tcp))
+            };
+        }
+
+        // A test connection would succeed, and so show nothing.
+        let address = endpoint.to_string();
+        let code = match endpoint {
+            Endpoint::Unix(path) => format!("sudo ss -lxp src {}", quote(path)),
+            _ => {
+                let port = address.rsplit(':').next().unwrap_or_default();
+                format!("sudo ss -ltnp sport = :{port}")
+            }
+        };
         Instructions {
-            text,
-            ..self.backend(service, endpoint, Some(Transport::Tcp))
+            text: text + " on its machine",
+            code,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The steps about the backend of a request and its endpoints.
 
 use http::StatusCode;
+use portcullis_base::diagnostics::Reason;
 use portcullis_proxy::dry_run::Forwarding;
 use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
@@ -66,10 +67,35 @@ impl Steps<'_> {
             self.add_about(Stage::Backend, text, service());
         }
 
+        self.explain_traffic(shares);
+
         let unreachable = cluster
             .failing()
             .filter(|(_, failure)| failure.kind == FailureKind::Connect);
         (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
+    }
+
+    /// Adds the failures that only real requests show, such as those of the server in `auth-url`.
+    fn explain_traffic(&mut self, shares: &[&ServedRoute]) {
+        let Some(verdict) = self.verdict else { return };
+
+        for problem in &verdict.problems {
+            let is_of_requests = matches!(
+                problem.reason,
+                Reason::ServerErrors | Reason::RequestsAbandoned | Reason::ResponsesSlow
+            );
+            let is_named = |served: &&ServedRoute| problem.object == Some(served.owner());
+            if !is_of_requests || !shares.iter().any(is_named) {
+                continue;
+            }
+
+            // The counts are those of the whole host, so another rule may be the one that fails.
+            let mut problem = Problem::clone(problem);
+            if verdict.host.routes.len() > shares.len() {
+                problem.state = State::Degraded;
+            }
+            self.add_problem(Stage::Backend, Some(problem));
+        }
     }
 }
 
