@@ -195,14 +195,14 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
         }
         drop(turn);
 
-        // The window can end before the next request.
+        // The renewal can become overdue before the next request.
         if let Some(info) = known
-            && let Ok(left) =
-                u64::try_from(info.window.end - context.now()).map(Duration::from_secs)
+            && let overdue_at = info.overdue_at(&validity)
+            && let Ok(left) = u64::try_from(overdue_at - context.now()).map(Duration::from_secs)
             && left < next.saturating_duration_since(Instant::now())
         {
             sleep(left).await;
-            let answer = info.answer(&validity, context.now().max(info.window.end));
+            let answer = info.answer(&validity, context.now().max(overdue_at));
             context.results.edit(leaf, |status| {
                 status.ari.get_or_insert_default().answer = Some(answer)
             });

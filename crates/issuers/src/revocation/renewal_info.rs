@@ -83,6 +83,12 @@ impl RenewalInfo {
         })
     }
 
+    /// Clients without ARI renew at two thirds of any lifetime, which can be after the window.
+    pub fn overdue_at(&self, validity: &Range<Timestamp>) -> Timestamp {
+        let usual_renewal = validity.start + (validity.end - validity.start) * 67 / 100;
+        self.window.end.max(usual_renewal)
+    }
+
     /// ARI has no field for a revocation: a CA announces one by moving the window forward. Regular
     /// windows are at two thirds of the lifetime, or at half of it for short-lived certificates.
     pub fn answer(&self, validity: &Range<Timestamp>, now: Timestamp) -> AriAnswer {
@@ -95,7 +101,7 @@ impl RenewalInfo {
 
         let verdict = if is_early_for_any_lifetime || is_moved_with_reason {
             Verdict::RevocationAnnounced
-        } else if has_passed {
+        } else if now >= self.overdue_at(validity) {
             Verdict::RenewalOverdue
         } else {
             Verdict::Good
@@ -155,6 +161,8 @@ mod tests {
             (65..68, false, 67, Verdict::Good),
             (65..68, true, 67, Verdict::Good),
             (49..51, false, 10, Verdict::Good),
+            (49..51, false, 66, Verdict::Good),
+            (49..51, false, 67, Verdict::RenewalOverdue),
             (65..68, false, 68, Verdict::RenewalOverdue),
             (9..10, false, 11, Verdict::RevocationAnnounced),
             (12..15, false, 11, Verdict::RevocationAnnounced),
