@@ -49,6 +49,17 @@ pub enum Scope {
 }
 
 impl OrderFailure {
+    /// The CA needs more time, and has suggested a pause of `hint` seconds.
+    pub fn unfinished(cause: Cause, hint: Option<i64>) -> Self {
+        // This is no rate limit. Some CAs suggest a day for an order that is ready within minutes.
+        const LONGEST_HINT: i64 = 600;
+
+        Self {
+            retry_after: hint.map(|seconds| seconds.min(LONGEST_HINT)),
+            ..Self::new(cause, "the CA is still working on the order")
+        }
+    }
+
     pub fn new(cause: Cause, message: &str) -> Self {
         let mut message = message.replace(portcullis_base::text::is_unprintable, " ");
         shorten(&mut message, MAX_MESSAGE);

@@ -209,10 +209,9 @@ impl Record {
 
     /// The upper limit of all retry delays: four attempts fit into the last tenth of the lifetime.
     pub fn longest_delay(&self, now: Timestamp) -> i64 {
-        let valid = self
-            .certificates()
-            .filter(|(_, certificate)| certificate.not_after > now);
-        valid
+        // The expiry makes an order more urgent. Only a week later does the name seem abandoned.
+        self.certificates()
+            .filter(|(_, certificate)| certificate.not_after + 7 * DAY > now)
             .map(|(_, certificate)| (certificate.lifetime() / 40).max(RETRY_DELAYS[0]))
             .min()
             .unwrap_or(i64::MAX)
@@ -487,6 +486,32 @@ mod tests {
             assert!(times.windows(6).all(|six| six[5] - six[0] > HOUR));
             assert_eq!(times[11] - times[10], (6 * HOUR).min(lifetime / 40));
             assert!(record.newest().is_some());
+        }
+    }
+
+    #[test]
+    fn retries_stay_frequent_after_the_expiry_until_the_name_seems_abandoned() {
+        let mut record = Record::default();
+        let short_lived = certificate(Timestamp::EPOCH, Timestamp::from_unix(DAY));
+        record.succeed("a", CA, short_lived, Timestamp::EPOCH);
+        for _ in RETRY_DELAYS {
+            fail(&mut record, Cause::Validation, 0);
+        }
+
+        for (now, delay) in [(2 * DAY, DAY / 40), (9 * DAY, 6 * HOUR)] {
+            assert_eq!(fail(&mut record, Cause::Validation, now), now + delay);
+        }
+    }
+
+    #[test]
+    fn an_unfinished_order_follows_only_a_short_hint() {
+        for (hint, delay) in [(180, 180), (DAY, 600)] {
+            let mut record = Record::default();
+            record.acquire("a", 0, Timestamp::EPOCH);
+            record.begin(CA, order());
+            let failure = OrderFailure::unfinished(Cause::Interrupted, Some(hint));
+            record.fail("a", CA, &failure, Timestamp::EPOCH);
+            assert_eq!(record.failure(CA).unwrap().retry.seconds, delay);
         }
     }
 

@@ -329,15 +329,12 @@ impl<'a> Session<'a> {
             let retry_after = self.recorder.last().retry_after;
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
             if Instant::now() + delay > deadline {
-                let message = "the CA is still working on the order";
                 let cause = if status == OrderStatus::Processing {
                     Cause::Processing
                 } else {
                     Cause::Interrupted
                 };
-                let mut failure = OrderFailure::new(cause, message);
-                failure.retry_after = retry_after;
-                return Err(failure.into());
+                return Err(OrderFailure::unfinished(cause, retry_after).into());
             }
 
             sleep(delay).await;
