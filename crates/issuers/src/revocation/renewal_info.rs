@@ -83,7 +83,8 @@ impl RenewalInfo {
         })
     }
 
-    /// Clients without ARI renew at two thirds of any lifetime, which can be after the window.
+    /// When a certificate with this `validity` has missed its renewal. That can be after the window,
+    /// because clients without ARI renew at two thirds of any lifetime.
     pub fn overdue_at(&self, validity: &Range<Timestamp>) -> Timestamp {
         let usual_renewal = validity.start + (validity.end - validity.start) * 67 / 100;
         self.window.end.max(usual_renewal)

@@ -21,7 +21,8 @@ const REASONS: [Reason; 4] = [
     Reason::SecretNotFound,
 ];
 
-/// The new problems of certificates after `changes`, once the usual wait for a staple is over.
+/// The new problems of certificates after `changes`, once the usual waits are over. That for a CRL
+/// is the longest.
 pub fn preview(
     store: &Store,
     changes: &Changes,
