@@ -39,6 +39,7 @@ use portcullis_store::routes::RouteSet;
 use portcullis_store::{Changes, Store};
 use portcullis_tls::policy::{TlsPolicy, TlsPolicyError};
 use portcullis_tls::tickets::{SharedKeys, Tickets};
+use rustls_pki_types::CertificateDer;
 
 use self::access::limit_server;
 pub use self::backends::clusters::not_ready::not_ready_endpoints;
@@ -99,6 +100,8 @@ pub struct Compiled {
     expiries: ExpiryIndex,
     rechecks: Rechecks,
     tickets: Arc<Tickets>,
+    /// `None` stands for Mozilla's roots and those of the machine.
+    public_roots: Option<Arc<[CertificateDer<'static>]>>,
 }
 
 /// Failure to create the initial snapshot.
@@ -143,6 +146,7 @@ impl Compiled {
             expiries: ExpiryIndex::default(),
             rechecks: Rechecks::default(),
             tickets: tickets.clone(),
+            public_roots: None,
         })
     }
 
@@ -167,6 +171,12 @@ impl Compiled {
     /// Replaces it, as of the next compile of all hosts.
     pub fn set_generated_certificate(&mut self, pair: KeyPair) {
         self.certificates.generated = Arc::new(pair);
+    }
+
+    /// Replaces the public roots for later compiles. Those of the machine are read once for each
+    /// process, so a test cannot choose them.
+    pub fn trust_as_public(&mut self, roots: Vec<CertificateDer<'static>>) {
+        self.public_roots = Some(roots.into());
     }
 
     /// When the control loop must call [`compile`] even without changes.

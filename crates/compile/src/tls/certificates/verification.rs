@@ -80,8 +80,10 @@ impl RenewalGate<'_> {
     }
 
     fn is_public(&self, pair: &KeyPair) -> bool {
-        cached(&self.verified.is_public, pair.digest, || {
-            own_chain::is_public(pair, self.now)
+        let roots = self.previous.and_then(|it| it.public_roots.as_deref());
+        cached(&self.verified.is_public, pair.digest, || match roots {
+            Some(roots) => own_chain::verify_against(pair, roots, self.now).is_ok(),
+            None => own_chain::is_public(pair, self.now),
         })
     }
 
