@@ -121,6 +121,14 @@ impl Site {
         write_secret(self.plane, self.namespace, "tls", pair);
     }
 
+    fn create_opaque(&self, name: &str, pair: &PemPair) {
+        self.plane.create(&json!({
+            "apiVersion": "v1", "kind": "Secret", "type": "Opaque",
+            "metadata": { "namespace": self.namespace, "name": name },
+            "stringData": { "tls.crt": pair.certificates_pem(), "tls.key": pair.key_pem },
+        }));
+    }
+
     fn replica(&self, flags: &[&str]) -> Gateway {
         self.replica_as(&self.plane.kubeconfig(), flags)
     }
@@ -258,6 +266,40 @@ fn a_secret_that_was_deleted_while_no_replica_ran_stays_withdrawn() {
         serves(&site.replica(&[&state_dir]), HOST, &site.bad),
         "a restarted container"
     );
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_hold_lasts_as_long_as_its_opaque_secret() {
+    for (namespace, access) in [("hold-opaque", "all"), ("hold-opaque-granted", "granted")] {
+        let site = Site::new(namespace);
+        site.create_opaque("opaque", &site.good);
+        site.plane.apply(&ingress(namespace, "web", HOST, "opaque"));
+        let settings = site.plane.path().join(format!("{namespace}.yaml"));
+        let text = format!("secret-access: {access}\nsecret-grace-period: 0s\n");
+        std::fs::write(&settings, text).unwrap();
+        let flags = ["--settings", settings.to_str().unwrap()];
+        let mut first = site.replica(&flags);
+
+        site.plane
+            .apply(&ingress(namespace, "web", HOST, "not-issued"));
+        until_fallbacks(&first, 1, true);
+        // The source has followed the first edit by the time that it reads this one's Secret.
+        site.plane
+            .apply(&ingress(namespace, "later", "later.example", "later"));
+        let later = site.issuer.leaf(&["later.example"]).issue();
+        site.create_opaque("later", &later);
+        eventually(namespace, || serves(&first, "later.example", &later));
+        assert!(serves(&first, HOST, &site.good), "{namespace}");
+
+        first.crash();
+        let second = site.replica(&flags);
+        assert!(serves(&second, HOST, &site.good), "{namespace}");
+
+        site.plane.delete(namespace, "secret", "opaque");
+        eventually(namespace, || !serves(&second, HOST, &site.good));
+        until_no_key_is_stored(site.plane, namespace);
+    }
 }
 
 #[test]

@@ -191,7 +191,7 @@ pub struct Kubernetes {
     /// Kinds and namespaces are read once at the start. References to single objects follow every
     /// update.
     pub settings: Receiver<Arc<Settings>>,
-    /// With `secret-access: granted`, these are read even if no object refers to them.
+    /// These are read even if no object refers to them.
     pub held_secrets: Receiver<HeldSecrets>,
     /// See [`max_named_watches`].
     pub max_named_watches: usize,
@@ -235,7 +235,7 @@ impl Kubernetes {
             self.api.clone(),
             aggregator.clone(),
             self.settings.clone(),
-            self.held_secrets,
+            self.held_secrets.clone(),
             cache_handle.clone(),
         ));
 
@@ -243,6 +243,7 @@ impl Kubernetes {
             &self.api,
             &aggregator,
             self.settings,
+            self.held_secrets,
             cache_handle.as_ref(),
             self.max_named_watches,
         );

@@ -12,6 +12,7 @@ use portcullis_store::objects::{Object, ObjectName};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::{Notify, watch};
 
+use super::HeldSecrets;
 use super::cache::ObjectJson;
 use super::references::{NamedObject, References, named_by};
 use super::secret_users::NeededSecrets;
@@ -29,7 +30,9 @@ pub(super) struct Aggregator {
     /// At least one kind was restored from the on-disk cache.
     restored: Cell<bool>,
     references: RefCell<References>,
-    /// Notified when the set of missing objects may have changed.
+    /// The objects whose watch or poll by name has no first result yet.
+    unread: RefCell<HashSet<NamedObject>>,
+    /// Notified when the set of missing objects may have changed, or the Secret of a hold was read.
     referenced: Notify,
     /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have
     /// been listed.
@@ -71,6 +74,7 @@ impl Aggregator {
             next_id: Cell::default(),
             restored: Cell::default(),
             references: References::new(settings).into(),
+            unread: RefCell::default(),
             referenced: Notify::new(),
             namespaces: watch::channel(None).0,
             sync_hold: watch::channel(None).0,
@@ -130,6 +134,26 @@ impl Aggregator {
 
     pub fn set_named_by_settings(&self, named: BTreeSet<NamedObject>) {
         self.references.borrow_mut().set_named_by_settings(named);
+    }
+
+    pub fn set_held(&self, held: HeldSecrets) {
+        self.references.borrow_mut().set_held(held);
+    }
+
+    pub fn mark_unread(&self, reference: NamedObject) {
+        self.unread.borrow_mut().insert(reference);
+    }
+
+    /// Records that the object was sent, unless it does not exist or is forbidden.
+    pub fn mark_read(&self, reference: &NamedObject) {
+        if self.unread.borrow_mut().remove(reference) && self.references.borrow().is_held(reference)
+        {
+            self.referenced.notify_one();
+        }
+    }
+
+    pub fn is_unread(&self, reference: &NamedObject) -> bool {
+        self.unread.borrow().contains(reference)
     }
 
     /// Sends the changes from the watch of a whole kind.
@@ -214,6 +238,7 @@ impl Aggregator {
         }
         self.send_batch(batch).await;
         self.references.borrow_mut().set_found(reference, false);
+        self.mark_read(reference);
     }
 
     async fn send_batch(&self, batch: Batch) {

@@ -312,9 +312,11 @@ impl Feed {
         let kind = self.target.resource.kind;
         match &self.target.object {
             Some(name) => {
-                self.aggregator
-                    .send_named(&(kind, name.clone()), delta, state)
-                    .await
+                let reference = (kind, name.clone());
+                self.aggregator.send_named(&reference, delta, state).await;
+                if self.state.synced || self.state.stale_since.is_some() {
+                    self.aggregator.mark_read(&reference);
+                }
             }
             None if self.target.is_granted() => self.aggregator.send_granted(delta, None).await,
             None => self.aggregator.send(delta, state).await,

@@ -11,6 +11,7 @@ use portcullis_base::fair_queue::in_turns;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SecretAccess;
+use portcullis_store::grants::GrantChange;
 use portcullis_store::objects::Kind;
 use tokio::sync::watch::Receiver;
 use tokio::task::JoinSet;
@@ -22,7 +23,7 @@ use super::poller::Poller;
 use super::references::{NamedObject, named_by, required_config_maps};
 use super::target::{WatchTarget, named_partition};
 use super::watch::TargetWatch;
-use super::{Requirement, Resource};
+use super::{HeldSecrets, Requirement, Resource};
 
 /// Delay to combine several changes.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -35,6 +36,7 @@ pub(super) async fn follow(
     api: &Api,
     aggregator: &Rc<Aggregator>,
     mut settings: Receiver<Arc<Settings>>,
+    mut held: Receiver<HeldSecrets>,
     cache_handle: Option<&CacheHandle>,
     max_watches: usize,
 ) {
@@ -48,7 +50,9 @@ pub(super) async fn follow(
         max_watches,
         watches: HashMap::new(),
         poller: Poller::new(),
+        answered_holds: Arc::default(),
     };
+    let secret_access = settings.borrow().secret_access;
 
     let mut listed = false;
     let mut announced = false;
@@ -58,6 +62,8 @@ pub(super) async fn follow(
             aggregator.set_named_by_settings(named_by(&settings));
             named.required_config_maps = required_config_maps(&settings);
         }
+        let held_now = held.borrow_and_update().clone();
+        aggregator.set_held(held_now.clone());
 
         // Missing Secrets are only known after all TLS Secrets were listed.
         let is_newly_listed = !listed && aggregator.all_listed_except(sync_hold);
@@ -65,9 +71,11 @@ pub(super) async fn follow(
         let started = Instant::now();
         named.reconcile(listed).await;
         if is_newly_listed {
-            let secret_access = settings.borrow().secret_access;
             named.prune_cache(secret_access).await;
             aggregator.pass_on_sync_hold(sync_hold);
+        }
+        if listed && secret_access == SecretAccess::All {
+            named.report_answered_holds(&held_now).await;
         }
 
         if !announced && aggregator.is_synced() {
@@ -82,6 +90,7 @@ pub(super) async fn follow(
         let mut changed = pin!(async {
             let alive = tokio::select! {
                 () = aggregator.changed() => true,
+                Ok(()) = held.changed() => true,
                 changed = settings.changed() => changed.is_ok(),
             };
             if let Some(pause) = pause {
@@ -116,6 +125,8 @@ struct Named<'a> {
     /// One task for each watched object.
     watches: HashMap<NamedObject, JoinSet<()>>,
     poller: Poller,
+    /// What the store was last told.
+    answered_holds: HeldSecrets,
 }
 
 impl Named<'_> {
@@ -228,7 +239,23 @@ impl Named<'_> {
             self.aggregator.clone(),
             self.cache_handle,
         );
+        self.aggregator.mark_unread(reference.clone());
         Some((reference.clone(), watch))
+    }
+
+    /// Reports the Secrets of holds whose absence from the store means that they are deleted.
+    async fn report_answered_holds(&mut self, held: &HeldSecrets) {
+        let answered: BTreeSet<_> = held
+            .iter()
+            .filter(|name| !self.aggregator.is_unread(&(Kind::Secret, (*name).clone())))
+            .cloned()
+            .collect();
+
+        if *self.answered_holds != answered {
+            self.answered_holds = Arc::new(answered);
+            let change = GrantChange::AnsweredHolds(self.answered_holds.clone());
+            self.aggregator.send_grants([change]).await;
+        }
     }
 
     /// Deletes cached objects that nothing refers to any more.

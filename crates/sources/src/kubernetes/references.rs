@@ -12,8 +12,8 @@ use portcullis_store::ingress::named_objects;
 use portcullis_store::objects::{Kind, Object, ObjectName};
 use portcullis_store::{Event, gateways};
 
-use super::follows_mesh;
 use super::secret_users::SecretUsers;
+use super::{HeldSecrets, follows_mesh};
 
 /// An object that is read by its name.
 pub type NamedObject = (Kind, ObjectName);
@@ -30,6 +30,7 @@ enum Priority {
 #[derive(Default)]
 pub(super) struct References {
     by_settings: BTreeSet<NamedObject>,
+    by_holds: HeldSecrets,
     /// The sorted references of each object. A set would take ten times the memory for the usual
     /// single reference.
     by_object: HashMap<NamedObject, Box<[NamedObject]>>,
@@ -69,6 +70,21 @@ impl References {
         for reference in &before {
             self.drop_use(reference);
         }
+    }
+
+    /// A hold counts as a reference, because it ends if its Secret leaves the store.
+    pub fn set_held(&mut self, held: HeldSecrets) {
+        let before = std::mem::replace(&mut self.by_holds, held.clone());
+        for name in held.difference(&before) {
+            self.add((Kind::Secret, name.clone()));
+        }
+        for name in before.difference(&held) {
+            self.drop_use(&(Kind::Secret, name.clone()));
+        }
+    }
+
+    pub fn is_held(&self, (kind, name): &NamedObject) -> bool {
+        *kind == Kind::Secret && self.by_holds.contains(name)
     }
 
     /// Returns whether the missing objects may have changed.
@@ -174,16 +190,16 @@ impl References {
         }
     }
 
-    /// Missing objects by priority: those from settings, then those that exist, then the rest.
-    /// Within each group, namespaces alternate, so that a namespace with many references does not
-    /// displace others.
+    /// Missing objects by priority: those from settings, then those that exist or have a hold, then
+    /// the rest. Within each group, namespaces alternate, so that a namespace with many references
+    /// does not displace others.
     pub fn missing(&self) -> Vec<NamedObject> {
         let mut turns = HashMap::<_, usize>::new();
         let mut ranked = Vec::with_capacity(self.missing.len());
         for reference @ (_, name) in &self.missing {
             let priority = if self.by_settings.contains(reference) {
                 Priority::Setting
-            } else if self.found.contains(reference) {
+            } else if self.found.contains(reference) || self.is_held(reference) {
                 Priority::Found
             } else {
                 Priority::NotFound

@@ -22,7 +22,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
-use portcullis_settings::choices::{SecretAccess, Source};
+use portcullis_settings::choices::Source;
 use portcullis_sources::kubernetes::HeldSecrets;
 use portcullis_store::Store;
 use portcullis_store::grants::is_api_name;
@@ -42,7 +42,7 @@ pub(crate) struct Fallbacks {
     cluster: Option<ClusterStorage>,
     /// The fallbacks or their storage have changed since the last [`Self::update`].
     is_outdated: bool,
-    /// The Kubernetes source follows this. It is empty unless Secrets are read by grant.
+    /// The Kubernetes source follows this.
     pub held_secrets: watch::Sender<HeldSecrets>,
     pub in_use: Arc<FallbacksInUse>,
     pub diagnostics: Vec<Diagnostic>,
@@ -82,8 +82,7 @@ impl Fallbacks {
     /// Makes the source read the Secrets of all holds. Their objects may name others by now, and a
     /// hold ends if its Secret seems deleted.
     pub fn request_secrets(&self, gate: &GateState, settings: &Settings) {
-        if settings.secret_access != SecretAccess::Granted || settings.source != Source::Kubernetes
-        {
+        if settings.source != Source::Kubernetes {
             return;
         }
 
