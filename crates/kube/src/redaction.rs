@@ -69,8 +69,19 @@ fn from_authentication(error: &AuthError) -> ApiError {
     })
 }
 
-/// Reports the error and its causes, each once.
 fn from_network(error: &dyn Error) -> ApiError {
+    // The connector has already explained a failure of the proxy.
+    if let Some(ApiError::Unreachable(text)) = error
+        .source()
+        .and_then(|cause| cause.downcast_ref::<ApiError>())
+    {
+        return ApiError::Unreachable(text.clone());
+    }
+    ApiError::Unreachable(with_causes(error))
+}
+
+/// The error and its causes, each once. Only for errors of the network.
+pub(super) fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -83,9 +94,9 @@ fn from_network(error: &dyn Error) -> ApiError {
 
     // rustls describes a cut connection with a link to its manual, which does not help an operator.
     if text.contains("without sending TLS close_notify") {
-        return ApiError::Unreachable("the connection was closed".into());
+        return "the connection was closed".into();
     }
-    ApiError::Unreachable(text)
+    text
 }
 
 #[cfg(test)]

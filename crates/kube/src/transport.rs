@@ -26,7 +26,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use super::proxy::Dialer;
+use super::proxy::{Dialer, Proxy};
 use super::{ApiError, BoxError, BoxFuture, plugin, tls};
 
 /// Timeout for connecting, including the TLS handshake.
@@ -142,13 +142,14 @@ fn layers(config: &Config) -> Result<Client, ApiError> {
         // kubectl also uses the cluster's TLS settings for the proxy.
         Some(proxy) => Dialer::tunnel(proxy, tls::connector(config, tcp())?),
     };
-    let limit = match config.proxy_url {
-        None => CONNECT_TIMEOUT,
-        Some(_) => PROXY_CONNECT_TIMEOUT,
+    let (limit, message) = match &config.proxy_url {
+        None => (CONNECT_TIMEOUT, "timed out while connecting".into()),
+        Some(proxy) => (PROXY_CONNECT_TIMEOUT, Proxy::new(proxy).timeout_message()),
     };
     let connector = TimeLimited {
         connector: tls::connector(config, dialer)?,
         limit,
+        message,
     };
 
     let http = HttpClient::builder(TokioExecutor::new())
@@ -223,6 +224,8 @@ where
 struct TimeLimited<C> {
     connector: C,
     limit: Duration,
+    /// The text of the error after a timeout.
+    message: String,
 }
 
 impl<C> Service<Uri> for TimeLimited<C>
@@ -240,9 +243,9 @@ where
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = self.connector.call(uri);
         let limit = self.limit;
+        let message = self.message.clone();
         Box::pin(async move {
-            let timed_out =
-                |_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
+            let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, message);
             timeout(limit, connecting).await.map_err(timed_out)?
         })
     }
