@@ -13,13 +13,13 @@ use http::{Request, Response, StatusCode, Uri};
 use kube::client::Body;
 use kube::config::KubeConfigOptions;
 use kube::{Client, Config};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
 use super::kubeconfig::Location;
-use super::{ApiError, transport};
+use super::{ApiError, plugin, transport};
 
 /// Minimum time between reads when the API server rejects credentials whose files are unchanged.
 /// Each read may run an exec plugin.
@@ -35,6 +35,8 @@ struct Shared {
     /// The API server has returned 401 since the last read.
     refused: AtomicBool,
     current: Arc<Mutex<Current>>,
+    /// The name of the plugin in the last read, for the requests that wait while it runs.
+    plugin: watch::Sender<Option<String>>,
 }
 
 enum Source {
@@ -87,6 +89,7 @@ impl RenewingClient {
             server,
             refused: AtomicBool::new(false),
             current: Arc::new(Mutex::new(current)),
+            plugin: watch::Sender::new(None),
         };
         Ok((Self(Arc::new(shared)), config))
     }
@@ -139,6 +142,8 @@ impl Shared {
                 "the kubeconfig now names another API server; restart the gateway to use it";
             return Err(ApiError::Credentials(message.into()));
         }
+
+        self.plugin.send_replace(plugin::name_of(&config.auth_info));
         Ok((transport::client(config)?, files))
     }
 }
@@ -219,7 +224,11 @@ impl Service<Request<Body>> for RenewingClient {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let shared = self.0.clone();
         Box::pin(async move {
-            let client = shared.clone().client().await;
+            let Ok(client) = timeout(plugin::MAX_WAIT, shared.clone().client()).await else {
+                let error = plugin::unfinished(shared.plugin.borrow().as_deref());
+                return Err(kube::Error::Service(error.into()));
+            };
+
             let response = client.send(request).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
                 shared.refused.store(true, Ordering::Relaxed);

@@ -15,8 +15,11 @@ use zeroize::Zeroizing;
 
 use super::{ApiError, kubeconfig};
 
-/// No request reaches the API server while the plugin runs. This leaves time for a browser login.
+/// This leaves time for a browser login.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a request waits for a plugin, which then continues without it. Callers give up after
+/// 5 s or more, and would blame the API server.
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Replaces the plugin of `user` with the credentials that it returns, and returns their expiry.
@@ -39,27 +42,51 @@ pub(super) fn log_in(user: &mut AuthInfo) -> Result<Option<Timestamp>, ApiError>
     } else {
         TIMEOUT
     };
-    let printed = output_of(start(program, &exec)?, timeout).map_err(|problem| {
-        ApiError::Credentials(format!("the credential plugin {program} {problem}"))
-    })?;
+    let started = Instant::now();
+    let expiry = output_of(start(program, &exec)?, timeout).and_then(|printed| {
+        apply_output(&printed, user).map_err(|problem| format!("returned {problem}"))
+    });
 
-    apply_output(&printed, user).map_err(|problem| {
-        ApiError::Credentials(format!(
-            "the credential plugin {program} returned {problem}"
-        ))
+    // No request waits for this error any more.
+    if let Err(problem) = &expiry
+        && started.elapsed() >= MAX_WAIT
+    {
+        tracing::warn!("the credential plugin {program} {problem}");
+    }
+    expiry.map_err(|problem| {
+        ApiError::Credentials(format!("the credential plugin {program} {problem}"))
     })
+}
+
+/// The name of the plugin that [`log_in`] runs for `user`.
+pub(super) fn name_of(user: &AuthInfo) -> Option<String> {
+    let program = user.exec.as_ref()?.command.as_deref()?;
+    (!has_credentials(user)).then(|| first_word(program))
+}
+
+/// The error of a request that has waited [`MAX_WAIT`] for new credentials.
+pub(super) fn unfinished(name: Option<&str>) -> ApiError {
+    let Some(name) = name else {
+        return ApiError::credentials("the kubeconfig and its credentials are still being read");
+    };
+    ApiError::Credentials(format!(
+        "the credential plugin {name} has not finished: check whether it waits for a login, or \
+         cannot reach its server"
+    ))
+}
+
+/// A command that has not been started may be a whole command line.
+fn first_word(program: &str) -> String {
+    match program.split_once([' ', '\t', '\n', '=']) {
+        Some((name, _)) => format!("{name}…"),
+        None => program.to_owned(),
+    }
 }
 
 fn start(program: &str, exec: &ExecConfig) -> Result<Child, ApiError> {
     command(program, exec).spawn().map_err(|error| {
-        // A command that cannot be started may be a whole command line.
-        let name = program
-            .split([' ', '\t', '\n', '='])
-            .next()
-            .unwrap_or_default();
-        let omitted = if name == program { "" } else { "…" };
-
-        let mut message = format!("cannot start the credential plugin {name}{omitted}: {error}");
+        let name = first_word(program);
+        let mut message = format!("cannot start the credential plugin {name}: {error}");
         if let Some(hint) = &exec.install_hint {
             message = format!("{message}. {}", hint.trim());
         }
@@ -90,8 +117,6 @@ fn output_of(mut plugin: Child, timeout: Duration) -> Result<Zeroizing<Vec<u8>>,
         }
     }
 
-    // The request that started the plugin has usually timed out, and cannot report this.
-    tracing::warn!("the credential plugin of the kubeconfig hangs, and is killed");
     let _ = plugin.kill();
     let _ = plugin.wait();
     Err(format!("did not finish within {} s", timeout.as_secs()))

@@ -21,7 +21,7 @@ use kube::{Client, Config};
 use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::outgoing::lookup;
 use secrecy::ExposeSecret;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tower_service::Service;
@@ -51,7 +51,8 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 pub(super) fn client(config: Config) -> Result<Client, ApiError> {
     let namespace = config.default_namespace.clone();
     let transport = Transport {
-        login: Arc::new(Mutex::new(Login::new(config.clone())?)),
+        login: watch::Sender::new(Login::new(config.clone())?),
+        renewal: Arc::default(),
         config: Arc::new(config),
     };
     Ok(Client::new(transport, namespace))
@@ -60,7 +61,9 @@ pub(super) fn client(config: Config) -> Result<Client, ApiError> {
 #[derive(Clone)]
 struct Transport {
     config: Arc<Config>,
-    login: Arc<Mutex<Login>>,
+    login: watch::Sender<Login>,
+    /// Locked while the plugin runs.
+    renewal: Arc<Mutex<()>>,
 }
 
 /// A client with the credentials from one run of the plugin, if there is one.
@@ -79,26 +82,41 @@ impl Login {
         })
     }
 
-    fn expires_soon(&self) -> bool {
-        self.expiry
-            .is_some_and(|expiry| expiry.duration_since(clock::now()) <= EXPIRY_MARGIN)
+    fn client_unless_expiring(&self, margin: Duration) -> Option<Client> {
+        let lasts = |expiry: Timestamp| expiry.duration_since(clock::now()) > margin;
+        self.expiry.is_none_or(lasts).then(|| self.client.clone())
     }
 }
 
 impl Transport {
     async fn current_client(&self) -> Result<Client, ApiError> {
-        let mut login = self.login.clone().lock_owned().await;
-        if !login.expires_soon() {
-            return Ok(login.client.clone());
+        if let Ok(result) = timeout(plugin::MAX_WAIT, self.renewed_client()).await {
+            return result;
+        }
+
+        // A slow plugin fails no request while its previous credentials are valid.
+        let previous = self.login.borrow().client_unless_expiring(Duration::ZERO);
+        previous
+            .ok_or_else(|| plugin::unfinished(plugin::name_of(&self.config.auth_info).as_deref()))
+    }
+
+    /// Runs the plugin first if its credentials expire soon.
+    async fn renewed_client(&self) -> Result<Client, ApiError> {
+        let renewal = self.renewal.clone().lock_owned().await;
+        if let Some(client) = self.login.borrow().client_unless_expiring(EXPIRY_MARGIN) {
+            return Ok(client);
         }
 
         // The thread holds the lock, so a cancelled request does not start a second plugin.
-        let config = Config::clone(&self.config);
-        let renewal = spawn_blocking(move || {
-            *login = Login::new(config)?;
-            Ok(login.client.clone())
+        let transport = self.clone();
+        let renewed = spawn_blocking(move || {
+            let _renewal = renewal;
+            let login = Login::new(Config::clone(&transport.config))?;
+            let client = login.client.clone();
+            transport.login.send_replace(login);
+            Ok(client)
         });
-        renewal
+        renewed
             .await
             .map_err(|_| ApiError::credentials("the credential plugin was interrupted"))?
     }

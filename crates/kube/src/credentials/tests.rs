@@ -1,5 +1,6 @@
 use std::sync::Mutex as Lock;
 
+use portcullis_base::clock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -129,4 +130,71 @@ async fn errors_do_not_quote_the_kubeconfig() {
             file.display()
         )
     );
+}
+
+/// A client whose plugin returns the token `first`, and hangs while the file `hang` exists.
+struct PluginClient {
+    api: Api,
+    folder: tempfile::TempDir,
+}
+
+impl PluginClient {
+    async fn connect(server: &Server, lifetime: i64) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().display();
+        let expiry = (clock::now() + lifetime).to_rfc3339().unwrap();
+        let output =
+            format!(r#"{{"status": {{"token": "first", "expirationTimestamp": "{expiry}"}}}}"#);
+        let script = format!("while [ -e '{root}/hang' ]; do sleep 0.1; done; echo '{output}'");
+        std::fs::write(folder.path().join("login"), script).unwrap();
+
+        let user = format!("{{ exec: {{ command: sh, args: ['{root}/login', hunter2] }} }}");
+        let file = folder.path().join("config");
+        std::fs::write(&file, server.kubeconfig(&user)).unwrap();
+        let api = connect(Some(&file)).await.unwrap();
+
+        std::fs::write(folder.path().join("hang"), "").unwrap();
+        Self { api, folder }
+    }
+
+    async fn assert_plugin_is_blamed_until_it_finishes(&self) {
+        let (plain, typed) = tokio::join!(
+            self.api.get("/version"),
+            self.api.client().apiserver_version()
+        );
+        for error in [
+            plain.unwrap_err().to_string(),
+            typed.unwrap_err().to_string(),
+        ] {
+            assert!(error.contains("plugin sh has not finished"), "{error}");
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+
+        std::fs::remove_file(self.folder.path().join("hang")).unwrap();
+        assert_eq!(status(&self.api).await, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_plugin_that_hangs_after_the_expiry_is_named() {
+    let server = Server::start("first").await;
+    let client = PluginClient::connect(&server, -1).await;
+    client.assert_plugin_is_blamed_until_it_finishes().await;
+}
+
+#[tokio::test]
+async fn a_plugin_that_hangs_in_a_new_read_is_named() {
+    let server = Server::start("first").await;
+    let client = PluginClient::connect(&server, 3600).await;
+    let file = client.folder.path().join("config");
+    let changed = std::fs::read_to_string(&file).unwrap() + "# changed\n";
+    std::fs::write(&file, changed).unwrap();
+    client.assert_plugin_is_blamed_until_it_finishes().await;
+}
+
+#[tokio::test]
+async fn valid_credentials_stay_in_use_while_the_plugin_hangs() {
+    let server = Server::start("first").await;
+    let client = PluginClient::connect(&server, 60).await;
+    assert_eq!(status(&client.api).await, 200);
 }
