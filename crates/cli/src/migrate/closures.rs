@@ -80,7 +80,8 @@ impl<'a> Closure<'a> {
             }
     }
 
-    /// Reason, field and message, for an Ingress without a diagnostic that explains it.
+    /// Reason, field and message, for an Ingress without a diagnostic that explains it. The
+    /// message names the field.
     pub fn describe(self) -> (&'static str, &'a str, String) {
         match self {
             Self::Setting(key) => (
@@ -96,7 +97,8 @@ impl<'a> Closure<'a> {
             Self::ClientCertificates => (
                 "HostRefused",
                 "auth-tls-secret",
-                "Client certificates cannot be verified: requests get 403.".into(),
+                "Client certificates cannot be verified with auth-tls-secret: requests get 403."
+                    .into(),
             ),
             Self::Passthrough(name) => {
                 let message = format!(

@@ -228,7 +228,8 @@ impl<'a> Judge<'a> {
         host_errors: &mut ErrorsByHost<'a>,
     ) -> Option<ReportedDifference> {
         let (reason, field, message) = closure.describe();
-        let mut row = ReportedDifference::new(Refused, reason, field, message);
+        let mut row =
+            ReportedDifference::new(Refused, reason, field, message).with_field_in_message();
         let hosts: BTreeSet<_> = routes.iter().map(|served| &served.host.pattern).collect();
         let mut explaining = Vec::new();
         for host in hosts {
@@ -281,7 +282,8 @@ impl<'a> Judge<'a> {
                 "The setting {} has a different effect: see its row.",
                 setting.field
             );
-            let row = ReportedDifference::new(Differs, "SettingDiffers", &setting.field, message);
+            let row = ReportedDifference::new(Differs, "SettingDiffers", &setting.field, message)
+                .with_field_in_message();
             (!affected.is_empty()).then(|| with_requests(row, affected.into_iter(), MAX_EXAMPLES))
         })
     }

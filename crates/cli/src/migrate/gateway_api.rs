@@ -205,7 +205,7 @@ fn refusals(
     reports.retain(|report| report.compatibility == Compatibility::Refused);
     for report in &reports {
         if let Some(row) = report.differences.first() {
-            refusals.insert(report.name(), format!("{}: {}", row.request(), row.text()));
+            refusals.insert(report.name(), row.line());
         }
     }
     Ok(refusals)

@@ -164,7 +164,8 @@ fn section(out: &mut String, title: &str, items: impl Iterator<Item = String>) {
 fn ingress_item(ingress: &IngressReport) -> String {
     let mut item = code(&ingress.name());
     for row in &ingress.differences {
-        item += &format!("\n  - {}: {}", code(&row.request()), escaped(&row.text()));
+        let (request, note) = (code(&row.request()), escaped(&row.field_note()));
+        item += &format!("\n  - {request}{note}: {}", escaped(&row.message));
     }
     item
 }

@@ -38,6 +38,8 @@ pub(super) struct ReportedDifference {
     pub field: String,
     pub reason: &'static str,
     pub message: String,
+    #[serde(skip)]
+    pub message_names_field: bool,
     pub requests: Vec<String>,
     /// The number of affected requests that `requests` leaves out.
     #[serde(skip_serializing_if = "is_zero")]
@@ -70,21 +72,34 @@ impl ReportedDifference {
             field: field.into(),
             reason,
             message,
+            message_names_field: false,
             requests: Vec::new(),
             more_requests: 0,
             causes,
         }
     }
 
-    /// The message, with the annotation if it does not name it.
-    pub fn text(&self) -> String {
-        let is_clear = self.requests.is_empty()
-            || self.field.starts_with("spec")
-            || self.message.contains(&self.field);
-        if is_clear {
-            self.message.clone()
+    /// For a message that names the field, so that [`Self::field_note`] does not repeat it.
+    pub fn with_field_in_message(self) -> Self {
+        Self {
+            message_names_field: true,
+            ..self
+        }
+    }
+
+    /// The request, the annotation and the message, as plain text.
+    pub fn line(&self) -> String {
+        format!("{}{}: {}", self.request(), self.field_note(), self.message)
+    }
+
+    /// The annotation or setting in parentheses, to follow [`Self::request`]. Empty for a part of
+    /// `spec`, which the request identifies.
+    pub fn field_note(&self) -> String {
+        let is_annotation = !self.field.is_empty() && !self.field.starts_with("spec");
+        if is_annotation && !self.requests.is_empty() && !self.message_names_field {
+            format!(" ({})", self.field)
         } else {
-            format!("{}: {}", self.field, self.message)
+            String::new()
         }
     }
 
@@ -102,5 +117,33 @@ impl ReportedDifference {
 impl IngressReport {
     pub fn name(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(field: &str, message: &str) -> ReportedDifference {
+        ReportedDifference {
+            requests: vec!["http://a/".into()],
+            ..ReportedDifference::new(Compatibility::Refused, "Reason", field, message.into())
+        }
+    }
+
+    #[test]
+    fn the_wording_does_not_decide_whether_the_annotation_is_shown() {
+        for message in ["It fails.", "canary-weight is invalid."] {
+            let line = row("canary", message).line();
+            assert_eq!(line, format!("http://a/ (canary): {message}"));
+
+            for row in [
+                row("canary", message).with_field_in_message(),
+                row("spec.rules", message),
+                row("", message),
+            ] {
+                assert_eq!(row.line(), format!("http://a/: {message}"));
+            }
+        }
     }
 }

@@ -360,7 +360,8 @@ impl<'a> Comparison<'a> {
         );
         Some((
             set,
-            ReportedDifference::new(Refused, reason, "server-snippet", message),
+            ReportedDifference::new(Refused, reason, "server-snippet", message)
+                .with_field_in_message(),
         ))
     }
 
@@ -475,7 +476,8 @@ impl<'a> Comparison<'a> {
         );
         Some((
             visit.location.set,
-            ReportedDifference::new(Refused, "VisitorDenied", "proxy-real-ip-cidr", message),
+            ReportedDifference::new(Refused, "VisitorDenied", "proxy-real-ip-cidr", message)
+                .with_field_in_message(),
         ))
     }
 }

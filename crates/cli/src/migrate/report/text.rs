@@ -83,7 +83,7 @@ impl Report {
         page.section("VERDICT", "INGRESS", &ingresses, |page, ingress| {
             page.row(ingress.compatibility.label(), "", &ingress.name());
             for row in &ingress.differences {
-                page.detail(&format!("{}: {}", row.request(), row.text()));
+                page.detail(&row.line());
             }
         });
     }
