@@ -52,7 +52,10 @@ impl OcspSettings {
     }
 
     pub(super) fn into_inner(self) -> stapler::OcspSettings {
-        self.0
+        stapler::OcspSettings {
+            allowed_cidrs_name: "OcspSettings::allowed_cidrs",
+            ..self.0
+        }
     }
 }
 

@@ -65,9 +65,8 @@ impl OcspStatus {
                     .last_error
                     .as_deref()
                     .unwrap_or("the OCSP staple has expired");
-                // The stapler names the setting as the gateway spells it.
                 Self::Failed {
-                    reason: reason.replace("ocsp-allowed-cidrs", "OcspSettings::allowed_cidrs"),
+                    reason: reason.to_owned(),
                 }
             }
         }

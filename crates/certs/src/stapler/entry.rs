@@ -28,7 +28,9 @@ use crate::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     #[error("OCSP responder: {0}")]
-    Fetch(#[from] FetchError),
+    Fetch(FetchError),
+    #[error("the address of the OCSP responder is not public: add it to {setting} to allow it")]
+    AddressRefused { setting: &'static str },
     #[error("internal error in an OCSP request")]
     Internal,
     #[error(transparent)]
@@ -38,11 +40,24 @@ pub enum Failure {
 }
 
 impl Failure {
+    pub fn of_fetch(error: FetchError, settings: &OcspSettings) -> Self {
+        match error {
+            FetchError::Connect(ConnectError::AddressRefused) => Self::address_refused(settings),
+            error => Self::Fetch(error),
+        }
+    }
+
+    fn address_refused(settings: &OcspSettings) -> Self {
+        Self::AddressRefused {
+            setting: settings.allowed_cidrs_name,
+        }
+    }
+
     /// Returns the verified status `revoked` or `unknown`, if that is why there is no staple.
     pub fn withdrawal(&self) -> Option<Withdrawal> {
         match self {
             Self::Refused(refusal) => Withdrawal::of(refusal),
-            Self::Fetch(_) | Self::Internal | Self::Outdated => None,
+            Self::Fetch(_) | Self::AddressRefused { .. } | Self::Internal | Self::Outdated => None,
         }
     }
 
@@ -50,7 +65,7 @@ impl Failure {
     pub fn label(&self) -> &'static str {
         match self {
             Self::Fetch(FetchError::Timeout) => "timeout",
-            Self::Fetch(FetchError::Connect(ConnectError::AddressRefused)) => "address_refused",
+            Self::AddressRefused { .. } => "address_refused",
             Self::Fetch(_) | Self::Internal => "unreachable",
             Self::Refused(ResponseError::Revoked { .. }) => "revoked",
             Self::Refused(ResponseError::Unknown { .. }) => "unknown",
@@ -331,7 +346,7 @@ fn permitted_responder(url: &str, settings: &OcspSettings) -> Result<HttpUrl, St
     {
         return Err(format!(
             "the responder URL is not allowed: {}",
-            ConnectError::AddressRefused
+            Failure::address_refused(settings)
         ));
     }
     Ok(target)

@@ -18,6 +18,8 @@ pub struct OcspSettings {
     pub concurrency: usize,
     /// Networks with internal addresses that are allowed (`ocsp-allowed-cidrs`).
     pub allowed_cidrs: Vec<IpNet>,
+    /// What errors call `allowed_cidrs`. Users of the library know it by another name.
+    pub allowed_cidrs_name: &'static str,
     /// Replacements for URLs in certificates (`ocsp-responder-overrides`). Their addresses are not
     /// checked, because only the operator can change settings.
     pub overrides: BTreeMap<String, HttpUrl>,
@@ -56,6 +58,7 @@ impl Default for OcspSettings {
             timeout: Duration::from_secs(5),
             concurrency: 8,
             allowed_cidrs: Vec::new(),
+            allowed_cidrs_name: "ocsp-allowed-cidrs",
             overrides: BTreeMap::new(),
             proxy: None,
         }

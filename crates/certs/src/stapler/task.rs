@@ -359,10 +359,12 @@ impl OcspTask {
                 continue;
             };
 
+            let settings = order.settings.clone();
             let answer = self.environment.fetch.fetch(order);
-            let handle = self
-                .jobs
-                .spawn(async move { Job::Answered(answer.await.map_err(Failure::from)) });
+            let handle = self.jobs.spawn(async move {
+                let result = answer.await;
+                Job::Answered(result.map_err(|error| Failure::of_fetch(error, &settings)))
+            });
             self.running.insert(
                 handle.id(),
                 Attempt {

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use portcullis_base::names::http_url::HttpUrl;
+use portcullis_base::outgoing::ConnectError;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -599,6 +600,27 @@ async fn urls_with_internal_addresses_are_rejected() {
     }
     tokio::time::sleep(Duration::from_secs(86_400)).await;
     assert_eq!(harness.fake.recorded(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_address_names_the_setting_as_its_user_knows_it() {
+    let pki = Pki::new();
+    let settings = OcspSettings {
+        allowed_cidrs_name: "--networks",
+        ..defaults()
+    };
+    let refuse: ResponseFn =
+        Box::new(|_| Box::pin(async { Err(ConnectError::AddressRefused.into()) }));
+    let mut harness = Harness::start(settings, None, refuse);
+
+    // An address in the URL is refused before a request, and a name after its resolution.
+    for url in ["http://127.0.0.1/", URL] {
+        let wanted = pki.wanted(url);
+        harness.send_update(Update::Add(wanted.clone()));
+        let event = harness.state(&wanted, OcspState::Error).await;
+        let error = event.last_error.unwrap();
+        assert!(error.contains("add it to --networks"), "{error}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -190,6 +190,7 @@ pub(crate) fn ocsp_settings(settings: &Settings) -> OcspSettings {
         allowed_cidrs: settings.ocsp_allowed_cidrs.clone(),
         overrides: settings.ocsp_responder_overrides.clone(),
         proxy: settings.ocsp_proxy.clone(),
+        ..OcspSettings::default()
     }
 }
 
