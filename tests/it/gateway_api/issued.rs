@@ -201,3 +201,52 @@ fn the_local_ca_does_not_take_over_a_name_that_a_renewal_has_lost() {
         });
     }
 }
+
+#[test]
+fn a_failed_order_is_untrusted_unless_its_name_gets_another_certificate() {
+    let authority = Authority::new("own");
+    let ingress = |name, host: &str, secret| {
+        Ingress::new(name, host)
+            .path("Prefix", "/", "web")
+            .tls(secret)
+    };
+    // The local CA rejects these names. Certificates of another namespace do not prevent an order.
+    let requester = |name, host: &str| {
+        let yaml = ingress(name, host, "null").yaml();
+        yaml.replace("namespace: default", "namespace: other")
+    };
+    let own = "{name: own, protocol: HTTPS, port: 443, hostname: listener.dev, \
+               tls: {certificateRefs: [{name: own}]}}";
+    let older_route = route(
+        "own, creationTimestamp: '2020-01-01T00:00:00Z'",
+        "listener.dev",
+    );
+    let replaced =
+        ingress("b", "listener.dev", "null").own_annotation("prefer-gateway-api", "true");
+    let gateway = setup()
+        .ingress(&ingress("wild", "*.wild.dev", "wild"))
+        .secret("wild", &authority.leaf(&["*.wild.dev"]).issue())
+        .manifest(requester("a", "a.wild.dev"))
+        .manifest(edge(&format!("listeners: [{own}]")) + &older_route)
+        .secret(
+            "own",
+            &authority.leaf(&["listener.dev", "unserved.dev"]).issue(),
+        )
+        .ingress(&replaced.created("2030-01-01T00:00:00Z"))
+        .manifest(requester("c", "unserved.dev"))
+        .start();
+
+    for (name, effect) in [
+        ("a", None),
+        ("b", None),
+        ("c", Some("untrusted_certificate")),
+    ] {
+        let failure = eventually(name, || {
+            let all = gateway.api("diagnostics");
+            let mut all = all["diagnostics"].as_array().unwrap().iter();
+            all.find(|it| it["reason"] == "CertificateNotIssued" && it["object"]["name"] == name)
+                .cloned()
+        });
+        assert_eq!(failure["effect"].as_str(), effect, "{name}");
+    }
+}

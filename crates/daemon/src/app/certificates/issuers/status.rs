@@ -1,17 +1,18 @@
 //! Reports the state of the issuers: as diagnostics, and for each name to the admin port.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use portcullis_admin::issuance::{Issuance, IssuanceCounts, Progress};
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
 use portcullis_base::names::HostPattern;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::Requester;
 use portcullis_issuers::acme::{Activity, AskResult, CustomerOrder, Issued, Subject};
 use portcullis_issuers::local_ca::CurrentCa;
+use portcullis_snapshot::Snapshot;
 use tokio::sync::watch;
 
 use super::{Issuers, Origin, Request, Source};
@@ -147,7 +148,6 @@ impl Issuers {
             ));
         }
 
-        let certified = LazyCell::new(|| certified_names(compiled));
         let mut reported_customers = 0;
         for (host, request) in &self.requests {
             let failure = match &request.source {
@@ -162,7 +162,7 @@ impl Issuers {
             let diagnostic = match &request.origin {
                 Origin::Object(Requester { object, field, .. }) => {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
-                        .with_effect(effect_of_failure(host, &certified))
+                        .with_effect(effect_of_failure(host, &compiled.snapshot))
                 }
                 Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
                 // There can be thousands of customer domains, so only the first ones are reported.
@@ -183,28 +183,35 @@ impl Issuers {
     }
 }
 
-/// The names in all valid certificates of hosts and listeners.
-fn certified_names(compiled: &Compiled) -> BTreeSet<&HostPattern> {
-    let now = now();
-    compiled
-        .certificates_in_use()
-        .filter(|certificate| certificate.pair.is_accepted_at(now))
-        .flat_map(|certificate| certificate.pair.names.iter())
-        .collect()
-}
-
-/// Clients need not notice a failed order while any certificate has the name.
-fn effect_of_failure(host: &HostPattern, certified: &BTreeSet<&HostPattern>) -> Effect {
+/// Clients need not notice a failed order while another certificate is valid for the name.
+fn effect_of_failure(host: &HostPattern, snapshot: &Snapshot) -> Effect {
     // The names below a wildcard can have their own certificates, and an address is no name.
-    let is_one_name = matches!(host, HostPattern::Exact(name) if name.address().is_none());
-    let is_covered = certified.contains(host)
-        || host
-            .wildcard()
-            .is_some_and(|wildcard| certified.contains(&wildcard));
+    let name = match host {
+        HostPattern::Exact(name) if name.address().is_none() => name.as_str(),
+        _ => return Effect::Unstated,
+    };
 
-    if is_one_name && !is_covered {
-        Effect::UntrustedCertificate
-    } else {
+    let map = &snapshot.certificates;
+    let of_wildcard = host.wildcard().and_then(|wildcard| map.get(&wildcard));
+    let of_map = [map.get(host), of_wildcard, Some(&map.default)]
+        .into_iter()
+        .flatten()
+        .flat_map(|certificates| certificates.iter())
+        .map(|binding| &binding.certificate);
+    let sites = snapshot.gateways.0.keys();
+    let of_listeners = sites
+        .filter_map(|site| snapshot.listener(*site, Some(name)))
+        .flat_map(|listener| snapshot.certificates_of(listener, name));
+
+    let now = now();
+    let is_covered = of_map.chain(of_listeners).any(|certificate| {
+        let ServedCertificate { pair, secret, .. } = &**certificate;
+        let is_generated = secret.is_none();
+        !is_generated && pair.covers(host) && pair.is_accepted_at(now)
+    });
+    if is_covered {
         Effect::Unstated
+    } else {
+        Effect::UntrustedCertificate
     }
 }
