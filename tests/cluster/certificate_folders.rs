@@ -1,5 +1,7 @@
 //! Certificates from mounted folders, for routes from the API server.
 
+mod rollouts;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;

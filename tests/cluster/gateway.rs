@@ -52,6 +52,24 @@ impl Gateway {
         )
     }
 
+    /// Like [`Self::start_in`], in the working directory `folder` and without waiting.
+    pub fn start_only_in(
+        kubeconfig: &Path,
+        namespace: &str,
+        folder: &Path,
+        arguments: &[&str],
+    ) -> Self {
+        let ports = ports::free();
+        let https = format!("--https-port={}", ports[1]);
+        let scope = format!("--watch-namespace={namespace}");
+        let arguments = ours(ports, &[&[&*https, &*scope], arguments].concat());
+
+        let mut command = Command::new(env!("CARGO_BIN_EXE_portcullis"));
+        command.arg("serve").env("POD_NAMESPACE", namespace);
+        command.current_dir(folder);
+        Self::spawn(command, kubeconfig, &arguments, ports)
+    }
+
     /// Starts the gateway without waiting.
     pub fn start_only(kubeconfig: &Path, arguments: &[&str]) -> Self {
         let ports = ports::free();
@@ -187,6 +205,20 @@ impl Gateway {
                 "{error}\n{}",
                 fs::read_to_string(&self.log).unwrap_or_default()
             )),
+        });
+    }
+
+    /// Waits until the readiness probe fails for this reason. It must not succeed before.
+    #[track_caller]
+    pub fn until_unready_because(&self, reason: &str) {
+        eventually(reason, || {
+            let answer = self.admin("/readyz")?;
+            assert_ne!(answer.status, 200, "ready instead of: {reason}");
+            answer
+                .body
+                .contains(reason)
+                .then_some(())
+                .ok_or(answer.body)
         });
     }
 

@@ -28,6 +28,8 @@ pub struct View {
     pub draining: bool,
     /// The admission webhook has no certificate yet.
     pub awaits_webhook: bool,
+    /// Why this new replica leaves the traffic to the others for now.
+    pub awaits_replicas: Option<String>,
     /// The control loop hangs, so the configuration no longer follows changes.
     pub is_stalled: bool,
     /// Start of the process.
@@ -145,10 +147,11 @@ impl View {
         if self.draining {
             return Some("draining".into());
         }
+        if self.ready && self.awaits_webhook {
+            return Some("waiting for the certificate of the admission webhook".into());
+        }
         if self.ready {
-            return self
-                .awaits_webhook
-                .then(|| "waiting for the certificate of the admission webhook".into());
+            return self.awaits_replicas.clone();
         }
 
         let waiting: Vec<_> = self

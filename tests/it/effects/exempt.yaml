@@ -31,7 +31,7 @@ Needs a cluster, and changes no request:
    StatusForbidden, StatusRefused, UnknownSetting]
 Needs a cluster, because a folder serves an Ingress without a class: [NoIngressClass]
 Needs a cluster (cluster/grants.rs): [SecretNotGranted]
-Needs a cluster (cluster/certificate_folders.rs): [CertificateNotAllowed]
+Needs a cluster (cluster/certificate_folders.rs): [CertificateNotAllowed, MountedFileWorse]
 Needs a cluster (cluster/outage.rs, cluster/object_cache.rs): [NotWatched, StaleObjects]
 
 Needs a client of the mesh ports (it/mesh):

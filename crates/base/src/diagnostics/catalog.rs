@@ -316,6 +316,8 @@ topics! {
         FallbackNotRemoved: "The copy of a previous key stays in the cluster, although its hold has ended.",
             "Let the gateway patch its Secret, or delete that.";
         HostMismatch: "The certificate does not cover the host.", "Use one with that name.";
+        MountedFileWorse: "A name works with the mounted files of an earlier replica, but not with those of this one.",
+            "Repair the file, or [accept it](certificate-folders.md#a-bad-renewal).";
         CrlDownloadFailed: "A CRL from `portcullis.dev/crl-urls` cannot be downloaded or used.",
             "Remove the cause in the message before the previous list expires.";
         CrlScoped: "The CRLs of a CA cover only certificates that name their distribution point.",

@@ -185,7 +185,7 @@ impl Lineage {
     }
 
     /// Whether the chain lacks an issuer that `before` contains as an intermediate.
-    pub(crate) fn lacks_intermediate_of(&self, before: &Self) -> bool {
+    pub fn lacks_intermediate_of(&self, before: &Self) -> bool {
         let was_sent = |name| {
             before
                 .issuers

@@ -13,6 +13,7 @@ use portcullis_settings::{ChangeCounts, SettingChange, Settings};
 
 use self::lingering::Lingering;
 use self::successor_state::SuccessorState;
+use super::certificates::fallbacks::Stage;
 use super::timer::Timer;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start, Status};
@@ -67,6 +68,16 @@ impl Handover {
             successor_state,
             traffic_state_timer: Timer::every(traffic_state::INTERVAL),
             repair_timer: Timer::every(REPAIR_INTERVAL),
+        }
+    }
+
+    pub fn stage(&self) -> Stage {
+        if self.draining {
+            Stage::Draining
+        } else if self.successor_state.is_new_replica() {
+            Stage::New
+        } else {
+            Stage::Ready
         }
     }
 

@@ -11,6 +11,7 @@ use portcullis_sources::Batch;
 use portcullis_store::{Changes, Event};
 use tokio::time::Instant;
 
+use super::certificates::fallbacks::Stage;
 use super::certificates::replaced::NewCertificates;
 use super::config::Config;
 use super::inputs::api_addresses;
@@ -107,6 +108,7 @@ impl Control {
         // If the process dies in this compile, the mark names the object to blame.
         let _mark = self.config.suspects.mark_compile();
         self.compile_with_certificates();
+        self.check_readiness();
 
         // The workers read these beside the snapshot, so they must be current first.
         let compiled = &self.config.compiled;
@@ -149,6 +151,19 @@ impl Control {
                 .certificates
                 .fallbacks
                 .is_read(&self.config.store, &self.settings)
+    }
+
+    /// Decides whether a new replica leaves the traffic to the others. This precedes its first
+    /// connection, so it is never ready in between.
+    fn check_readiness(&mut self) {
+        let fallbacks = &mut self.certificates.fallbacks;
+        let gate = self.handover.successor_state.gate();
+        fallbacks.check_readiness(self.handover.stage(), gate, &self.config, &self.settings);
+
+        if fallbacks.obstacle().is_none() && self.handover.stage() == Stage::New {
+            self.handover.successor_state.mark_ready();
+            self.handover.send_successor_state(&self.settings);
+        }
     }
 
     /// A compile finds the hosts that need an automatic certificate, and the certificates that need

@@ -4,17 +4,20 @@
 //! All replicas, old or new, must serve the same certificate for a name. So in a cluster they share
 //! their fallbacks in Secrets (`docs/adr/0079-a-hold-belongs-to-the-cluster.md`). On one machine,
 //! [`GateState`] writes them to the state directory. This module also reports those that are in
-//! neither place.
+//! neither place, and keeps a new replica unready while others serve better.
 
 mod cluster;
 mod document;
 mod entries;
+mod mounted;
+mod readiness;
 mod report;
 mod shard;
 
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_admin::view::{FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::Diagnostic;
@@ -27,13 +30,20 @@ use portcullis_sources::kubernetes::HeldSecrets;
 use portcullis_store::Store;
 use portcullis_store::grants::is_api_name;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use self::cluster::ClusterStorage;
 use self::document::Entry;
+use self::readiness::Readiness;
+pub(crate) use self::readiness::Stage;
 use self::report::ReportBuilder;
 use super::gate_state::{GateState, Place};
 use crate::app::config::Config;
 use crate::app::handover::successor_state::SuccessorState;
+use crate::runtime::wait_until;
+
+/// How often an unready replica checks whether its wait is over.
+const READINESS_CHECK: Duration = Duration::from_secs(1);
 
 /// The storage of fallbacks, and what was last reported about them.
 #[derive(Default)]
@@ -42,6 +52,8 @@ pub(crate) struct Fallbacks {
     cluster: Option<ClusterStorage>,
     /// The fallbacks or their storage have changed since the last [`Self::update`].
     is_outdated: bool,
+    readiness: Readiness,
+    next_readiness_check: Option<Instant>,
     /// The Kubernetes source follows this.
     pub held_secrets: watch::Sender<HeldSecrets>,
     pub in_use: Arc<FallbacksInUse>,
@@ -109,13 +121,44 @@ impl Fallbacks {
             .any(|name| store.awaits_held_secret(name))
     }
 
-    /// Waits for news from the Secrets.
+    /// Waits for news from the Secrets, or for the next check of an unready replica.
     pub async fn changed(&mut self) {
-        match &self.cluster {
-            Some(cluster) => cluster.changed().await,
-            None => pending().await,
+        let Some(cluster) = &self.cluster else {
+            return pending().await;
+        };
+        tokio::select! {
+            () = cluster.changed() => {}
+            () = wait_until(self.next_readiness_check) => self.next_readiness_check = None,
         }
         self.is_outdated = true;
+    }
+
+    /// Compares this replica with the others, after a compile.
+    pub fn check_readiness(
+        &mut self,
+        stage: Stage,
+        gate: &GateState,
+        config: &Config,
+        settings: &Settings,
+    ) {
+        self.is_outdated |= self.readiness.is_unsettled();
+        let (true, Some(cluster)) = (self.is_outdated, &self.cluster) else {
+            return;
+        };
+
+        if settings.keep_objects {
+            self.readiness.check(stage, cluster, gate, config, settings);
+        } else {
+            self.readiness = Readiness::default();
+        }
+        if self.obstacle().is_some() {
+            self.next_readiness_check = Some(Instant::now() + READINESS_CHECK);
+        }
+    }
+
+    /// Why this replica leaves the traffic to the others for now.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.readiness.obstacle.as_deref()
     }
 
     /// Offers the fallbacks that other replicas have stored to the next compile.
@@ -135,7 +178,7 @@ impl Fallbacks {
     }
 
     /// Stores and reports the current fallbacks. Only a generation that serves may call this.
-    pub fn update(&mut self, gate: &GateState, config: &Config, settings: &Settings) {
+    pub fn update(&mut self, stage: Stage, gate: &GateState, config: &Config, settings: &Settings) {
         if !std::mem::take(&mut self.is_outdated) {
             return;
         }
@@ -148,7 +191,8 @@ impl Fallbacks {
             } else {
                 &nothing
             };
-            cluster.store(shared, &config.store);
+            let facts = self.readiness.entries(stage, cluster);
+            cluster.store(shared, &config.store, facts);
         }
 
         self.request_secrets(gate, settings);
@@ -156,6 +200,7 @@ impl Fallbacks {
         let (in_use, diagnostics) = self.report(gate, config, settings).finish(&config.store);
         self.in_use = Arc::new(in_use);
         self.diagnostics = diagnostics;
+        self.diagnostics.extend(self.readiness.diagnostics());
 
         let cause = self
             .cluster

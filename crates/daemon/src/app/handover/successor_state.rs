@@ -40,6 +40,8 @@ pub(crate) struct SuccessorState {
     withdrawals: BTreeMap<Fingerprint, Withdrawal>,
     revocations: BTreeMap<Fingerprint, CrlAnswer>,
     manifests: Vec<LastGood>,
+    /// No generation of this process has been ready, so it may still wait for other replicas.
+    is_new_replica: bool,
     /// The supervisor has the current state.
     is_sent: bool,
 }
@@ -65,6 +67,8 @@ struct Entry {
     memory: Option<SavedMemory>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     list: Option<SavedList>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_new_replica: bool,
 }
 
 /// A manifest in its last valid version.
@@ -89,6 +93,7 @@ impl SuccessorState {
         let mut state = match link.inherited_state() {
             None => Self {
                 gate: GateState::load(settings),
+                is_new_replica: true,
                 ..Self::default()
             },
             Some(serialized) => serialized
@@ -137,6 +142,7 @@ impl SuccessorState {
         if let Some(list) = entry.list {
             self.lists.restore(list);
         }
+        self.is_new_replica |= entry.is_new_replica;
 
         match entry.gateway {
             Some(mut saved) => {
@@ -239,6 +245,15 @@ impl SuccessorState {
         self.manifests = manifests;
     }
 
+    pub fn is_new_replica(&self) -> bool {
+        self.is_new_replica
+    }
+
+    pub fn mark_ready(&mut self) {
+        self.is_new_replica = false;
+        self.is_sent = false;
+    }
+
     pub fn gate_mut(&mut self) -> &mut GateState {
         &mut self.gate
     }
@@ -335,6 +350,7 @@ impl SuccessorState {
         }
         entries.push(Entry {
             memory: Some(self.gate.memory()),
+            is_new_replica: self.is_new_replica,
             ..Entry::default()
         });
         Ok(Zeroizing::new(serde_json::to_vec(&entries)?))

@@ -17,9 +17,12 @@ impl Control {
     pub(crate) fn publish_view(&mut self) {
         if self.handover.serving {
             let gate = self.handover.successor_state.gate();
-            self.certificates
-                .fallbacks
-                .update(gate, &self.config, &self.settings);
+            self.certificates.fallbacks.update(
+                self.handover.stage(),
+                gate,
+                &self.config,
+                &self.settings,
+            );
         }
 
         self.reporting.wrong_clock = self.config.clock.problem();
@@ -115,6 +118,7 @@ impl Control {
             ready: self.workers.is_running() && !handover.draining,
             draining: handover.draining,
             awaits_webhook: *self.ports.webhook.is_starting.borrow(),
+            awaits_replicas: self.certificates.fallbacks.obstacle().map(Into::into),
             // Only the watchdog sets this: a loop that gets here is not stalled.
             is_stalled: false,
             pending_restart: handover.pending_restart.iter().map(Into::into).collect(),

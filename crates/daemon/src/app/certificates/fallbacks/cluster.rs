@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::Keeping;
-use super::document::{Entries, Entry, SHARDS};
+use super::document::{Entries, Entry, Question, SHARDS, WorkingFiles};
 use super::entries;
 use super::shard::{Shard, ShardState};
 use crate::app::certificates::gate_state::{GateState, Place};
@@ -107,8 +107,45 @@ impl ClusterStorage {
         names
     }
 
-    /// Makes the Secrets contain the holds and intermediates of `gate`.
-    pub fn store(&mut self, gate: &GateState, store: &Store) {
+    /// The mounted files of all replicas, including those that have exited.
+    pub fn working_files(&self) -> BTreeSet<WorkingFiles> {
+        let mut all = BTreeSet::new();
+        for shard in &self.shards {
+            for entry in shard.state.borrow().stored.keys() {
+                if let Entry::Mounted(files) = entry {
+                    all.insert(files.clone());
+                }
+            }
+        }
+        all
+    }
+
+    pub fn questions_about(&self, files: &WorkingFiles) -> Vec<Question> {
+        let shard = &self.shards[Entry::Mounted(files.clone()).shard()];
+        let mut all = Vec::new();
+        for entry in shard.state.borrow().stored.keys() {
+            if let Entry::Question(question) = entry
+                && question.content == files.content
+            {
+                all.push(question.clone());
+            }
+        }
+        all
+    }
+
+    pub fn contains(&self, entry: &Entry) -> bool {
+        let state = self.shards[entry.shard()].state.borrow();
+        state.stored.contains_key(entry)
+    }
+
+    /// Whether the Secret for `entry` cannot be read or written for the moment.
+    pub fn is_failing(&self, entry: &Entry) -> bool {
+        self.shards[entry.shard()].state.borrow().is_error_temporary
+    }
+
+    /// Makes the Secrets contain the holds and intermediates of `gate`, and the `facts`, which have
+    /// no PEM text.
+    pub fn store(&mut self, gate: &GateState, store: &Store, facts: Vec<Entry>) {
         let mut all = vec![Entries::new(); SHARDS];
         let mut add = |entry: Entry, encode: &dyn Fn() -> String| {
             // The text of most entries is known from the last call.
@@ -128,6 +165,9 @@ impl ClusterStorage {
         for (namespace, certificate) in gate.intermediates() {
             let entry = entries::of_intermediate(namespace, certificate.fingerprint);
             add(entry, &|| pem::encode("CERTIFICATE", &certificate.der));
+        }
+        for entry in facts {
+            add(entry, &String::new);
         }
 
         for (shard, entries) in self.shards.iter().zip(all) {
@@ -202,6 +242,7 @@ impl ClusterStorage {
                         offers.entry(place).or_default().push(binding);
                     }
                 }
+                Entry::Mounted(_) | Entry::Question(_) | Entry::Answer(_) => {}
             }
         }
         if offers.is_empty() {

@@ -5,12 +5,15 @@
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::text::SecretText;
+use portcullis_certs::keys::Lineage;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -21,10 +24,10 @@ pub(super) const SHARDS: usize = 16;
 /// The API server accepts 1 MiB of data in a Secret.
 const MAX_BYTES: usize = 1_000_000;
 
-/// Fallbacks, each with its certificates and key in PEM.
+/// Each entry with its certificates and key in PEM. The text is empty for the kinds that have none.
 pub(super) type Entries = BTreeMap<Entry, Arc<SecretText>>;
 
-/// One thing that a replica serves although today's objects do not have it.
+/// One thing that a replica serves or knows although today's objects do not have it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Entry {
@@ -34,6 +37,11 @@ pub(super) enum Entry {
         namespace: String,
         content: String,
     },
+    Mounted(WorkingFiles),
+    /// A new replica asks whether one with these mounted files is ready.
+    Question(Question),
+    /// One of them is.
+    Answer(Question),
 }
 
 /// A previous key pair, at one host or listener.
@@ -60,6 +68,64 @@ pub(super) struct Owner {
     pub namespace: Option<Timestamp>,
 }
 
+/// The mounted files of a ready replica that clients accept, without certificates or keys.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct WorkingFiles {
+    /// The digest of `files`, which identifies the value.
+    pub content: String,
+    pub files: Arc<[WorkingFile]>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct WorkingFile {
+    pub path: String,
+    pub serial: String,
+    pub names: Vec<String>,
+    /// The end of the period in which its chain is valid.
+    pub until: Timestamp,
+    pub is_public: bool,
+    pub lineage: Lineage,
+}
+
+impl WorkingFiles {
+    pub fn new(files: Vec<WorkingFile>) -> Self {
+        // Serializing plain values cannot fail.
+        let json = serde_json::to_vec(&files).unwrap_or_default();
+        Self {
+            content: HEXLOWER.encode(digest(&SHA256, &json).as_ref()),
+            files: files.into(),
+        }
+    }
+}
+
+impl Ord for WorkingFiles {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.content.cmp(&other.content)
+    }
+}
+
+impl PartialOrd for WorkingFiles {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for WorkingFiles {
+    fn eq(&self, other: &Self) -> bool {
+        self.content == other.content
+    }
+}
+
+impl Eq for WorkingFiles {}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Question {
+    /// That of the [`WorkingFiles`].
+    pub content: String,
+    /// It tells the answer from an earlier one, whose replica may have exited since.
+    pub number: u32,
+}
+
 /// The JSON form. `E` is [`Entry`], or any value while it is read.
 #[derive(Serialize, Deserialize)]
 struct Document<E> {
@@ -71,7 +137,11 @@ struct Document<E> {
 impl Entry {
     fn content(&self) -> &str {
         match self {
-            Self::Held(Held { content, .. }) | Self::Intermediate { content, .. } => content,
+            Self::Held(Held { content, .. })
+            | Self::Intermediate { content, .. }
+            | Self::Mounted(WorkingFiles { content, .. })
+            | Self::Question(Question { content, .. })
+            | Self::Answer(Question { content, .. }) => content,
         }
     }
 
@@ -80,6 +150,8 @@ impl Entry {
         match self {
             Self::Held(held) => &held.ingress.as_ref().unwrap_or(&held.secret).0,
             Self::Intermediate { namespace, .. } => namespace,
+            // Mounted files are the operator's, and have a share that no tenant can use.
+            Self::Mounted(_) | Self::Question(_) | Self::Answer(_) => "",
         }
     }
 

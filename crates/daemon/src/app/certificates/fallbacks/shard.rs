@@ -23,6 +23,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const OTHER_KEY_STAYS: Duration = Duration::from_secs(10);
 /// The same for an intermediate. It is public, and replicas can use two editions of one for long.
 const OTHER_INTERMEDIATE_STAYS: Duration = Duration::from_secs(24 * 3600);
+/// The same for other entries. It is long enough for the pods that replace a crashed one to start.
+const OTHER_FACT_STAYS: Duration = Duration::from_secs(20 * 60);
 /// How long a new replica waits for a Secret that it cannot read.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a write is checked again if the watch does not report its result.
@@ -38,6 +40,8 @@ pub(super) struct ShardState {
     pub over_budget: Vec<Entry>,
     /// Why the Secret cannot be read or written.
     pub error: Option<String>,
+    /// That error can pass without a repair, as when the API server is overloaded.
+    pub is_error_temporary: bool,
 }
 
 /// The Secret as the watch last reported it.
@@ -121,7 +125,7 @@ impl Shard {
                 // The API server has just listed the objects, so the permission is really missing.
                 let is_forbidden = matches!(error, ApiError::Refused { code: 403, .. });
                 self.observed = Observed::Unusable;
-                self.report_error(format!("cannot read Secret {}: {error}", self.secret.name));
+                self.report_error("read", &error);
                 if is_forbidden && !self.state.borrow().is_settled {
                     self.report(|state| state.is_settled = true);
                 }
@@ -158,6 +162,7 @@ impl Shard {
             state.is_settled = true;
             state.stored = stored.unwrap_or_default();
             state.error = error;
+            state.is_error_temporary = false;
         });
         self.schedule_soon();
     }
@@ -193,7 +198,7 @@ impl Shard {
             Err(error) => {
                 let delay = self.retries.delay_after(&error);
                 self.due = Some(Instant::now() + delay);
-                self.report_error(format!("cannot write Secret {}: {error}", self.secret.name));
+                self.report_error("write", &error);
             }
         }
     }
@@ -223,6 +228,7 @@ impl Shard {
             let stay = match entry {
                 Entry::Held(_) => OTHER_KEY_STAYS,
                 Entry::Intermediate { .. } => OTHER_INTERMEDIATE_STAYS,
+                Entry::Mounted(_) | Entry::Question(_) | Entry::Answer(_) => OTHER_FACT_STAYS,
             };
             let at = self.removals.get(entry).copied().unwrap_or(now + stay);
             removals.insert(entry.clone(), at);
@@ -265,14 +271,25 @@ impl Shard {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
-    fn report_error(&self, error: String) {
-        if self.state.borrow().error.as_ref() != Some(&error) {
-            self.report(|state| state.error = Some(error));
+    fn report_error(&self, verb: &str, error: &ApiError) {
+        let message = format!("cannot {verb} Secret {}: {error}", self.secret.name);
+        if self.state.borrow().error.as_ref() != Some(&message) {
+            self.report(|state| {
+                state.error = Some(message);
+                state.is_error_temporary = is_temporary(error);
+            });
         }
     }
 
     fn report(&self, change: impl FnOnce(&mut ShardState)) {
         self.state.send_modify(change);
         self.changed.notify_one();
+    }
+}
+
+fn is_temporary(error: &ApiError) -> bool {
+    match error {
+        ApiError::Refused { code, .. } => matches!(code, 408 | 429 | 500..),
+        _ => true,
     }
 }

@@ -1,0 +1,180 @@
+//! Keeps a new replica unready while others serve better, so that a rollout does not remove them.
+//!
+//! Every wait is bounded, and a replica that has been ready never waits again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_settings::Settings;
+use tokio::time::Instant;
+
+use super::cluster::ClusterStorage;
+use super::document::{Entry, Question, WorkingFiles};
+use super::mounted::OwnFiles;
+use crate::app::certificates::gate_state::GateState;
+use crate::app::config::Config;
+
+/// The longest wait for a repaired file. It outlasts the default progress deadline of a Deployment
+/// and the delay of the alert `PortcullisNotReady`, so both report the stalled rollout.
+const MAX_WAIT_FOR_FILES: Duration = Duration::from_secs(15 * 60);
+/// How often a waiting replica asks whether a better one is still ready.
+const QUESTION_INTERVAL: Duration = Duration::from_secs(5);
+/// Without an answer in this time, none is.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limit for the errors about single certificates.
+const MAX_REPORTED: usize = 16;
+
+/// How this replica compares with the others.
+#[derive(Default)]
+pub(super) struct Readiness {
+    /// Why it is not ready. `None` if it is.
+    pub obstacle: Option<String>,
+    first_check: Option<Instant>,
+    own: OwnFiles,
+    /// The files of other replicas that are better than `own`.
+    better: BTreeSet<WorkingFiles>,
+    /// The causes, by the serial number that would accept them.
+    regressions: BTreeMap<String, String>,
+    /// The stored files were compared at least once.
+    has_compared: bool,
+    /// The number of the current question, and when it was asked.
+    question: Option<(u32, Instant)>,
+}
+
+/// Where the replica is in its life.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// No generation of the pod has been ready yet.
+    New,
+    Ready,
+    Draining,
+}
+
+impl Readiness {
+    /// Whether [`Self::check`] can have another result although no file and no entry has changed.
+    pub fn is_unsettled(&self) -> bool {
+        self.obstacle.is_some() || !self.better.is_empty()
+    }
+
+    pub fn check(
+        &mut self,
+        stage: Stage,
+        cluster: &ClusterStorage,
+        gate: &GateState,
+        config: &Config,
+        settings: &Settings,
+    ) {
+        let now = Instant::now();
+        let waited = now - *self.first_check.get_or_insert(now);
+        if !settings.certificate_folders.is_empty() {
+            // Later changes of the files pass the gate, and reach the replicas at different times.
+            if stage == Stage::New || !self.has_compared {
+                self.has_compared = cluster.is_read();
+                self.better.extend(cluster.working_files());
+            }
+            self.compare_files(gate, config, settings);
+        }
+
+        let was_waiting = self.obstacle.take().is_some();
+        if stage == Stage::New
+            && waited < MAX_WAIT_FOR_FILES
+            && let Some(cause) = self.regressions.values().next().cloned()
+            && self.may_better_replica_be_ready(cluster, now)
+        {
+            self.obstacle = Some(format!("waiting for a repaired certificate file. {cause}"));
+            return;
+        }
+
+        self.question = None;
+        if was_waiting && !self.better.is_empty() {
+            // A replica removes its entry when its own gate lets the files change. One that has
+            // exited leaves it.
+            let stored = cluster.working_files();
+            self.better.retain(|files| stored.contains(files));
+            self.compare_files(gate, config, settings);
+        }
+    }
+
+    /// Finds the regressions from `better`, and forgets the files without any.
+    fn compare_files(&mut self, gate: &GateState, config: &Config, settings: &Settings) {
+        let now = config.clock.now();
+        self.own.update(&config.store, gate, now);
+
+        self.regressions.clear();
+        for files in std::mem::take(&mut self.better) {
+            let found = self.own.regressions_from(&files, settings, now);
+            if !found.is_empty() {
+                self.better.insert(files);
+            }
+            for regression in found {
+                self.regressions
+                    .entry(regression.serial)
+                    .or_insert(regression.cause);
+            }
+        }
+    }
+
+    /// Asks the replicas with better files, again and again. Unlike a heartbeat, that needs no
+    /// common clock, and no writes while no replica waits.
+    fn may_better_replica_be_ready(&mut self, cluster: &ClusterStorage, now: Instant) -> bool {
+        let (number, asked) = *self.question.get_or_insert((fastrand::u32(..), now));
+        let is_answered = questions(&self.better, number)
+            .any(|question| cluster.contains(&Entry::Answer(question)));
+        // Silence means nothing while the API server fails.
+        let is_undeliverable = questions(&self.better, number)
+            .any(|question| cluster.is_failing(&Entry::Question(question)));
+
+        if (is_answered || is_undeliverable) && now >= asked + QUESTION_INTERVAL {
+            self.question = Some((number.wrapping_add(1), now));
+            return true;
+        }
+        now < asked + ANSWER_TIMEOUT
+    }
+
+    /// What this replica stores for the others.
+    pub fn entries(&self, stage: Stage, cluster: &ClusterStorage) -> Vec<Entry> {
+        if self.obstacle.is_some() {
+            let asked = self.question.iter();
+            let questions = asked.flat_map(|(number, _)| questions(&self.better, *number));
+            return questions.map(Entry::Question).collect();
+        }
+
+        // The better files stay stored, so that the error outlasts the replicas that had them.
+        let mut entries: Vec<_> = self.better.iter().cloned().map(Entry::Mounted).collect();
+        if let Some(working) = self.own.working() {
+            if stage != Stage::Draining {
+                let questions = cluster.questions_about(&working);
+                entries.extend(questions.into_iter().map(Entry::Answer));
+            }
+            entries.push(Entry::Mounted(working));
+        }
+        entries
+    }
+
+    pub fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
+        let consequence = match self.question {
+            Some(_) => format!(
+                "This pod stays unready while such a replica is ready, for at most {} minutes",
+                MAX_WAIT_FOR_FILES.as_secs() / 60
+            ),
+            None => "This pod gets traffic nevertheless".to_owned(),
+        };
+
+        let reported = self.regressions.iter().take(MAX_REPORTED);
+        reported.map(move |(serial, cause)| {
+            let message = format!(
+                "{cause}. {consequence}. Repair the file, or add {serial} to accept-certificates \
+                 if the change is intended."
+            );
+            Diagnostic::general(Severity::Error, "", Reason::MountedFileWorse, message)
+        })
+    }
+}
+
+fn questions(about: &BTreeSet<WorkingFiles>, number: u32) -> impl Iterator<Item = Question> {
+    about.iter().map(move |files| Question {
+        content: files.content.clone(),
+        number,
+    })
+}
