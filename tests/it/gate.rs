@@ -5,6 +5,7 @@
 mod advice;
 mod chains;
 mod damage;
+mod histories;
 mod issuers;
 mod moves;
 mod new_replicas;

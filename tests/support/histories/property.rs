@@ -1,0 +1,459 @@
+//! What must hold after each step of a history:
+//!
+//! - A client that verified a name before still does, with the exceptions of [`Name::may_lose`].
+//! - A good renewal is served, and so is an intended change.
+//! - Clients get the same verdicts from an Ingress and from a listener.
+
+use std::fmt::Write;
+use std::rc::Rc;
+
+use super::certificates::{Ca, Certificate, Flaw, HOSTS, Key, Pool, Served, WILDCARD};
+use super::damage::{Edit, Position};
+use super::edits::{Event, History, Source, World};
+use super::objects::{Form, has_ca_crt};
+
+/// The only key type of each client. The last one supports both.
+pub const CLIENTS: [Option<Key>; 3] = [Some(Key::Ecdsa), Some(Key::Rsa), None];
+
+/// By host and client. `None` is a failed handshake, or the generated certificate.
+pub type Handshakes = [[Option<Served>; 3]; 2];
+
+/// A history in one form, as far as it has run.
+pub struct Run<'a> {
+    pub pool: &'a Pool,
+    pub history: &'a History,
+    pub form: Form,
+    /// One entry for each step.
+    pub seen: Vec<Handshakes>,
+}
+
+pub struct Violation {
+    pub kind: String,
+    /// The seed, and the steps in words.
+    pub case: String,
+}
+
+impl Run<'_> {
+    /// Checks the last step. `ingresses` is the same history in that form.
+    pub fn check(&self, ingresses: Option<&Self>) -> Result<(), Violation> {
+        let step = self.seen.len() - 1;
+        for host in 0..HOSTS.len() {
+            let name = Name {
+                run: self,
+                host,
+                step,
+            };
+            if !name.exists() {
+                continue;
+            }
+
+            let found = name.find_loss().or_else(|| name.find_needless_hold());
+            let found = found.or_else(|| name.find_difference(ingresses?));
+            if let Some((kind, detail)) = found {
+                return Err(Violation {
+                    kind: format!("{:?}: {kind} at {:?}", self.form, name.event()),
+                    case: format!("{}{}: {detail}\n", self.describe(host), HOSTS[host]),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn describe(&self, host: usize) -> String {
+        let History { seed, setup, steps } = self.history;
+        let mut text =
+            format!("To repeat: PORTCULLIS_SEED={seed} PORTCULLIS_ROUNDS=1\n{setup:?}\n");
+        for (number, (step, seen)) in steps.iter().zip(&self.seen).enumerate() {
+            let seen = summary(&seen[host]);
+            let _ = writeln!(text, "{number:4}. {}\n          => {seen}", step.words);
+        }
+        text
+    }
+}
+
+fn summary(clients: &[Option<Served>; 3]) -> String {
+    let [ecdsa, rsa, both] = clients.each_ref().map(|served| match served {
+        Some(it) if it.verifies => format!("#{}", it.certificate.number),
+        Some(it) => format!("#{} rejected", it.certificate.number),
+        None => "nothing".into(),
+    });
+    format!("ECDSA clients get {ecdsa}, RSA clients {rsa}, others {both}")
+}
+
+/// Whether a gateway that lacks its root cannot tell it from a good chain of another CA.
+fn hides_root(certificate: &Certificate) -> bool {
+    matches!(
+        certificate.recipe.flaw,
+        Some(
+            Flaw::WithoutChain
+                | Flaw::Damage(Edit::LeftOut, _)
+                | Flaw::Damage(Edit::BadSignature, Position::Upper)
+        )
+    )
+}
+
+/// A kind of violation, and its details.
+type Found = Option<(String, String)>;
+
+/// One host after one step.
+#[derive(Clone, Copy)]
+struct Name<'a> {
+    run: &'a Run<'a>,
+    host: usize,
+    step: usize,
+}
+
+impl<'a> Name<'a> {
+    fn find_loss(self) -> Found {
+        let before = self.before()?;
+        for client in 0..CLIENTS.len() {
+            let Some(old) = before.verified(client) else {
+                continue;
+            };
+            let is_kept = self
+                .verified(client)
+                .is_some_and(|new| new.has_root_of(old));
+            if !is_kept && !self.may_lose(before, client, old) {
+                let origin = match before.home(old).0 {
+                    Source::Secret(_) | Source::Opaque(_) => "a Secret",
+                    Source::Default => "the default Secret",
+                    Source::File(_) => "a file",
+                    Source::Issued(_) => "an issuer",
+                };
+                let kind = format!("clients lose a certificate from {origin}");
+                return Some((kind, format!("clients verified {old}, and now fail")));
+            }
+        }
+        None
+    }
+
+    /// The exceptions for a client that verified `old`.
+    fn may_lose(self, before: Self, client: usize, old: &Certificate) -> bool {
+        let has_expired = old.recipe.flaw == Some(Flaw::ShortLived) && self.world().seconds > 0;
+        let is_replaced = self
+            .served(client)
+            .is_some_and(|new| self.may_replace(old, new));
+        has_expired
+            || is_replaced
+            || self.is_withdrawn(before, old)
+            || CLIENTS[client].is_some() && self.may_lose_key_type(before, 1 - client, old)
+    }
+
+    /// Whether `new` is an intended change of the root, or looks like one.
+    fn may_replace(self, old: &Certificate, new: &Served) -> bool {
+        let Served {
+            certificate,
+            verifies,
+        } = new;
+        let (from, to) = (old.recipe.ca, certificate.recipe.ca);
+        if from == Ca::Public {
+            return false;
+        }
+        if to == Ca::Public && *verifies {
+            return true;
+        }
+        if self.is_strict_for(old) {
+            return false;
+        }
+
+        let names_old_root = certificate.has_root_of(old)
+            && has_ca_crt(
+                self.run.history.setup,
+                self.home(certificate).0,
+                certificate,
+            );
+        // A self-signed certificate is a placeholder, and no better than a staging one.
+        let replaces_placeholder = from == Ca::SelfSigned && to == Ca::Staging;
+        *verifies
+            || (hides_root(certificate) && !names_old_root || replaces_placeholder)
+                && certificate.covers(HOSTS[self.host])
+    }
+
+    /// Whether the name has changed to the key type of the `other` client on purpose.
+    fn may_lose_key_type(self, before: Self, other: usize, old: &Certificate) -> bool {
+        // The name had only the other key type, and the handshake fell back to a wider certificate.
+        let had_own = before
+            .served(other)
+            .is_some_and(|it| !before.is_fallback(&it.certificate));
+        if had_own && before.is_fallback(old) {
+            return true;
+        }
+
+        let has_successor = self.served(other).is_some_and(|new| {
+            new.verifies && new.certificate.has_root_of(old) || self.may_replace(old, new)
+        });
+        !self.is_strict_for(old) && !self.is_offered(old.recipe.key) && has_successor
+    }
+
+    /// Whether the key of `old` may leave with its Secret or file, or with the replicas.
+    fn is_withdrawn(self, before: Self, old: &Certificate) -> bool {
+        let History { setup, steps, .. } = self.run.history;
+        let (home, last_used) = before.home(old);
+        let is_file = matches!(home, Source::File(_));
+        let is_replacement = self.event() == Event::Replace;
+        if is_file && setup.in_cluster && is_replacement {
+            return true;
+        }
+
+        let since_deletion = steps[..=self.step].iter().rev();
+        let mut since_deletion =
+            since_deletion.take_while(|it| !it.world.sources.contains_key(&home));
+        if !since_deletion.any(|step| step.event == Event::Wait) {
+            return is_replacement && !self.world().sources.contains_key(&home);
+        }
+
+        let is_successor = |(source, new): (&Source, &Rc<Certificate>)| match source {
+            Source::File(_) => {
+                is_file
+                    && self.secrets().is_empty()
+                    && new.covers(HOSTS[self.host])
+                    && new.recipe.key == old.recipe.key
+            }
+            _ => self.secrets().contains(source) && !last_used.secrets().contains(source),
+        };
+        self.secrets().contains(&home) || !self.world().sources.iter().any(is_successor)
+    }
+
+    fn find_needless_hold(self) -> Found {
+        // Without its object, the name may have got a file or the default certificate.
+        if self.event() == Event::Recreate || self.has_rival() {
+            return None;
+        }
+
+        let offers = self.offers();
+        let before = [0, 1, 2].map(|client| self.before()?.verified(client));
+        let working = || before.iter().flatten();
+        let served = self
+            .before()
+            .into_iter()
+            .flat_map(|it| it.clients().iter().flatten());
+        let mut rejected = served.filter(|it| !it.verifies).map(|it| &*it.certificate);
+        if working().any(|old| self.may_linger(old))
+            || rejected.any(|old| hides_root(old) && self.is_strict_for(old))
+        {
+            return None;
+        }
+
+        for (client, key) in [Key::Ecdsa, Key::Rsa].into_iter().enumerate() {
+            // Of several certificates with one key type, any may be served.
+            let of_type: Vec<_> = offers.iter().filter(|it| it.recipe.key == key).collect();
+            let [&offer] = of_type[..] else { continue };
+            if self.verified(client) == Some(offer) {
+                continue;
+            }
+
+            let has_root = |old: &Certificate| offer.has_root_of(old);
+            let is_renewal = before[client].is_some_and(has_root) && before[2].is_none_or(has_root);
+            let may_change = |old: &&Certificate| {
+                !self.is_strict_for(old) && (old.recipe.ca != Ca::Public || has_root(old))
+            };
+            let kind = match (is_renewal, offers.len()) {
+                (true, _) => "a good renewal is not served",
+                (false, 1) if working().all(may_change) => "an intended change is not served",
+                (false, _) => continue,
+            };
+            if self
+                .run
+                .pool
+                .accepts(offer, HOSTS[self.host], self.world().seconds)
+            {
+                return Some((kind.into(), format!("clients do not get {offer}")));
+            }
+        }
+        None
+    }
+
+    /// Whether `old` may stay although the name has a good offer.
+    fn may_linger(self, old: &Certificate) -> bool {
+        if self.is_strict_for(old) && !self.is_offered(old.recipe.key) {
+            return true;
+        }
+
+        // A name without Secrets changes its source without an edit of its object.
+        let (home, _) = self.home(old);
+        let intended = self.intended();
+        if !self.secrets().is_empty() || intended.contains(&home) {
+            return false;
+        }
+        match home {
+            Source::Secret(_) | Source::Opaque(_) => false,
+            // The source has lost the name, and the local CA waits for the handover.
+            Source::File(_) | Source::Default
+                if self.world().sources.contains_key(&home)
+                    && matches!(intended[..], [Source::Issued(_)]) =>
+            {
+                true
+            }
+            _ => self.event() != Event::Wait,
+        }
+    }
+
+    fn find_difference(self, ingresses: &'a Run<'a>) -> Found {
+        ingresses.seen.get(self.step)?;
+        let twin = Name {
+            run: ingresses,
+            ..self
+        };
+        let had_same = match (self.before(), twin.before()) {
+            (Some(own), Some(other)) => own.clients() == other.clients() && !own.has_rival(),
+            // A wildcard listener outlives the route of a host.
+            _ => self.step == 0 || self.run.form == Form::Listeners,
+        };
+        if !had_same || self.has_rival() || twin.has_rival() {
+            return None;
+        }
+
+        // Of two key types, a listener prefers that of its first reference.
+        let clients = if self.secrets().len() > 1 {
+            2
+        } else {
+            CLIENTS.len()
+        };
+        for client in 0..clients {
+            let (own, other) = (self.verified(client), twin.verified(client));
+            // A listener that names Secrets presents only those, and none of another key type.
+            let is_fallback = other.is_some_and(|it| twin.is_fallback(it));
+            if !is_fallback && own.map(|it| &it.root_pem) != other.map(|it| &it.root_pem) {
+                let detail = format!("on an Ingress, {}", summary(twin.clients()));
+                return Some((
+                    "the verdict differs from that for an Ingress".into(),
+                    detail,
+                ));
+            }
+        }
+        None
+    }
+
+    /// The name before this step. It keeps its history if its object returns within the grace
+    /// period, in the same process.
+    fn before(self) -> Option<Self> {
+        let steps = &self.run.history.steps;
+        let before = self.past().skip(1).find(|it| it.exists())?;
+        let gap = &steps[before.step + 1..self.step];
+        gap.iter().all(|it| it.event.is_edit()).then_some(before)
+    }
+
+    /// The name after this step and after each earlier one, the latest first.
+    fn past(self) -> impl Iterator<Item = Self> + Clone {
+        (0..=self.step).rev().map(move |step| Self { step, ..self })
+    }
+
+    /// The sources from which the name should get its certificates. They can be missing.
+    fn intended(self) -> Vec<Source> {
+        if !self.secrets().is_empty() {
+            return self.secrets().to_vec();
+        }
+
+        let host = HOSTS[self.host];
+        let precedence = |source: &Source, it: &Certificate| match source {
+            Source::File(_) if it.recipe.names.contains(&host) => Some(0),
+            Source::File(_) if it.recipe.names == [WILDCARD] => Some(1),
+            Source::Default if it.covers(host) => Some(2),
+            _ => None,
+        };
+        let sources = self.world().sources.iter();
+        let ranked = sources.filter_map(|(source, it)| Some((precedence(source, it)?, *source)));
+        match ranked.clone().min() {
+            Some((best, _)) => ranked.filter(|it| it.0 == best).map(|it| it.1).collect(),
+            None => {
+                let name = self
+                    .run
+                    .form
+                    .hostname(self.run.history.setup, self.world(), self.host);
+                vec![Source::Issued(name)]
+            }
+        }
+    }
+
+    /// The certificates for the name that the intended sources have.
+    fn offers(self) -> Vec<&'a Certificate> {
+        let intended = self.intended().into_iter();
+        let offers = intended.filter_map(|source| Some(&**self.world().sources.get(&source)?));
+        offers.filter(|it| it.covers(HOSTS[self.host])).collect()
+    }
+
+    /// The source from which the name got `certificate`, and the last step in which that had it.
+    fn home(self, certificate: &Certificate) -> (Source, Self) {
+        let intended = self
+            .past()
+            .flat_map(|name| name.intended().into_iter().map(move |it| (it, name)));
+        let all = self
+            .past()
+            .flat_map(|name| name.world().sources.keys().map(move |it| (*it, name)));
+        let mut places = intended.chain(all);
+        places
+            .find(|(source, name)| name.has(*source, certificate))
+            .unwrap()
+    }
+
+    /// Whether `certificate` is from a file, the default Secret or a Secret of the other host, and
+    /// the name has a closer source.
+    fn is_fallback(self, certificate: &Certificate) -> bool {
+        let (home, _) = self.home(certificate);
+        let is_wider = matches!(home, Source::File(_) | Source::Default)
+            || self.world().sites[1 - self.host].secrets.contains(&home);
+        is_wider && !self.intended().contains(&home)
+    }
+
+    /// Whether a Secret of the other host may precede the intended sources.
+    fn has_rival(self) -> bool {
+        let others = &self.world().sites[1 - self.host].secrets;
+        let can_serve = |source: &Source| {
+            let mut versions = self.past().filter_map(|it| it.world().sources.get(source));
+            versions.any(|it| it.covers(HOSTS[self.host]))
+        };
+        let is_shared = match self.run.form {
+            Form::Ingresses => self.secrets().is_empty(),
+            Form::Listeners => false,
+            Form::WildcardListener => !self.secrets().is_empty(),
+        };
+        is_shared
+            && others
+                .iter()
+                .any(|it| !self.secrets().contains(it) && can_serve(it))
+    }
+
+    fn is_strict_for(self, old: &Certificate) -> bool {
+        self.run.history.setup.is_strict && old.recipe.ca != Ca::SelfSigned
+    }
+
+    fn has(self, source: Source, certificate: &Certificate) -> bool {
+        self.world()
+            .sources
+            .get(&source)
+            .is_some_and(|it| **it == *certificate)
+    }
+
+    fn is_offered(self, key: Key) -> bool {
+        self.offers().iter().any(|it| it.recipe.key == key)
+    }
+
+    fn event(self) -> Event {
+        self.run.history.steps[self.step].event
+    }
+
+    fn world(self) -> &'a World {
+        &self.run.history.steps[self.step].world
+    }
+
+    fn exists(self) -> bool {
+        self.world().sites[self.host].exists
+    }
+
+    fn secrets(self) -> &'a [Source] {
+        &self.world().sites[self.host].secrets
+    }
+
+    fn clients(self) -> &'a [Option<Served>; 3] {
+        &self.run.seen[self.step][self.host]
+    }
+
+    fn served(self, client: usize) -> Option<&'a Served> {
+        self.clients()[client].as_ref()
+    }
+
+    fn verified(self, client: usize) -> Option<&'a Certificate> {
+        let served = self.served(client).filter(|it| it.verifies)?;
+        Some(&served.certificate)
+    }
+}
