@@ -1,5 +1,6 @@
 //! ACME against Pebble, and against a CA that fails on request.
 
+mod accounts;
 mod answers;
 mod clock;
 mod dns_hook;

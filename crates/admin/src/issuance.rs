@@ -27,10 +27,14 @@ pub struct IssuanceCounts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Progress {
     Issued,
-    /// Another certificate serves the name. `objection` would prevent the order at `handover`.
+    /// Another certificate serves the name. `objection` would prevent the order at `order_at`.
     Covered {
-        handover: Timestamp,
+        order_at: Timestamp,
         objection: Option<String>,
+    },
+    /// Another certificate serves the name until `handover`, and its successor is stored.
+    Prepared {
+        handover: Timestamp,
     },
     OnDemand,
     Waiting,
@@ -62,7 +66,7 @@ impl Progress {
     pub fn state(&self) -> &'static str {
         match self {
             Self::Issued => "issued",
-            Self::Covered { .. } => "covered",
+            Self::Covered { .. } | Self::Prepared { .. } => "covered",
             Self::OnDemand => "never_asked",
             Self::Waiting | Self::AskApproved { .. } => "waiting",
             Self::Failed(_) | Self::CustomerFailed { .. } => "failed",

@@ -8,7 +8,8 @@ use serde_json::json;
 
 use super::answers::until_answer;
 use super::names::renew;
-use super::{certificate, ingress, pebble, replacement, setup};
+use super::scripted_ca::ScriptedCa;
+use super::{certificate, ingress, pebble, replacement, reported, setup};
 use crate::gateway::Setup;
 use crate::manifests::Ingress;
 
@@ -245,4 +246,62 @@ fn an_issued_wildcard_takes_over_before_the_expiry_unless_only_a_guest_lists_it(
         "covered",
         "default/owned covers it",
     );
+}
+
+/// Adds the hosts `n10.DOMAIN`, `n11.DOMAIN` and so on, and their old wildcard.
+fn with_hosts(mut setup: Setup, domain: &str, count: usize, wildcard: &PemPair) -> Setup {
+    for number in 10..10 + count {
+        setup = setup.ingress(&ingress(&format!("n{number}.{domain}")));
+    }
+    setup.named(&format!("{domain}.pem"), &file(wildcard))
+}
+
+#[test]
+fn a_large_handover_orders_early_and_serves_the_old_certificate_meanwhile() {
+    let ca = ScriptedCa::start();
+    let wildcard = old("*.a.example", 15 * DAY + 6 * HOUR, 90 * DAY);
+    let setup = Setup::new()
+        .setting(&ca.settings())
+        .setting("state-dir: state");
+    let gateway = with_hosts(setup, "a.example", 43, &wildcard).start();
+
+    // 40 orders wait for the handover in six hours. The others precede them by four hours each.
+    for host in ["n10.a.example", "n11.a.example"] {
+        until_answer(&gateway, host, "covered", "has its own certificate");
+        assert!(*gateway.tls_client(host).wire.certificate() == *wildcard.parse().leaf());
+    }
+    let [early, regular] = ["n12.a.example", "n13.a.example"].map(|host| {
+        until_answer(&gateway, host, "covered", "orders its own from");
+        let answer = gateway.api(&format!("issuance?name={host}"));
+        answer["message"].as_str().unwrap().to_owned()
+    });
+    assert!(early < regular, "{early} {regular}");
+    assert_eq!(ca.state.lock().unwrap().issued.len(), 2);
+}
+
+#[test]
+fn a_handover_that_cannot_finish_before_the_expiry_is_reported() {
+    let ca = ScriptedCa::start();
+    ca.state.lock().unwrap().script = Box::new(|path, _, response| {
+        if path == "/new-order" {
+            *response = (503, String::new());
+        }
+    });
+    let mut setup = Setup::new()
+        .setting(&ca.settings())
+        .setting("state-dir: state");
+
+    // After the first 50, the limit admits seven hosts a day.
+    for (domain, left) in [("late.example", DAY), ("timely.example", 2 * DAY)] {
+        let wildcard = old(&format!("*.{domain}"), left, 90 * DAY);
+        setup = with_hosts(setup, domain, 60, &wildcard);
+    }
+    let gateway = setup.start();
+
+    reported(&gateway, "no new certificate for n");
+    let diagnostics = eventually("the warning", || {
+        Some(gateway.admin("/api/v1/diagnostics"))
+            .filter(|found| found.contains("not all 60 hosts of late.example"))
+    });
+    assert!(!diagnostics.contains("hosts of timely.example"));
 }

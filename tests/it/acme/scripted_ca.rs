@@ -99,11 +99,13 @@ impl ScriptedCa {
         std::fs::read_to_string(&self.roots).unwrap()
     }
 
+    pub fn directory(&self) -> String {
+        format!("https://localhost:{}/", self.server.address().port())
+    }
+
     pub fn settings(&self) -> String {
-        let (port, roots) = (self.server.address().port(), self.roots.path().display());
-        format!(
-            "acme-email: ops@example.com\nacme-directory: https://localhost:{port}/\nacme-roots: {roots}"
-        )
+        let (directory, roots) = (self.directory(), self.roots.path().display());
+        format!("acme-email: ops@example.com\nacme-directory: {directory}\nacme-roots: {roots}")
     }
 }
 

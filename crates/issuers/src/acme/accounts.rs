@@ -197,6 +197,10 @@ impl AccountConfig {
         )
     }
 
+    pub fn has_binding(&self) -> bool {
+        self.eab_key_id.is_some()
+    }
+
     /// External account binding (RFC 8555, section 7.3.4).
     pub fn binding(&self) -> anyhow::Result<Option<ExternalAccountKey>> {
         let (Some(id), Some(file)) = (&self.eab_key_id, &self.eab_key_file) else {

@@ -104,6 +104,8 @@ pub struct Document {
     is_bounded: bool,
     /// Serialized credentials by account ID.
     pub accounts: BTreeMap<String, Confidential>,
+    /// The process that is registering each account, by account ID.
+    pub registrations: BTreeMap<String, String>,
     pub pauses: Vec<Pause>,
     pub is_sharded: bool,
     records: BTreeMap<Subject, Rc<Record>>,
@@ -141,6 +143,7 @@ impl Document {
             place,
             is_bounded,
             accounts: BTreeMap::new(),
+            registrations: BTreeMap::new(),
             pauses: Vec::new(),
             is_sharded: false,
             records: BTreeMap::new(),

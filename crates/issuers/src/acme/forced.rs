@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use portcullis_base::clock::now;
-use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use tokio::time::{Instant, sleep};
 
@@ -34,10 +33,7 @@ pub async fn renew(
     name: &Subject,
     timeout: Duration,
 ) -> anyhow::Result<(Subject, Option<KeyPair>)> {
-    for subject in [Some(name.clone()), wildcard_of(name)]
-        .into_iter()
-        .flatten()
-    {
+    for subject in [Some(name.clone()), name.wildcard()].into_iter().flatten() {
         match request(storage, &subject, timeout).await {
             Ok(Outcome::Issued(pair)) => return Ok((subject, Some(*pair))),
             Ok(Outcome::Pending) => return Ok((subject, None)),
@@ -52,15 +48,8 @@ pub async fn renew(
     )
 }
 
-fn wildcard_of(subject: &Subject) -> Option<Subject> {
-    let Subject::Name(name) = subject else {
-        return None;
-    };
-    Subject::of(&HostPattern::Exact(name.clone()).wildcard()?)
-}
-
 async fn has_stored_wildcard(storage: &Storage, subject: &Subject) -> anyhow::Result<bool> {
-    let Some(wildcard) = wildcard_of(subject) else {
+    let Some(wildcard) = subject.wildcard() else {
         return Ok(false);
     };
     storage.refresh_record(&wildcard).await?;

@@ -32,6 +32,8 @@ struct Content {
     is_sharded: bool,
     #[serde(default)]
     pauses: Vec<Pause>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    registrations: BTreeMap<String, String>,
     /// Every release writes this field, so a document without it is damaged.
     records: BTreeMap<Subject, Record>,
     #[serde(default)]
@@ -99,6 +101,7 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
     let mut content = Content {
         is_sharded: document.is_sharded,
         pauses: document.pauses.clone(),
+        registrations: document.registrations.clone(),
         ..Content::default()
     };
     let mut envelope = Envelope {
@@ -164,6 +167,7 @@ pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
 
     document.is_sharded = content.is_sharded;
     document.pauses = content.pauses;
+    document.registrations = content.registrations;
     for (subject, record) in content.records {
         document.put(&subject, record);
     }

@@ -1,8 +1,10 @@
 //! Runs the jobs of the planner. Each step of an order is stored before the next begins, so any
 //! process can resume it.
 
+mod account;
 mod customer;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,7 +28,7 @@ use super::key::{Generator, signing_request};
 use super::planner::{Check, Job, Order, OrderOutcome, Report};
 use super::record::{CLOCK_SKEW, Failure, LEASE, PendingOrder, Record};
 use super::renewal::Suggestion;
-use super::session::{RequestError, Session, read_ca_time, register};
+use super::session::{RequestError, Session, read_ca_time};
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
 
@@ -57,6 +59,8 @@ pub struct AccountState {
     keys: Generator,
     /// Concurrent orders wait for one registration, and share its failure.
     registration: Mutex<Option<(Instant, OrderFailure)>>,
+    /// Why the account could not be registered in advance.
+    pub warning: RefCell<Option<String>>,
 }
 
 /// An order whose lease this process has.
@@ -193,78 +197,6 @@ impl Client {
                 .update(Place::Main, |main| main.pause(&pause))
                 .await;
         }
-    }
-
-    fn stored_account(&self, id: &str) -> Option<Confidential> {
-        self.storage
-            .stored()
-            .at(Place::Main)
-            .accounts
-            .get(id)
-            .cloned()
-    }
-
-    /// Returns the stored account, or registers one.
-    ///
-    /// If several replicas register at once, all use the account that is stored first.
-    async fn credentials(
-        &self,
-        issuer: usize,
-        config: &AccountConfig,
-    ) -> Result<Confidential, OrderFailure> {
-        let id = config.id();
-        let state = &self.account_states[issuer];
-        let started = Instant::now();
-        if let Some(credentials) = self.stored_account(&id) {
-            return Ok(credentials);
-        }
-
-        let mut failed = state.registration.lock().await;
-        // Jobs that waited for the same registration share its failure instead of repeating it.
-        if let Some((failed_at, failure)) = &*failed
-            && *failed_at > started
-        {
-            return Err(failure.clone());
-        }
-
-        // Another job or replica may have registered while this one waited.
-        self.storage
-            .refresh(Place::Main)
-            .await
-            .map_err(storage_failure)?;
-        if let Some(credentials) = self.stored_account(&id) {
-            return Ok(credentials);
-        }
-
-        let new = match register(config, state.breaker.new_recorder()).await {
-            Ok(new) => new,
-            Err(failure) => {
-                *failed = Some((Instant::now(), failure.clone()));
-                return Err(failure);
-            }
-        };
-
-        // If an account is there already, `add` returns false and nothing is written.
-        let add = |main: &mut Document| main.accounts.insert(id.clone(), new.clone()).is_none();
-        self.storage
-            .update(Place::Main, add)
-            .await
-            .map_err(storage_failure)?;
-        Ok(self.stored_account(&id).unwrap_or(new))
-    }
-
-    /// Removes an account that the CA no longer accepts, unless another replica has replaced it.
-    async fn forget_account(
-        &self,
-        id: &str,
-        credentials: &Confidential,
-    ) -> Result<(), OrderFailure> {
-        let forget = |main: &mut Document| main.accounts.remove(id).as_ref() == Some(credentials);
-        self.storage
-            .update(Place::Main, forget)
-            .await
-            .map_err(storage_failure)?;
-        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@
 //! grows with what changes. What it needs then waits in a queue of its issuer, in which namespaces
 //! take turns.
 
+mod handover;
 mod issuer;
 mod name;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use ahash::AHashMap;
+use handover::Handover;
 use issuer::{Issuer, Ticket, Work};
 pub use name::CustomerOrder;
 use name::{Deferral, Name, Step};
@@ -41,6 +43,7 @@ pub struct Planner {
     /// One for each of `accounts`, in their order.
     issuers: Vec<Issuer>,
     names: AHashMap<Subject, Name>,
+    handovers: Vec<Handover>,
     /// When names must be considered again.
     agenda: BTreeSet<(Timestamp, Subject)>,
     /// Names that must be considered now.
@@ -155,6 +158,7 @@ impl Planner {
             accounts,
             issuers,
             names: AHashMap::new(),
+            handovers: Vec::new(),
             agenda: BTreeSet::new(),
             pending: Vec::new(),
             evictions: BTreeSet::new(),
@@ -165,19 +169,30 @@ impl Planner {
         }
     }
 
+    pub fn accounts(&self) -> &Accounts {
+        &self.accounts
+    }
+
     /// Replaces the set of names that need a certificate.
     pub fn want(&mut self, wanted: &Wanted) {
         for (subject, name) in &mut self.names {
             if name.request.is_some() && !wanted.contains_key(subject) {
                 name.request = None;
+                name.early_start = None;
                 self.pending.push(subject.clone());
             }
         }
 
+        self.handovers = Handover::all(wanted, &self.accounts);
+        let early_starts = self.handovers.iter().flat_map(Handover::early_starts);
+        let early_starts: AHashMap<_, _> = early_starts.collect();
+
         for (subject, request) in wanted {
+            let early_start = early_starts.get(subject).copied();
             let name = self.name(subject);
-            if name.request.as_ref() != Some(request) {
+            if name.request.as_ref() != Some(request) || name.early_start != early_start {
                 name.request = Some(request.clone());
+                name.early_start = early_start;
                 self.pending.push(subject.clone());
             }
         }
@@ -392,6 +407,22 @@ impl Planner {
         self.names
             .iter()
             .filter_map(move |(subject, name)| is_forced(name).then_some(subject))
+    }
+
+    /// The names that are ordered before their cover ends, and from when.
+    pub fn early_starts(&self) -> impl Iterator<Item = (Subject, Timestamp)> {
+        let names = self.names.iter();
+        names.filter_map(|(subject, name)| name.early_start.map(|at| (subject.clone(), at)))
+    }
+
+    pub fn handover_warnings(&self, now: Timestamp) -> impl Iterator<Item = String> {
+        let issued_at = move |subject: &Subject| {
+            let own = self.names.get(subject)?.served(&self.issuers, now)?;
+            (own.not_after > now).then_some(own.not_before)
+        };
+        self.handovers
+            .iter()
+            .filter_map(move |handover| handover.warning(issued_at, now))
     }
 
     /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.

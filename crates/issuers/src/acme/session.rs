@@ -106,9 +106,43 @@ pub async fn register(
         Ok(serde_json::to_string(&credentials)?.into())
     };
 
-    catch_panic(created)
-        .await
-        .map_err(|error| outage(&error.context("cannot register an account"), &recorder))
+    catch_panic(created).await.map_err(|error| {
+        // The advice comes first, because the end of a message may be cut off.
+        let context = match registration_advice(config, &error, recorder.last().status) {
+            Some(advice) => format!("cannot register an account ({advice})"),
+            None => "cannot register an account".to_owned(),
+        };
+        outage(&error.context(context), &recorder)
+    })
+}
+
+/// What to do about a failed registration, unless only waiting helps.
+fn registration_advice(
+    config: &AccountConfig,
+    error: &anyhow::Error,
+    status: Option<StatusCode>,
+) -> Option<&'static str> {
+    const CONTACT: &str = "check acme-email, or email in acme-accounts";
+    const NO_BINDING: &str = "get a binding from the CA, and set acme-eab-key-id and \
+                              acme-eab-key-file, or these fields in acme-accounts";
+    const BAD_BINDING: &str = "check acme-eab-key-id and acme-eab-key-file, or these fields in \
+                               acme-accounts; replace a binding that is used or has expired";
+    const CONNECTION: &str = "check the settings of the account, and the connection to the CA";
+
+    if status.is_some_and(|status| status.is_server_error() || status.as_u16() == 429) {
+        return None;
+    }
+    let Some(Error::Api(problem)) = error.downcast_ref() else {
+        return Some(CONNECTION);
+    };
+
+    // RFC 8555 has no error type for an invalid binding, so CAs use various ones.
+    match kind_of(problem) {
+        Some("invalidContact" | "unsupportedContact") => Some(CONTACT),
+        _ if config.has_binding() => Some(BAD_BINDING),
+        Some("externalAccountRequired") => Some(NO_BINDING),
+        _ => None,
+    }
 }
 
 /// Returns the `Date` of the CA's directory, which needs no account.

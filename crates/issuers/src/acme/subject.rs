@@ -94,6 +94,14 @@ impl Subject {
         }
     }
 
+    /// The wildcard that would cover this name.
+    pub(super) fn wildcard(&self) -> Option<Self> {
+        let Self::Name(name) = self else {
+            return None;
+        };
+        Self::of(&HostPattern::Exact(name.clone()).wildcard()?)
+    }
+
     pub fn domain(&self) -> Option<&HostName> {
         match self {
             Self::Name(name) | Self::Wildcard(name) => Some(name),

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::{Timestamp, now, since_epoch};
 use portcullis_base::digests::Fingerprint;
@@ -52,6 +53,8 @@ pub struct Issued {
     pub limited: BTreeSet<Subject>,
     /// The names that are ordered and served even while another certificate covers them.
     pub forced: BTreeSet<Subject>,
+    /// The names that are ordered before their cover ends, and from when.
+    pub early_starts: BTreeMap<Subject, Timestamp>,
     /// The hosts whose order waits for their first handshake.
     pub on_demand: BTreeSet<HostName>,
     pub customer_orders: BTreeMap<Subject, CustomerOrder>,
@@ -61,6 +64,10 @@ pub struct Issued {
     pub customers: BTreeSet<HostName>,
     /// Why no certificate can be ordered.
     pub problem: Option<String>,
+    /// A warning for each account that cannot be registered.
+    pub account_warnings: BTreeSet<String>,
+    /// A warning for each domain whose handover cannot finish in time.
+    pub handover_warnings: Vec<String>,
 }
 
 /// The ACME client of a gateway. It must run on a local runtime.
@@ -163,15 +170,20 @@ impl AcmeTask {
                 None => std::future::pending().await,
             }
         };
+        let accounts = self.planner.accounts().all().to_vec();
+        let register = async {
+            let accounts = accounts.iter().enumerate();
+            join_all(accounts.map(|(issuer, account)| client.register_in_advance(issuer, account)))
+                .await;
+            std::future::pending().await
+        };
         tokio::select! {
             () = client.storage.follow() => {}
+            () = register => {}
             () = approve => {}
             () = self.reconcile() => {}
         }
 
-        if self.jobs.is_empty() {
-            return;
-        }
         self.jobs.shutdown().await;
         if let Err(error) = self.release_leases().await {
             tracing::warn!(
@@ -314,12 +326,20 @@ impl AcmeTask {
             Some(ask) => ask.approvals.borrow_mut().advance(now),
             None => false,
         };
-        if plan.is_changed || approvals_changed {
+        let warnings_changed = self.account_warnings() != self.issued.borrow().account_warnings;
+        if plan.is_changed || approvals_changed || warnings_changed {
             self.publish();
         }
 
         let wake_at = plan.wake_at.map(Timestamp::since_epoch);
         wake_at.map_or(TICK, |at| at.saturating_sub(since_epoch()).min(TICK))
+    }
+
+    fn account_warnings(&self) -> BTreeSet<String> {
+        let states = self.client.account_states.iter();
+        states
+            .filter_map(|state| state.warning.borrow().clone())
+            .collect()
     }
 
     /// Publishes the pending challenges to the workers, and the certificates to the control loop.
@@ -332,9 +352,12 @@ impl AcmeTask {
         let mut new = Issued {
             pairs: self.served_pairs(now),
             forced: self.planner.forced().cloned().collect(),
+            early_starts: self.planner.early_starts().collect(),
             on_demand: self.waiting.clone(),
             customer_orders: self.planner.customer_orders(now).collect(),
             lacks_accounts: self.invalid_accounts.is_some(),
+            account_warnings: self.account_warnings(),
+            handover_warnings: self.planner.handover_warnings(now).collect(),
             ..Issued::default()
         };
         // With invalid accounts, each name would only report that no account covers it.
@@ -393,7 +416,7 @@ impl AcmeTask {
         pairs
     }
 
-    /// Lets other processes resume the interrupted orders without waiting for their leases.
+    /// Lets other processes resume the interrupted orders and registrations without waiting.
     async fn release_leases(&self) -> anyhow::Result<()> {
         let Client {
             storage, holder, ..
@@ -418,6 +441,15 @@ impl AcmeTask {
                 storage.update(place, release).await?;
             }
         }
+
+        let is_registering = |main: &Document| main.registrations.values().any(|by| by == holder);
+        if is_registering(storage.stored().at(Place::Main)) {
+            let release = |main: &mut Document| {
+                main.registrations.retain(|_, by| by != holder);
+                true
+            };
+            storage.update(Place::Main, release).await?;
+        }
         Ok(())
     }
 }
@@ -428,10 +460,13 @@ impl Issued {
         self.failures == other.failures
             && self.limited == other.limited
             && self.forced == other.forced
+            && self.early_starts == other.early_starts
             && self.on_demand == other.on_demand
             && self.customer_orders == other.customer_orders
             && self.customers == other.customers
             && self.problem == other.problem
+            && self.account_warnings == other.account_warnings
+            && self.handover_warnings == other.handover_warnings
             && self.pairs.len() == other.pairs.len()
             && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
     }

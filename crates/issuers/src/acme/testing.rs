@@ -8,7 +8,7 @@ use portcullis_base::digests::Fingerprint;
 use portcullis_base::pem::encode;
 
 use super::certificate::{Pem, StoredCertificate, StoredFingerprint};
-use super::record::PendingOrder;
+use super::record::{DAY, PendingOrder};
 use super::subject::{Request, Subject, Wanted};
 
 pub const CA: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -60,4 +60,36 @@ pub fn wanted(namespace: &str, count: usize) -> Wanted {
     (0..count)
         .map(|number| (name(number), Request::new(namespace)))
         .collect()
+}
+
+/// The same under an old certificate of 90 days, whose cover ends at `end`.
+pub fn covered(namespace: &str, count: usize, end: Timestamp) -> Wanted {
+    let mut wanted = wanted(namespace, count);
+    for request in wanted.values_mut() {
+        request.covered.push(end - 75 * DAY..end);
+    }
+    wanted
+}
+
+/// Let's Encrypt's bucket for one registered domain: 50 tokens, and another every 202 minutes.
+#[derive(Default)]
+pub struct DomainLimit {
+    /// The seconds of refilling that were missing at `updated`.
+    missing: i64,
+    updated: i64,
+}
+
+impl DomainLimit {
+    /// Takes a token, or returns the seconds until there is one.
+    pub fn admit(&mut self, now: Timestamp) -> Result<(), i64> {
+        const TOKEN: i64 = 202 * 60;
+
+        self.missing = (self.missing - (now.unix() - self.updated)).max(0);
+        self.updated = now.unix();
+        if self.missing > 49 * TOKEN {
+            return Err(self.missing - 49 * TOKEN);
+        }
+        self.missing += TOKEN;
+        Ok(())
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::ClientKeys;
@@ -169,7 +170,7 @@ impl Checks<'_> {
 
         let issuance = self.configuration.issuance.as_ref()?;
         if let Some(own) = issuance.progress(name) {
-            return Some(NameStatus::missing(own.state(), describe(&own)));
+            return Some(NameStatus::missing(own.state(), describe(&own, self.now)));
         }
 
         // Neither the wildcard nor an earlier answer matters beside a certificate for this name.
@@ -185,12 +186,18 @@ impl Checks<'_> {
         if let Some(wildcard) = name.wildcard()
             && let Some(progress) = issuance.progress(&wildcard)
         {
-            let message = format!("It depends on {wildcard}. {}", describe(&progress));
+            let message = format!(
+                "It depends on {wildcard}. {}",
+                describe(&progress, self.now)
+            );
             return Some(NameStatus::missing(progress.state(), message));
         }
 
         let progress = issuance.progress_of_customer(name)?;
-        Some(NameStatus::missing(progress.state(), describe(&progress)))
+        Some(NameStatus::missing(
+            progress.state(),
+            describe(&progress, self.now),
+        ))
     }
 
     /// Whether a certificate is configured for the name, however unusable.
@@ -246,15 +253,22 @@ impl Checks<'_> {
 }
 
 /// The text does not repeat the name, so that hosts with the same cause form one problem.
-fn describe(progress: &Progress) -> String {
+fn describe(progress: &Progress, now: Timestamp) -> String {
     const ASKS_AGAIN: &str = "A later handshake asks again.";
     match progress {
         Progress::Issued => "The gateway renews it.".into(),
         Progress::Covered {
-            handover,
+            order_at,
             objection: None,
-        } => format!(
+        } if *order_at > now => format!(
             "Unless that certificate is renewed, the gateway orders its own from {}.",
+            date(*order_at)
+        ),
+        Progress::Covered {
+            objection: None, ..
+        } => "The gateway orders its own as soon as the CA's limits allow.".into(),
+        Progress::Prepared { handover } => format!(
+            "The gateway has its own certificate, and serves it from {} unless the other is renewed.",
             date(*handover)
         ),
         Progress::Covered {

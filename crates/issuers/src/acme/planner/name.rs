@@ -30,6 +30,8 @@ const AT_ONCE: Timestamp = Timestamp::MIN;
 pub struct Name {
     /// `None` if the name is not wanted.
     pub request: Option<Request>,
+    /// Set if the name is ordered before its cover ends, because it is part of a large handover.
+    pub early_start: Option<Timestamp>,
     /// The first CA, then the fallback.
     issuers: Vec<usize>,
     pub record: Option<Rc<Record>>,
@@ -257,6 +259,10 @@ impl Name {
             ..Decision::default()
         };
         decision.wake_by(due_at, now);
+        // From then on, a limit that holds back an early order is a problem.
+        if let Some(handover) = self.covered_until(now) {
+            decision.wake_by(handover, now);
+        }
 
         if let (Some(current), Some(renewal)) = (&current, &self.renewal) {
             let is_check_due = current.certificate.not_after > now && renewal.check_at <= now;
@@ -375,7 +381,8 @@ impl Name {
         let covered = self
             .coverable_request()
             .into_iter()
-            .flat_map(|request| &request.covered);
+            .flat_map(|request| &request.covered)
+            .map(|period| period.start..self.order_time(period.end));
         // While this clock sees the brake, it is an obstacle, which the fallback CA can bypass.
         let skipped_brake = self.current(issuers).and_then(|current| {
             let brake = current.entry.brake.as_ref()?;
@@ -384,7 +391,6 @@ impl Name {
         });
 
         let periods = covered
-            .cloned()
             .chain(self.fresh_period(issuers))
             .chain(skipped_brake);
         periods
@@ -425,11 +431,23 @@ impl Name {
         self.coverable_request()?.covered_until(now)
     }
 
+    /// When orders start for a cover that ends at `handover`.
+    fn order_time(&self, handover: Timestamp) -> Timestamp {
+        self.early_start
+            .map_or(handover, |early| early.min(handover))
+    }
+
+    /// The time before which the cover makes an order unnecessary, if that is after `now`.
+    fn postponed_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let start = self.order_time(self.covered_until(now)?);
+        (start > now).then_some(start)
+    }
+
     /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
     /// one.
     fn due_at(&self, issuers: &[Issuer], now: Timestamp) -> Timestamp {
-        let handover = self.covered_until(now).unwrap_or(AT_ONCE);
-        self.renewal_at(issuers, now).max(handover)
+        let start = self.postponed_until(now).unwrap_or(AT_ONCE);
+        self.renewal_at(issuers, now).max(start)
     }
 
     /// The same without regard to certificates from other sources.

@@ -2,7 +2,9 @@ use super::issuer::{MAX_ORDERS, MAX_ORDERS_OF_NAMESPACE, RESERVED_ORDERS};
 use super::*;
 use crate::acme::failure::{Cause, Scope};
 use crate::acme::record::{DAY, HOUR, LEASE};
-use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
+use crate::acme::testing::{
+    CA, DomainLimit, OTHER_CA, certificate, covered, order, subject, wanted,
+};
 
 const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 const SHOP: &str = "shop-0.shops.example";
@@ -458,6 +460,74 @@ fn a_covered_name_is_ordered_at_its_handover_if_the_ca_confirms_the_time() {
     assert!(orders(&mut planner, NOW + DAY - 1).is_empty());
     let order = sole(orders(&mut planner, NOW + DAY));
     assert!(order.is_premature(NOW) && !order.is_premature(NOW + DAY));
+}
+
+/// Runs a handover from `now` against the limit of the domain, and returns the times of issuance.
+/// No host has a problem before `end`, when the cover ends.
+fn hand_over(hosts: usize, mut now: Timestamp, end: Timestamp) -> Vec<Timestamp> {
+    let mut planner = planner(&[]);
+    planner.want(&covered("shops", hosts, end));
+    let mut limit = DomainLimit::default();
+    let mut issued = Vec::new();
+
+    while issued.len() < hosts {
+        let started = orders(&mut planner, now);
+        assert!(now >= end || planner.problems(now).next().is_none());
+        if started.is_empty() {
+            now = planner.plan(now).wake_at.unwrap();
+        }
+        for order in started {
+            assert!(!order.is_premature(now));
+            match limit.admit(now) {
+                Ok(()) => {
+                    succeed(&mut planner, order, now);
+                    issued.push(now);
+                }
+                Err(seconds) => {
+                    let cause = Cause::Limit(Scope::Domain("shops.example".into()));
+                    fail(&mut planner, order, cause, Some(seconds), now);
+                }
+            }
+        }
+    }
+    issued
+}
+
+#[test]
+fn a_large_handover_finishes_in_time_and_a_small_one_starts_no_earlier() {
+    let end = NOW + 70 * DAY;
+    assert_eq!(hand_over(10, NOW, end), [end; 10]);
+    assert_eq!(hand_over(200, NOW, end).last(), Some(&end));
+}
+
+#[test]
+fn a_handover_that_starts_late_catches_up() {
+    let end = NOW + 23 * DAY;
+    assert_eq!(hand_over(200, NOW, end).last(), Some(&end));
+}
+
+#[test]
+fn an_early_order_reports_its_failure_and_its_certificate_is_renewed() {
+    let mut planner = planner(&[]);
+    let end = NOW + 70 * DAY;
+    planner.want(&covered("shops", 400, end));
+    let (_, start) = planner.early_starts().min_by_key(|(_, at)| *at).unwrap();
+    assert!(orders(&mut planner, start - 1).is_empty());
+
+    let order = sole(orders(&mut planner, start));
+    assert!(order.is_premature(start - HOUR));
+    let name = order.subject.clone();
+    fail(&mut planner, order, Cause::Validation, None, start);
+    assert_eq!(planner.problems(start).count(), 1);
+
+    let order = sole(orders(&mut planner, start + 5));
+    let renewal = succeed(&mut planner, order, start + 5).start_of_last(3);
+    assert!(renewal < end && orders(&mut planner, start + 5).is_empty());
+    assert!(
+        orders(&mut planner, renewal)
+            .iter()
+            .any(|order| order.subject == name)
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use portcullis_admin::issuance::{Issuance, IssuanceCounts, Progress};
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
@@ -106,6 +106,39 @@ fn progress_of_order(issued: &Issued, subject: &Subject) -> Progress {
     }
 }
 
+/// The order of a host in a large handover starts before the `handover` itself.
+fn progress_of_handover(
+    issued: &Issued,
+    subject: &Subject,
+    handover: Timestamp,
+    objection: Option<String>,
+) -> Progress {
+    let early_start = issued.early_starts.get(subject);
+    let order_at = early_start.map_or(handover, |early| handover.min(*early));
+
+    // From `order_at` on, the certificate is renewed.
+    let own = issued.pairs.get(subject);
+    if objection.is_none() && own.is_some_and(|pair| pair.not_after > order_at.max(now())) {
+        return Progress::Prepared { handover };
+    }
+    Progress::Covered {
+        order_at,
+        objection,
+    }
+}
+
+/// Reports what will keep ACME from issuing certificates that no host needs yet.
+fn warnings(issued: &Issued) -> impl Iterator<Item = Diagnostic> {
+    let of_accounts = issued.account_warnings.iter();
+    let of_handovers = issued.handover_warnings.iter();
+    of_accounts
+        .map(|message| (Reason::IssuerUnavailable, message))
+        .chain(of_handovers.map(|message| (Reason::CertificateNotIssued, message)))
+        .map(|(reason, message)| {
+            Diagnostic::general(Severity::Warning, "", reason, message.clone())
+        })
+}
+
 impl Issuers {
     pub(super) fn progress(&self, request: &Request) -> Progress {
         let local_problem = self.local_ca.as_ref().and_then(CurrentCa::problem);
@@ -122,12 +155,17 @@ impl Issuers {
             return progress;
         };
         let objection = match progress {
-            Progress::Impossible(why) => Some(why),
+            Progress::Impossible(why) | Progress::Failed(why) => Some(why),
             _ => None,
         };
-        Progress::Covered {
-            handover,
-            objection,
+        match (&request.source, &self.acme) {
+            (Source::Acme(subject), Some(acme)) => {
+                progress_of_handover(&acme.issued.borrow(), subject, handover, objection)
+            }
+            _ => Progress::Covered {
+                order_at: handover,
+                objection,
+            },
         }
     }
 
@@ -146,6 +184,10 @@ impl Issuers {
                 Reason::IssuerUnavailable,
                 message,
             ));
+        }
+
+        if let Some(issued) = &issued {
+            found.extend(warnings(issued));
         }
 
         let mut reported_customers = 0;

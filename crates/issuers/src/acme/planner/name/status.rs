@@ -22,7 +22,7 @@ impl Name {
     /// Explains why a wanted name lacks the certificate that is due.
     pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> Option<String> {
         self.request.as_ref()?;
-        if self.covered_until(now).is_some() {
+        if self.postponed_until(now).is_some() {
             return None;
         }
         if self.issuers.is_empty() {
@@ -56,7 +56,17 @@ impl Name {
             return Some(reason.clone());
         }
 
-        let first = self.problem_at(subject, &issuers[self.issuers[0]], now)?;
+        // A handover that starts late is expected to run into the limit, and has its own warning.
+        let first_ca = &issuers[self.issuers[0]];
+        let has_met_limit = self.is_limited(subject, issuers, now)
+            || self
+                .failure(first_ca)
+                .is_some_and(|failure| failure.is_retry_after);
+        if has_met_limit && self.covered_until(now).is_some() {
+            return None;
+        }
+
+        let first = self.problem_at(subject, first_ca, now)?;
         let fallback = self
             .issuers
             .get(1)

@@ -1,0 +1,171 @@
+//! The registration of accounts: once for all replicas, and before the first order.
+
+use std::time::Duration;
+
+use portcullis_base::backoff::{Backoff, with_jitter};
+use portcullis_base::causes::with_causes;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Client, SAVE_RETRY, storage_failure};
+use crate::acme::accounts::AccountConfig;
+use crate::acme::certificate::Confidential;
+use crate::acme::document::{Document, Place};
+use crate::acme::failure::{Cause, OrderFailure};
+use crate::acme::record::LEASE;
+use crate::acme::session::register;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(600));
+/// How often the state in memory is read while another job or replica may be registering.
+const POLL: Duration = Duration::from_millis(250);
+
+impl Client {
+    /// Returns when the account is stored.
+    ///
+    /// A fallback, or the account of a handover, gets its first order after months. By then its
+    /// binding may have expired, and it is too late to learn of a mistyped key. These failures do
+    /// not count as an outage, so they delay no order.
+    pub async fn register_in_advance(&self, issuer: usize, config: &AccountConfig) {
+        let state = &self.account_states[issuer];
+        let id = config.id();
+        let mut failures: u32 = 0;
+
+        while let Err(failure) = self.credentials(issuer, config).await {
+            self.share_pause(config, &failure).await;
+            // The storage reports its own faults.
+            if failure.cause != Cause::Interrupted {
+                let AccountConfig {
+                    email, directory, ..
+                } = config;
+                let warning = format!(
+                    "no certificate can be ordered from {directory} as {email}: {}",
+                    failure.message
+                );
+                state.warning.replace(Some(warning));
+            }
+
+            let backoff = with_jitter(BACKOFF.delay(failures), fastrand::f64());
+            let retry_after = Duration::from_secs(failure.retry_after.unwrap_or(0).unsigned_abs());
+            failures = failures.saturating_add(1);
+            let registered_elsewhere = async {
+                while self.stored_account(&id).is_none() {
+                    sleep(POLL).await;
+                }
+            };
+            _ = timeout(backoff.max(retry_after), registered_elsewhere).await;
+        }
+        state.warning.take();
+    }
+
+    pub(super) fn stored_account(&self, id: &str) -> Option<Confidential> {
+        self.storage
+            .stored()
+            .at(Place::Main)
+            .accounts
+            .get(id)
+            .cloned()
+    }
+
+    /// Returns the stored account, or registers one.
+    pub(super) async fn credentials(
+        &self,
+        issuer: usize,
+        config: &AccountConfig,
+    ) -> Result<Confidential, OrderFailure> {
+        let id = config.id();
+        let state = &self.account_states[issuer];
+        let started = Instant::now();
+        if let Some(credentials) = self.stored_account(&id) {
+            return Ok(credentials);
+        }
+
+        let mut failed = state.registration.lock().await;
+        // Jobs that waited for the same registration share its failure instead of repeating it.
+        if let Some((failed_at, failure)) = &*failed
+            && *failed_at > started
+        {
+            return Err(failure.clone());
+        }
+
+        self.claim_registration(&id)
+            .await
+            .map_err(storage_failure)?;
+        if let Some(credentials) = self.stored_account(&id) {
+            return Ok(credentials);
+        }
+
+        match register(config, state.breaker.new_recorder()).await {
+            Ok(new) => {
+                self.store_account(&id, &new).await;
+                Ok(self.stored_account(&id).unwrap_or(new))
+            }
+            Err(failure) => {
+                // If the claim stays, it only delays the next attempt.
+                let release = |main: &mut Document| main.registrations.remove(&id).is_some();
+                _ = self.storage.update(Place::Main, release).await;
+                *failed = Some((Instant::now(), failure.clone()));
+                Err(failure)
+            }
+        }
+    }
+
+    /// Returns when the account is stored, or this process may register it.
+    ///
+    /// Replicas start together, and a binding can often be used only once. The claim also proves
+    /// that the storage is writable before the binding is spent.
+    async fn claim_registration(&self, id: &str) -> anyhow::Result<()> {
+        // A claim that lasts as long as a lease is that of a process that has crashed.
+        let deadline = Instant::now() + Duration::from_secs(LEASE.unsigned_abs());
+        let must_wait = |main: &Document| {
+            !main.accounts.contains_key(id)
+                && main.registrations.contains_key(id)
+                && Instant::now() < deadline
+        };
+
+        loop {
+            let claim = |main: &mut Document| {
+                if main.accounts.contains_key(id) || must_wait(main) {
+                    return false;
+                }
+                main.registrations.insert(id.into(), self.holder.clone());
+                true
+            };
+            if self.storage.update(Place::Main, claim).await? || self.stored_account(id).is_some() {
+                return Ok(());
+            }
+
+            while must_wait(self.storage.stored().at(Place::Main)) {
+                sleep(POLL).await;
+            }
+        }
+    }
+
+    /// Earlier releases register without a claim, so all replicas use the account that is stored
+    /// first.
+    async fn store_account(&self, id: &str, new: &Confidential) {
+        let add = |main: &mut Document| {
+            main.registrations.remove(id);
+            main.accounts.entry(id.into()).or_insert(new.clone());
+            true
+        };
+
+        // The binding may be spent, so the key is kept until it can be stored.
+        while let Err(error) = self.storage.update(Place::Main, add).await {
+            tracing::warn!(error = with_causes(&error), "cannot store an ACME account");
+            sleep(SAVE_RETRY).await;
+        }
+    }
+
+    /// Removes an account that the CA no longer accepts, unless another replica has replaced it.
+    pub(super) async fn forget_account(
+        &self,
+        id: &str,
+        credentials: &Confidential,
+    ) -> Result<(), OrderFailure> {
+        let forget = |main: &mut Document| main.accounts.remove(id).as_ref() == Some(credentials);
+        self.storage
+            .update(Place::Main, forget)
+            .await
+            .map_err(storage_failure)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,305 @@
+//! The schedule of a large handover. Let's Encrypt limits the new certificates of a registered
+//! domain, so its hosts cannot all be ordered at the time that they need one.
+//!
+//! The schedule applies to every CA: none announces its limits, and an early order does no harm.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use portcullis_base::clock::Timestamp;
+
+use crate::acme::accounts::Accounts;
+use crate::acme::record::DAY;
+use crate::acme::subject::{Subject, Wanted};
+
+/// 50 new certificates per registered domain and week.
+const LETS_ENCRYPT: Limit = Limit {
+    burst: 50,
+    interval: 202 * 60,
+};
+/// The schedule leaves a fifth of the limit for new hosts, other clients and outages.
+const SCHEDULED: Limit = Limit {
+    burst: LETS_ENCRYPT.burst * 4 / 5,
+    interval: LETS_ENCRYPT.interval * 5 / 4,
+};
+
+/// A token bucket that holds `burst` tokens, and gains one every `interval` seconds.
+#[derive(Clone, Copy)]
+struct Limit {
+    burst: i64,
+    interval: i64,
+}
+
+/// The hosts of one registered domain and one CA that have a certificate from elsewhere.
+pub struct Handover {
+    domain: String,
+    /// In the order in which they need their certificates.
+    hosts: Vec<Host>,
+}
+
+struct Host {
+    subject: Subject,
+    /// The last period in which the old certificate suffices.
+    cover: Range<Timestamp>,
+}
+
+impl Host {
+    /// The expiry of the old certificate, whose cover ends with a quarter of its lifetime left, or
+    /// with 15 days if that is less.
+    fn expiry(&self) -> Timestamp {
+        self.cover.end + ((self.cover.end - self.cover.start) / 3).min(15 * DAY)
+    }
+}
+
+impl Handover {
+    /// Groups the covered names by the limit that their orders count against.
+    pub fn all(wanted: &Wanted, accounts: &Accounts) -> Vec<Self> {
+        let mut groups = BTreeMap::<_, Vec<Host>>::new();
+        for (subject, request) in wanted {
+            let last_cover = request.covered.iter().max_by_key(|period| period.end);
+            let (Some(cover), Some(name)) = (last_cover, subject.domain()) else {
+                continue;
+            };
+            let Some(&issuer) = accounts.of(subject).first() else {
+                continue;
+            };
+            if has_wanted_wildcard(subject, wanted) {
+                continue;
+            }
+
+            let directory = &accounts.all()[issuer].directory;
+            let group = groups.entry((directory, registered_domain(name.as_str())));
+            group.or_default().push(Host {
+                subject: subject.clone(),
+                cover: cover.clone(),
+            });
+        }
+
+        let mut handovers = Vec::new();
+        for ((_, domain), mut hosts) in groups {
+            hosts.sort_by_key(|host| host.cover.end);
+            handovers.push(Self {
+                domain: domain.to_owned(),
+                hosts,
+            });
+        }
+        handovers
+    }
+
+    /// The hosts whose order must start before their cover ends, each with the latest such time.
+    ///
+    /// The result depends on neither the clock nor the progress, so all replicas agree on it, and
+    /// no time moves while the handover runs.
+    pub fn early_starts(&self) -> Vec<(Subject, Timestamp)> {
+        let Limit { burst, interval } = SCHEDULED;
+
+        // A bucket admits the same orders when time runs backwards, so the last host goes first.
+        let mut starts = Vec::new();
+        let mut full_at = Timestamp::MAX;
+        for host in self.hosts.iter().rev() {
+            let start = host.cover.end.min(full_at + (burst - 1) * interval);
+            full_at = full_at.min(start) - interval;
+            if start < host.cover.end {
+                starts.push((host.subject.clone(), start));
+            }
+        }
+        starts
+    }
+
+    /// A warning if the limit admits the order of a host only after its old certificate expires.
+    /// `issued_at` returns the start of a host's own certificate.
+    pub fn warning(
+        &self,
+        issued_at: impl Fn(&Subject) -> Option<Timestamp>,
+        now: Timestamp,
+    ) -> Option<String> {
+        let Limit { burst, interval } = LETS_ENCRYPT;
+
+        let mut issued = Vec::new();
+        let mut expiries = Vec::new();
+        for host in &self.hosts {
+            match issued_at(&host.subject) {
+                Some(at) => issued.push(at),
+                None if host.expiry() > now => expiries.push(host.expiry()),
+                // The failure of its order is reported.
+                None => {}
+            }
+        }
+        issued.sort_unstable();
+        expiries.sort_unstable();
+
+        // A CA that has issued faster has another limit, so the bucket is at worst empty.
+        let mut full_at = Timestamp::MIN;
+        for at in issued {
+            full_at = (full_at.max(at) + interval).min(at + burst * interval);
+        }
+
+        for expiry in expiries {
+            let admitted_at = now.max(full_at - (burst - 1) * interval);
+            full_at = full_at.max(admitted_at) + interval;
+            if admitted_at > expiry {
+                return Some(format!(
+                    "not all {} hosts of {} can get a certificate before the old one expires, at \
+                     Let's Encrypt's {burst} per domain and week: list a wildcard under tls and \
+                     set acme-dns, or renew the old certificate once more",
+                    self.hosts.len(),
+                    self.domain,
+                ));
+            }
+        }
+        None
+    }
+}
+
+/// A wildcard that the gateway orders takes over the hosts below it, and keeps covering them.
+fn has_wanted_wildcard(subject: &Subject, wanted: &Wanted) -> bool {
+    subject
+        .wildcard()
+        .is_some_and(|wildcard| wanted.contains_key(&wildcard))
+}
+
+/// Approximates the Public Suffix List: the last two labels, or three below a suffix such as
+/// `co.uk`. An unknown suffix joins several domains, whose orders then start earlier than needed.
+fn registered_domain(name: &str) -> &str {
+    const SECOND_LEVELS: [&str; 10] = [
+        "ac", "co", "com", "edu", "go", "gov", "ne", "net", "or", "org",
+    ];
+
+    let mut labels = name.rsplit('.');
+    let is_country = labels.next().is_some_and(|top| top.len() == 2);
+    let is_suffix = is_country
+        && labels
+            .next()
+            .is_some_and(|second| SECOND_LEVELS.contains(&second));
+
+    let dots = if is_suffix { 2 } else { 1 };
+    match name.rmatch_indices('.').nth(dots) {
+        Some((position, _)) => &name[position + 1..],
+        None => name,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acme::subject::Request;
+    use crate::acme::testing::{CA, DomainLimit, OTHER_CA, covered, subject};
+
+    const END: Timestamp = Timestamp::from_unix(1_800_000_000);
+
+    fn handovers(wanted: &Wanted) -> Vec<Handover> {
+        let accounts = Accounts::from_yaml(&format!(
+            "- {{ domains: [example], email: a@example.com, directory: '{CA}' }}
+- {{ domains: [corp.a.example], email: a@example.com, directory: '{OTHER_CA}' }}"
+        ));
+        Handover::all(wanted, &accounts)
+    }
+
+    fn early_starts(wanted: &Wanted) -> BTreeMap<Subject, Timestamp> {
+        let all = handovers(wanted);
+        all.iter().flat_map(Handover::early_starts).collect()
+    }
+
+    #[test]
+    fn the_limit_admits_each_order_at_its_start_beside_those_of_others() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for certificates in (0..200).map(|round| 1 + round % 5) {
+            let mut wanted = Wanted::new();
+            for label in 0..certificates {
+                let end = END + rng.i64(0..60 * DAY);
+                wanted.extend(covered(&format!("n{label}.a"), rng.usize(1..250), end));
+            }
+
+            let early = early_starts(&wanted);
+            let mut orders = Vec::new();
+            for (subject, request) in &wanted {
+                let end = request.covered[0].end;
+                let start = early.get(subject).copied().unwrap_or(end);
+                assert!(start <= end);
+                orders.push(start);
+            }
+            // Another client orders a certificate each day.
+            orders.extend((-300..60).map(|day| END + day * DAY));
+            orders.sort_unstable();
+
+            let mut limit = DomainLimit::default();
+            assert!(orders.into_iter().all(|at| limit.admit(at).is_ok()));
+        }
+    }
+
+    #[test]
+    fn only_the_orders_that_do_not_fit_start_early() {
+        for hosts in [1, 10, 40] {
+            assert!(early_starts(&covered("a", hosts, END)).is_empty());
+        }
+
+        let early = early_starts(&covered("a", 200, END));
+        assert_eq!(early.len(), 160);
+        assert_eq!((END - *early.values().min().unwrap()) / DAY, 28);
+    }
+
+    #[test]
+    fn other_domains_other_cas_and_distant_handovers_do_not_share_the_limit() {
+        let wanted = [
+            covered("a", 40, END),
+            covered("b", 40, END),
+            covered("corp.a", 40, END),
+            covered("later.a", 40, END + 8 * DAY),
+        ];
+        assert!(early_starts(&wanted.into_iter().flatten().collect()).is_empty());
+    }
+
+    #[test]
+    fn a_listed_wildcard_makes_early_orders_unnecessary() {
+        let mut wanted = covered("a", 200, END);
+        wanted.insert(subject("*.a.example"), Request::new("a"));
+        assert!(handovers(&wanted).is_empty());
+    }
+
+    #[test]
+    fn there_is_a_warning_for_as_long_as_the_limit_will_make_a_host_late() {
+        let expiry = END + 15 * DAY;
+        for (hosts, is_late) in [(10, false), (156, false), (157, true), (200, true)] {
+            let wanted = covered("a", hosts, END);
+            let handover = handovers(&wanted).remove(0);
+
+            let mut limit = DomainLimit::default();
+            let mut issued = BTreeMap::new();
+            let mut now = END;
+            for subject in wanted.keys() {
+                if now < expiry {
+                    let warning = handover.warning(|host| issued.get(host).copied(), now);
+                    assert_eq!(warning.is_some(), is_late, "{subject} of {hosts}");
+                }
+                while let Err(seconds) = limit.admit(now) {
+                    now += seconds;
+                }
+                issued.insert(subject.clone(), now);
+            }
+            assert_eq!(now > expiry, is_late, "{hosts}");
+        }
+    }
+
+    #[test]
+    fn a_ca_without_the_limit_ends_the_warning() {
+        let wanted = covered("a", 1000, END);
+        let handover = handovers(&wanted).remove(0);
+        let failing = subject("shop-7.a.example");
+        let issued_at = |host: &Subject| (*host != failing).then_some(END);
+        assert_eq!(handover.warning(issued_at, END), None);
+    }
+
+    #[test]
+    fn the_registered_domain_is_below_the_public_suffix() {
+        for (name, domain) in [
+            ("intranet", "intranet"),
+            ("example.com", "example.com"),
+            ("a.b.example.com", "example.com"),
+            ("www.example.de", "example.de"),
+            ("www.example.co.uk", "example.co.uk"),
+            ("www.co.example", "co.example"),
+        ] {
+            assert_eq!(registered_domain(name), domain);
+        }
+    }
+}
