@@ -4,12 +4,13 @@
 
 mod table;
 
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::{eventually, faketime};
+use portcullis::testing::{eventually, faketime, open_files};
 use portcullis_base::clock::now;
 use portcullis_base::pem;
 use serde_json::{Value, json};
@@ -398,6 +399,51 @@ fn without_the_right_to_write_the_gateway_says_that_a_new_pod_would_differ() {
             .iter()
             .any(|replica| replica.log().contains("FallbackNotRemoved"))
     });
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_revoked_renewal_stays_held_while_its_crl_is_unavailable() {
+    let site = Site::new("hold-crl");
+    let issuer = site.issuer.intermediate("issuer");
+    let list = issuer.revocation_list(&[7]);
+
+    // The server answers only the first request.
+    let listener = open_files::listen_during_test();
+    let url = format!("http://{}/list.crl", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let (mut client, _) = listener.accept().unwrap();
+        _ = client.read(&mut [0; 4096]).unwrap();
+        let response = format!(
+            "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{list}",
+            list.len()
+        );
+        client.write_all(response.as_bytes()).unwrap();
+        while listener.accept().is_ok() {}
+    });
+
+    let settings = site.plane.path().join("hold-crl.yaml");
+    std::fs::write(&settings, "ocsp-allowed-cidrs: [127.0.0.0/8]\n").unwrap();
+    let flags = ["--settings", settings.to_str().unwrap()];
+    let mut first = site.replica(&flags);
+    site.renew(&issuer.leaf(&[HOST]).serial(7).crl_urls(&[&url]).issue());
+    until_fallbacks(&first, 1, true);
+    eventually("the revocation is stored", || {
+        stored(site.plane, site.namespace).contains(r#""kind":"revoked""#)
+    });
+    first.crash();
+
+    let second = site.replica(&flags);
+    eventually("the failed download", || {
+        let metrics = second.admin("/metrics").unwrap().body;
+        let mut lines = metrics.lines();
+        lines.any(|line| {
+            line.starts_with("portcullis_revocation_fetches_total{") && !line.ends_with(" 0")
+        })
+    });
+    let reasons = second.reasons(site.namespace, "web");
+    assert!(reasons.contains(&"CandidateRevoked".into()), "{reasons:?}");
+    assert!(serves(&second, HOST, &site.good));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Events about revoked certificates.
+//! Revoked certificates: their Events, and their holds.
 
 #[path = "../it/ocsp/responder.rs"]
 #[allow(dead_code)]
@@ -10,11 +10,12 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use portcullis::testing::eventually;
-use portcullis::tls::ocsp::testing::Ca;
+use portcullis::tls::ocsp::testing::{Ca, Issued};
 use portcullis_base::clock::now;
 
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
+use super::holds::{stored, until_fallbacks};
 use super::secrets::ingress;
 use responder::{Manner, Responder};
 
@@ -102,4 +103,54 @@ fn a_revoked_mounted_certificate_is_reported() {
         let reasons = gateway.reasons("", file.to_str().unwrap());
         reasons.contains(&"CertificateRevoked".into())
     });
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_revoked_renewal_stays_held_while_the_responder_is_down() {
+    const HOST: &str = "shop.example";
+    let plane = ControlPlane::shared();
+    let namespace = "ocsp-hold";
+    plane.namespace(namespace);
+    plane.apply(&ingress(namespace, "web", HOST, "tls"));
+
+    let ca = Arc::new(Ca::new("issuer"));
+    let responder = Responder::start(&ca, Manner::Revoked, Duration::ZERO);
+    let good = ca.leaf().names(&[HOST]).urls(&[]).issue();
+    let revoked = ca.leaf().names(&[HOST]).urls(&[&responder.url]).issue();
+    responder.knows(&revoked);
+    let renew = |leaf: &Issued| {
+        let secret = serde_json::json!({
+            "apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls",
+            "metadata": { "namespace": namespace, "name": "tls" },
+            "data": {
+                "tls.crt": BASE64_STANDARD.encode(pem(&leaf.der) + &pem(&ca.der)),
+                "tls.key": BASE64_STANDARD.encode(leaf.key.serialize_pem()),
+            },
+        });
+        plane.apply(&secret.to_string());
+    };
+    let settings = plane.path().join("ocsp-hold.yaml");
+    std::fs::write(&settings, "ocsp-allowed-cidrs: [127.0.0.0/8]\n").unwrap();
+    let flags = ["--settings", settings.to_str().unwrap()];
+    let replica = || Gateway::start_in(&plane.kubeconfig(), namespace, &flags);
+
+    renew(&good);
+    let mut first = replica();
+    renew(&revoked);
+    until_fallbacks(&first, 1, true);
+    eventually("the revocation is stored", || {
+        stored(plane, namespace).contains(r#""kind":"revoked""#)
+    });
+    responder.behave(Manner::Down);
+    first.crash();
+
+    // By the second request, the replica has acted on the failure of the first.
+    let before = responder.connections();
+    let second = replica();
+    eventually("two requests", || responder.connections() >= before + 2);
+    assert_eq!(second.served(Some(HOST)), good.der);
+    let reasons = second.reasons(namespace, "web");
+    assert!(reasons.contains(&"CandidateRevoked".into()), "{reasons:?}");
+    until_fallbacks(&second, 1, true);
 }

@@ -182,9 +182,7 @@ impl Control {
                 .gate_mut()
                 .pass_on_certificates(compiled, store, &self.settings);
         }
-        self.certificates
-            .fallbacks
-            .adopt(state, &mut self.config, &self.settings);
+        self.adopt_fallbacks();
         self.compile_changes();
 
         if is_first {
@@ -210,6 +208,26 @@ impl Control {
             }
             self.compile_changes();
         }
+    }
+
+    fn adopt_fallbacks(&mut self) {
+        let state = &self.handover.successor_state;
+        let fallbacks = &mut self.certificates.fallbacks;
+        let revocations = fallbacks.adopt(state, &mut self.config, &self.settings);
+        if revocations.is_empty() {
+            return;
+        }
+
+        for event in revocations {
+            self.apply_event(event);
+        }
+        // Otherwise a failed request of these tasks would undo the revocations.
+        let state = &self.handover.successor_state;
+        let certificates = &mut self.certificates;
+        certificates.stapler.inherit(state.withdrawals().collect());
+        certificates
+            .revocation
+            .inherit(state.revocations().collect());
     }
 
     fn compile_changes(&mut self) {
@@ -293,6 +311,10 @@ impl Control {
         if has_changed
             || !changes.secrets.is_empty()
             || !changes.namespaces.is_empty()
+            || changes
+                .staples
+                .iter()
+                .any(|leaf| self.config.store.is_revoked(leaf))
             || !compiled.completed_chains.ptr_eq(&before.completed_chains)
         {
             self.certificates.fallbacks.mark_outdated();

@@ -27,8 +27,8 @@ use portcullis_kube::Api;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_sources::kubernetes::HeldSecrets;
-use portcullis_store::Store;
 use portcullis_store::grants::is_api_name;
+use portcullis_store::{Event, Store};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -161,15 +161,22 @@ impl Fallbacks {
         self.readiness.obstacle.as_deref()
     }
 
-    /// Offers the fallbacks that other replicas have stored to the next compile.
-    pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config, settings: &Settings) {
+    /// Offers the fallbacks that other replicas have stored to the next compile. Returns the
+    /// revocations that they know of, which that compile needs too.
+    pub fn adopt(
+        &mut self,
+        state: &SuccessorState,
+        config: &mut Config,
+        settings: &Settings,
+    ) -> Vec<Event> {
         // An entry is offered only once, so its Secret must be known by then.
         if settings.keep_objects
             && !self.awaits_secrets(&config.store)
             && let Some(cluster) = &mut self.cluster
         {
-            cluster.adopt(state, config);
+            return cluster.adopt(state, config);
         }
+        Vec::new()
     }
 
     /// Notes that a compile may have changed the fallbacks or their owners.
@@ -191,7 +198,12 @@ impl Fallbacks {
             } else {
                 &nothing
             };
-            let facts = self.readiness.entries(stage, cluster);
+            let mut facts = self.readiness.entries(stage, cluster);
+            // A revocation can be the reason of a hold, which would end without it.
+            if shared.places().any(|(_, binding)| binding.hold.is_some()) {
+                let in_use = config.compiled.certificates_in_use();
+                facts.extend(in_use.filter_map(|used| entries::of_revocation(&config.store, used)));
+            }
             cluster.store(shared, &config.store, facts);
         }
 

@@ -43,8 +43,13 @@ impl RevocationChecks {
             lists: None,
             inbox: Some(inbox),
         };
-        checks.send(Update::Revoked(revoked));
+        checks.inherit(revoked);
         checks
+    }
+
+    /// Takes the revocations that another process has found, for certificates that are added later.
+    pub fn inherit(&self, revoked: HashMap<Fingerprint, CrlAnswer>) {
+        self.send(Update::Revoked(revoked));
     }
 
     pub fn start(&mut self, settings: &Settings, batches: mpsc::Sender<Batch>) {

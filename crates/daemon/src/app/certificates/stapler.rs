@@ -60,8 +60,8 @@ impl Stapler {
         }
     }
 
-    /// Restores revoked and unknown certificates of the previous generation, by the SHA-256 digest
-    /// of the certificate. Must be called first.
+    /// Restores revoked and unknown certificates of another process, by the SHA-256 digest of the
+    /// certificate. It applies to certificates that are added later.
     pub fn inherit(&mut self, withdrawals: HashMap<Fingerprint, Withdrawal>) {
         self.send(Update::Withdrawn(withdrawals.clone()));
         self.inherited = withdrawals;

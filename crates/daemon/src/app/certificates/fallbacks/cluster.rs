@@ -216,10 +216,12 @@ impl ClusterStorage {
         None
     }
 
-    /// Offers what other replicas have newly stored to the next compile, whose gate decides.
-    pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config) {
+    /// Offers what other replicas have newly stored to the next compile, whose gate decides. Returns
+    /// the revocations that they know of.
+    pub fn adopt(&mut self, state: &SuccessorState, config: &mut Config) -> Vec<Event> {
         self.follow_clock(&config.clock);
 
+        let mut revocations = Vec::new();
         let mut pairs = BTreeMap::new();
         let mut offers = BTreeMap::<Place, Vec<Binding>>::new();
         for (entry, pem) in self.take_new_entries() {
@@ -242,11 +244,14 @@ impl ClusterStorage {
                         offers.entry(place).or_default().push(binding);
                     }
                 }
+                Entry::Revoked(revoked) => {
+                    revocations.extend(entries::to_event(&config.store, &revoked));
+                }
                 Entry::Mounted(_) | Entry::Question(_) | Entry::Answer(_) => {}
             }
         }
         if offers.is_empty() {
-            return;
+            return revocations;
         }
 
         let mut own = state.gate().by_place();
@@ -255,6 +260,7 @@ impl ClusterStorage {
             let previous = best_first(&place, own, offered);
             place.inherit(&mut config.compiled, previous);
         }
+        revocations
     }
 
     /// After a correction of the clock, the gate must judge all stored entries again.

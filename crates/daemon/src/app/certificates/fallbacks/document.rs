@@ -37,6 +37,7 @@ pub(super) enum Entry {
         namespace: String,
         content: String,
     },
+    Revoked(Revoked),
     Mounted(WorkingFiles),
     /// A new replica asks whether one with these mounted files is ready.
     Question(Question),
@@ -66,6 +67,19 @@ pub(super) struct Owner {
     /// The younger of the namespaces of the Secret and the Ingress. `None` if the gateway may not
     /// read Namespaces.
     pub namespace: Option<Timestamp>,
+}
+
+/// A certificate that a replica knows to be revoked. A new one may not reach the CA.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Revoked {
+    /// That of its Secret.
+    pub namespace: String,
+    /// The fingerprint of the leaf.
+    pub content: String,
+    /// The time of the OCSP response or CRL. Only a later one can overrule it.
+    pub this_update: Timestamp,
+    /// The time and reason in the CRL. `None` for an OCSP response.
+    pub crl_entry: Option<(Timestamp, u8)>,
 }
 
 /// The mounted files of a ready replica that clients accept, without certificates or keys.
@@ -139,6 +153,7 @@ impl Entry {
         match self {
             Self::Held(Held { content, .. })
             | Self::Intermediate { content, .. }
+            | Self::Revoked(Revoked { content, .. })
             | Self::Mounted(WorkingFiles { content, .. })
             | Self::Question(Question { content, .. })
             | Self::Answer(Question { content, .. }) => content,
@@ -149,7 +164,9 @@ impl Entry {
     fn namespace(&self) -> &str {
         match self {
             Self::Held(held) => &held.ingress.as_ref().unwrap_or(&held.secret).0,
-            Self::Intermediate { namespace, .. } => namespace,
+            Self::Intermediate { namespace, .. } | Self::Revoked(Revoked { namespace, .. }) => {
+                namespace
+            }
             // Mounted files are the operator's, and have a share that no tenant can use.
             Self::Mounted(_) | Self::Question(_) | Self::Answer(_) => "",
         }

@@ -6,11 +6,13 @@ use data_encoding::HEXLOWER;
 use portcullis_base::digests::Fingerprint;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, ServedCertificate};
+use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
+use portcullis_certs::revocation::{Check, CrlAnswer, Revocation, RevocationStatus};
 use portcullis_compile::tls::certificates::gate::is_issued;
-use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
+use portcullis_store::{Event, Store};
 
-use super::document::{Entry, Held, Owner};
+use super::document::{Entry, Held, Owner, Revoked};
 use crate::app::certificates::gate_state::Place;
 
 /// The entry of a hold. `None` if `binding` holds nothing back, or its Secret was deleted.
@@ -35,6 +37,66 @@ pub(super) fn of_intermediate(namespace: &str, certificate: Fingerprint) -> Entr
         namespace: namespace.to_owned(),
         content: HEXLOWER.encode(certificate.as_bytes()),
     }
+}
+
+/// The entry of `certificate` if it is revoked.
+pub(super) fn of_revocation(store: &Store, certificate: &ServedCertificate) -> Option<Entry> {
+    let leaf = &certificate.pair.fingerprint;
+    let by_crl = store
+        .revocation(leaf)
+        .and_then(|status| status.crl_answer());
+    let by_ocsp = store.staple(leaf).and_then(|status| status.withdrawal);
+
+    let (this_update, crl_entry) = if let Some(answer) = by_crl
+        && let Some(revocation) = answer.revocation
+    {
+        (answer.this_update, Some((revocation.at, revocation.reason)))
+    } else {
+        let withdrawal = by_ocsp.filter(|withdrawal| withdrawal.revoked)?;
+        (withdrawal.this_update, None)
+    };
+    Some(Entry::Revoked(Revoked {
+        namespace: certificate.secret.as_ref()?.namespace.to_string(),
+        content: HEXLOWER.encode(leaf.as_bytes()),
+        this_update,
+        crl_entry,
+    }))
+}
+
+/// The event that the check of another replica has resulted in. `None` if this one already checks
+/// the certificate itself.
+pub(super) fn to_event(store: &Store, revoked: &Revoked) -> Option<Event> {
+    let bytes = HEXLOWER.decode(revoked.content.as_bytes()).ok()?;
+    let leaf = Fingerprint(bytes.try_into().ok()?);
+    if store.staple(&leaf).is_some() || store.revocation(&leaf).is_some() {
+        return None;
+    }
+
+    let this_update = revoked.this_update;
+    let Some((at, reason)) = revoked.crl_entry else {
+        let withdrawal = Withdrawal {
+            revoked: true,
+            this_update,
+        };
+        return Some(Event::Staple(Arc::new(OcspStatus {
+            state: OcspState::Revoked,
+            withdrawal: Some(withdrawal),
+            ..OcspStatus::pending(leaf)
+        })));
+    };
+
+    let answer = CrlAnswer {
+        this_update,
+        revocation: Some(Revocation { at, reason }),
+    };
+    let status = RevocationStatus {
+        crl: Some(Check {
+            answer: Some(answer),
+            error: None,
+        }),
+        ari: None,
+    };
+    Some(Event::Revocation(leaf, Some(Arc::new(status))))
 }
 
 /// The previous certificate that another replica has stored, and its place. `None` if its Secret

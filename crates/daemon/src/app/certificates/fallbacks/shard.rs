@@ -228,7 +228,9 @@ impl Shard {
             let stay = match entry {
                 Entry::Held(_) => OTHER_KEY_STAYS,
                 Entry::Intermediate { .. } => OTHER_INTERMEDIATE_STAYS,
-                Entry::Mounted(_) | Entry::Question(_) | Entry::Answer(_) => OTHER_FACT_STAYS,
+                Entry::Revoked(_) | Entry::Mounted(_) | Entry::Question(_) | Entry::Answer(_) => {
+                    OTHER_FACT_STAYS
+                }
             };
             let at = self.removals.get(entry).copied().unwrap_or(now + stay);
             removals.insert(entry.clone(), at);
