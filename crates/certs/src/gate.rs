@@ -17,6 +17,8 @@ pub enum Flaw {
     NotYetValid,
     Revoked,
     NotForServers,
+    /// The gateway presents it to backends, and it lacks `clientAuth`.
+    NotForClients,
     Precertificate,
     Staging,
     Temporary,
@@ -149,11 +151,12 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
         Self::NotForServers,
+        Self::NotForClients,
         Self::Precertificate,
         Self::Staging,
         Self::Temporary,
@@ -207,6 +210,8 @@ impl Flaw {
             | Self::IntermediateMissing => false,
             // The clients of a test site can trust a staging CA.
             Self::Staging
+            // Some backends do not check the usage.
+            | Self::NotForClients
             | Self::UnknownPublicRoot
             | Self::UnknownIssuer
             | Self::OtherRoot
@@ -216,6 +221,19 @@ impl Flaw {
             | Self::PublicTrustLost
             | Self::OnlyCommonName => true,
         }
+    }
+
+    /// Whether clients that trust the issuer accept a certificate with this flaw.
+    pub fn is_about_issuer(self) -> bool {
+        matches!(
+            self,
+            Self::Staging
+                | Self::UnknownPublicRoot
+                | Self::UnknownIssuer
+                | Self::PublicTrustLost
+                | Self::OtherRoot
+                | Self::SelfSigned
+        )
     }
 
     /// Whether a certificate with this inherent flaw is worse than `serving`.
@@ -263,6 +281,7 @@ impl Flaw {
             Self::NotYetValid => Reason::CandidateNotYetValid,
             Self::Revoked => Reason::CandidateRevoked,
             Self::NotForServers => Reason::ServerAuthUsageMissing,
+            Self::NotForClients => Reason::ClientAuthUsageMissing,
             Self::Precertificate => Reason::Precertificate,
             Self::Staging => Reason::StagingCertificate,
             Self::Temporary => Reason::TemporaryCertificate,
@@ -285,6 +304,7 @@ impl Flaw {
             Self::NotYetValid => "is not valid yet",
             Self::Revoked => "is revoked",
             Self::NotForServers => "lacks serverAuth in its extended key usage",
+            Self::NotForClients => "lacks clientAuth in its extended key usage",
             Self::Precertificate => {
                 "is a precertificate from a transparency log, which no client accepts"
             }

@@ -254,26 +254,36 @@ pub struct HostCertificates {
 }
 
 impl HostCertificates {
-    /// Keeps the first certificate of each algorithm.
+    /// Keeps the first certificate of each algorithm, and prefers them by [`Algorithm`].
+    ///
+    /// [`Algorithm`]: crate::keys::Algorithm
     pub fn new(first: Binding, others: impl IntoIterator<Item = Binding>) -> Self {
         let algorithm = |binding: &Binding| binding.certificate.pair.algorithm;
-        let mut preferred = first;
-        let mut rest: Vec<Binding> = Vec::new();
+        let mut all = Self::in_order(first, others);
 
-        for mut binding in others {
-            let mut kept = iter::once(&preferred).chain(&rest);
-            if kept.any(|known| algorithm(known) == algorithm(&binding)) {
-                continue;
+        all.others.sort_by_key(algorithm);
+        if let Some(best) = all.others.first_mut()
+            && algorithm(best) < algorithm(&all.preferred)
+        {
+            std::mem::swap(best, &mut all.preferred);
+            all.others.sort_by_key(algorithm);
+        }
+        all
+    }
+
+    /// Keeps the first certificate of each algorithm, and prefers them in the given order.
+    pub fn in_order(first: Binding, others: impl IntoIterator<Item = Binding>) -> Self {
+        let algorithm = |binding: &Binding| binding.certificate.pair.algorithm;
+        let mut rest: Vec<Binding> = Vec::new();
+        for binding in others {
+            let mut kept = iter::once(&first).chain(&rest);
+            if !kept.any(|known| algorithm(known) == algorithm(&binding)) {
+                rest.push(binding);
             }
-            if algorithm(&binding) < algorithm(&preferred) {
-                std::mem::swap(&mut binding, &mut preferred);
-            }
-            rest.push(binding);
         }
 
-        rest.sort_by_key(algorithm);
         Self {
-            preferred,
+            preferred: first,
             others: rest.into(),
             awaited: Box::default(),
         }
@@ -291,7 +301,7 @@ impl HostCertificates {
         &self.awaited
     }
 
-    /// The first certificate whose key the client supports, ECDSA before RSA. If it supports none,
+    /// The first certificate whose key the client supports. If it supports none,
     /// the preferred one: rustls then aborts the handshake with the right alert.
     #[inline]
     pub fn select(&self, client: ClientKeys) -> &Arc<ServedCertificate> {

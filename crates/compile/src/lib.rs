@@ -51,17 +51,18 @@ use self::phase::{Input, Output};
 use self::rechecks::Rechecks;
 use self::report::{Report, Subject};
 use self::routing::classes::Classes;
+pub use self::routing::gateways::ListenerName;
 pub use self::routing::header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
 use self::routing::state::RoutingState;
 use self::routing::{gateways, solvers, streams};
 use self::scope::Scope;
 use self::tls::certificates::RenewalGate;
 use self::tls::certificates::renewal_warnings::RenewalWarnings;
-use self::tls::certificates::withdrawals;
+use self::tls::certificates::{history, hosts};
 use self::tls::expiries::ExpiryIndex;
 use self::tls::host_certificates::{self, CertificateCompiler, CertificateState};
 use self::tls::staples::{CompletedChains, Demand, LeafChanges};
-use self::tls::{bundles, certificates, inherited_certificates, ticket_keys};
+use self::tls::{bundles, inherited_certificates, ticket_keys};
 
 /// The result of a compile. Clones share structure.
 ///
@@ -100,6 +101,8 @@ pub struct Compiled {
     expiries: ExpiryIndex,
     rechecks: Rechecks,
     tickets: Arc<Tickets>,
+    /// When it was compiled.
+    time: Timestamp,
     /// `None` stands for Mozilla's roots and those of the machine.
     public_roots: Option<Arc<[CertificateDer<'static>]>>,
 }
@@ -124,11 +127,11 @@ impl Compiled {
         let generated = Arc::new(KeyPair::generate_default()?);
         let store = Store::new();
         let gate = RenewalGate::new(&store, settings, RenewalWarnings::new(), now);
-        let default = certificates::compile_default_certificate(&gate, &generated, None);
+        let (default, _) = hosts::compile_default(&gate, &generated, None);
         let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
 
         Ok(Self {
-            snapshot: Snapshot::empty(settings.clone(), tls, default.certificates),
+            snapshot: Snapshot::empty(settings.clone(), tls, default),
             report: Report::default(),
             recertified: Vec::new(),
             changed_certificate_requests: Arc::default(),
@@ -146,6 +149,7 @@ impl Compiled {
             expiries: ExpiryIndex::default(),
             rechecks: Rechecks::default(),
             tickets: tickets.clone(),
+            time: now,
             public_roots: None,
         })
     }
@@ -157,7 +161,7 @@ impl Compiled {
             && changes.is_empty()
             && self.certificates.inherited.is_empty()
             && !self.routing.gateways.has_inherited_certificates()
-            && withdrawals::affected_places(changes, self).is_empty()
+            && history::affected_places(changes, self).is_empty()
             && !mesh::state::has_changes(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)
@@ -181,7 +185,7 @@ impl Compiled {
 
     /// When the control loop must call [`compile`] even without changes.
     pub fn recheck_at(&self) -> Option<Timestamp> {
-        self.rechecks.next()
+        rechecks::earliest(self.rechecks.next(), self.certificates.departed.next_end)
     }
 
     pub fn policies(&self) -> &Arc<Policies> {
@@ -210,9 +214,10 @@ impl Compiled {
         inherited_certificates::last_good_certificates(&self.snapshot, store, host)
     }
 
-    /// Certificates in use that the Secrets of listeners and Gateways no longer provide, each with
-    /// its listener.
-    pub fn last_good_listener_certificates(&self) -> impl Iterator<Item = &(String, Binding)> {
+    /// Certificates in use that the Secrets of listeners and Gateways no longer provide.
+    pub fn last_good_listener_certificates(
+        &self,
+    ) -> impl Iterator<Item = &(ListenerName, Binding)> {
         self.routing.gateways.last_good_certificates()
     }
 
@@ -228,7 +233,10 @@ impl Compiled {
         let of_listeners = self
             .last_good_listener_certificates()
             .map(|(_, binding)| binding);
-        of_hosts.flat_map(|all| all.iter()).chain(of_listeners)
+        let entries = of_hosts.flat_map(|all| all.iter());
+        entries
+            .chain(of_listeners)
+            .chain(self.routing.gateways.inherited_certificates())
     }
 
     /// Makes certificates of another process the host's previous ones in the next compile.
@@ -237,7 +245,11 @@ impl Compiled {
     }
 
     /// Like [`Self::inherit_certificates`], for a listener.
-    pub fn inherit_listener_certificates(&mut self, listener: String, bindings: Vec<Binding>) {
+    pub fn inherit_listener_certificates(
+        &mut self,
+        listener: ListenerName,
+        bindings: Vec<Binding>,
+    ) {
         self.routing
             .gateways
             .inherit_certificates(listener, bindings);
@@ -288,6 +300,7 @@ pub fn compile(
 
     let mut next = previous.clone();
     next.snapshot.revision += 1;
+    next.time = now;
     next.set_settings(settings);
     let out = &mut Output {
         snapshot: &mut next.snapshot,
@@ -296,7 +309,6 @@ pub fn compile(
     };
     let routing = &mut next.routing;
     let mesh = &mut next.mesh;
-    let mut certificates = CertificateCompiler::new(&mut next.certificates, gate, classes);
     let mut leaves = LeafChanges::new(previous, input);
 
     // Single objects come first, while `routing` still knows which Gateways were served before.
@@ -307,10 +319,21 @@ pub fn compile(
     routing.compile_ingress_hosts(input, out);
 
     // Certificates follow their hosts, whose cipher suites they must fit.
-    certificates.compile_hosts(&scope.certificates, &mut leaves, out);
+    let certificates = CertificateCompiler::new(&mut next.certificates, gate, classes);
+    let recertified = certificates.compile(scope, &mut leaves, out);
 
-    // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges.
-    let listeners = gateways::compile(&mut routing.gateways, input, gate, &mut leaves, out);
+    // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges, and fall back to
+    // the SNI map.
+    let listeners = gateways::compile(
+        &mut routing.gateways,
+        input,
+        (gate, &recertified),
+        &mut leaves,
+        out,
+    );
+    next.certificates
+        .departed
+        .follow_listeners(gate, &listeners.replaced_listeners, out.snapshot);
 
     // Solvers depend on who owns their host, and on its listener.
     solvers::compile(input, &routing.gateways, &listeners, out);
@@ -329,10 +352,6 @@ pub fn compile(
     streams::compile(input, out);
     host_certificates::report_secrets(input, out);
 
-    // Fallbacks follow the hosts, because only then is it known which wildcards have changed.
-    certificates.compile_fallbacks(scope, &mut leaves, out);
-    let recertified = certificates.finish();
-
     // Staples follow the last change to the set of certificates in use.
     let staples = leaves.compile_staples(
         gate,
@@ -340,7 +359,6 @@ pub fn compile(
         &mut next.completed_chains,
         out,
     );
-    tls::out_of_date::set_effects(&recertified, &previous.report, now, out);
     next.recertified.extend(recertified);
     next.certificates.leaves = staples.leaves;
     next.staple_demand = staples.staple_demand;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -166,25 +166,6 @@ impl Report {
                 store.add_hosts(diagnostic);
             }
             self.by_subject.insert(subject, found.into());
-        }
-    }
-
-    /// Gives each diagnostic about a selected certificate the effect that `effect_of` returns.
-    pub(super) fn revise_certificates(&mut self, effect_of: impl Fn(&Diagnostic) -> Effect) {
-        for (subject, found) in &self.by_subject.clone() {
-            let is_of_certificate = matches!(
-                subject,
-                Subject::Certificates(_)
-                    | Subject::DefaultCertificate
-                    | Subject::Listeners(_)
-                    | Subject::Staple(_)
-            );
-            if is_of_certificate && found.iter().any(|old| old.effect != effect_of(old)) {
-                let revised = found
-                    .iter()
-                    .map(|old| old.clone().with_effect(effect_of(old)));
-                self.by_subject.insert(subject.clone(), revised.collect());
-            }
         }
     }
 

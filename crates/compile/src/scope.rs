@@ -15,7 +15,7 @@ use super::Compiled;
 use super::report::Subject;
 use crate::backends::clusters;
 use crate::mesh::trust;
-use crate::tls::certificates::withdrawals;
+use crate::tls::certificates::history;
 use crate::tls::mounted;
 
 /// The work of one compile: all that changed objects, changed settings or due rechecks affect.
@@ -112,7 +112,7 @@ impl Scope {
         for subject in due_subjects(store, changes, previous, now) {
             scope.add_due(subject);
         }
-        for subject in withdrawals::affected_places(changes, previous) {
+        for subject in history::affected_places(changes, previous) {
             scope.add_due(&subject);
         }
 

@@ -2,11 +2,9 @@
 //!
 //! A changed Secret takes this way to the SNI map:
 //!
-//! 1. `host_certificates` finds the Ingresses that may provide a certificate for an affected host.
-//! 2. `certificates::claims` resolves each of their references to a Secret. It asks
-//!    `certificates::gate` whether the new certificate may replace the one in use.
-//! 3. [`certificates`] chooses among the results, and `host_certificates` writes the choice to the
-//!    snapshot.
+//! 1. `host_certificates` finds the Ingresses and the history of each affected host.
+//! 2. [`certificates`] collects their offers, and decides what the host serves.
+//! 3. `host_certificates` writes that to the snapshot.
 //! 4. [`staples`] adds the OCSP staple and the revocation status of each leaf in use.
 
 pub mod bundles;
@@ -19,7 +17,6 @@ pub(crate) mod inherited_certificates;
 pub mod issuance;
 pub mod issued;
 pub(crate) mod mounted;
-pub(crate) mod out_of_date;
 pub(crate) mod revocation;
 pub mod staples;
 pub(crate) mod ticket_keys;

@@ -20,6 +20,7 @@ pub mod gateway_addresses;
 mod http_snippet;
 mod ingress_nginx;
 mod installation;
+pub mod issuer_key;
 mod issuers;
 pub mod listeners;
 pub mod load;

@@ -35,6 +35,7 @@ use super::choices::{
 use super::field::{ChangeClass, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};
 use super::http_snippet::HttpSnippet;
+use super::issuer_key::AcceptedIssuer;
 use super::locations::{KeyPairLocation, TrustLocation};
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;

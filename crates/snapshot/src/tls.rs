@@ -5,5 +5,6 @@ pub mod challenges;
 pub mod client_auth;
 pub mod expiries;
 pub(crate) mod handshake;
+pub mod listener_certificates;
 mod mounted;
 pub mod unknown_names;

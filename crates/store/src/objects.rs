@@ -72,8 +72,8 @@ pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
 pub use request_authentication::RequestAuthentication;
 pub use secret::{
-    ACCEPT as ACCEPT_CERTIFICATE, Authorities, Completion, CredentialsError, FALLBACKS_TYPE,
-    PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists,
+    ACCEPT as ACCEPT_CERTIFICATE, ACCEPT_ISSUER, Authorities, Completion, CredentialsError,
+    FALLBACKS_TYPE, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists,
 };
 pub use service::{Service, ServiceKind, ServicePort};
 

@@ -7,7 +7,7 @@ use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
-use super::objects::{EndpointSlice, ObjectName, Secret, SecretOrigin};
+use super::objects::{EndpointSlice, ObjectName, Secret};
 use crate::routes::RouteSet;
 
 /// Backends of the rules. `by_service` is always `false` here; `compile` decides about it.
@@ -46,8 +46,8 @@ pub(super) fn staplable_leaf(secret: &Secret) -> Option<Fingerprint> {
 
 /// Hosts that a PEM file serves without an Ingress: its DNS names.
 pub(super) fn pem_hosts(secret: &Secret) -> BTreeSet<HostPattern> {
-    match (&secret.origin, &secret.pair) {
-        (SecretOrigin::PemPair, Some(Ok(pair))) => pair.hosts().collect(),
+    match secret.key_pair() {
+        Some(pair) if secret.is_file() => pair.hosts().collect(),
         _ => BTreeSet::new(),
     }
 }

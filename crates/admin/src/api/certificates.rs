@@ -126,7 +126,7 @@ pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, ChainDigest), 
         .values()
         .chain(map.wildcard.values())
         .chain([&map.default]);
-    let of_listeners = listeners(snapshot).flat_map(|listener| &listener.certificates);
+    let of_listeners = listeners(snapshot).flat_map(|listener| listener.certificates.iter());
 
     let mut reasons = HashMap::new();
     for binding in of_names.chain(of_listeners).flat_map(|all| all.iter()) {

@@ -67,7 +67,9 @@ impl Error {
             Cause::Flaw(Flaw::Expired) => ErrorKind::Expired,
             Cause::Flaw(Flaw::NotYetValid) => ErrorKind::NotYetValid,
             Cause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
-            Cause::Flaw(Flaw::NotForServers | Flaw::Precertificate) => ErrorKind::NotForServers,
+            Cause::Flaw(Flaw::NotForServers | Flaw::NotForClients | Flaw::Precertificate) => {
+                ErrorKind::NotForServers
+            }
             Cause::Flaw(Flaw::Staging | Flaw::Temporary) => ErrorKind::TestIssuer,
             Cause::Flaw(
                 Flaw::IntermediateMissing | Flaw::UnknownPublicRoot | Flaw::UnknownIssuer,

@@ -47,7 +47,9 @@ mod weights;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use listener_certificates::{Inherited, ListenerCertificates};
+use last_good::Inherited;
+pub use last_good::ListenerName;
+use listener_certificates::ListenerOffers;
 use occupancy::Occupancy;
 #[cfg(test)]
 pub(crate) use parents::CHECKED;
@@ -81,10 +83,11 @@ pub(crate) struct ListenerChanges {
 }
 
 /// Runs the steps that the module lists. Clusters and the hosts of Ingresses must be compiled.
+/// `recertified` are the names that have changed in the SNI map.
 pub(crate) fn compile(
     state: &mut GatewayState,
     input: Input<'_>,
-    gate: &RenewalGate<'_>,
+    (gate, recertified): (&RenewalGate<'_>, &[HostPattern]),
     leaves: &mut LeafChanges,
     out: &mut Output<'_>,
 ) -> ListenerChanges {
@@ -103,6 +106,7 @@ pub(crate) fn compile(
     };
 
     let mut dirty = compiler.changed_by(changes, scope, now);
+    compiler.state.follow_sni_map(recertified, &mut dirty);
     if !affects_all_listeners(input)
         && changes.listener_sets.is_empty()
         && dirty == Dirty::default()
@@ -301,8 +305,7 @@ impl GatewayCompiler<'_> {
                 continue;
             };
             let previous = parent.clone();
-            let served =
-                ListenerCertificates::new(gate, self.snapshot, previous.certificates(), &inherited);
+            let served = ListenerOffers::new(gate, self.snapshot, &previous.listeners, &inherited);
             for listener in &mut Arc::make_mut(parent).listeners {
                 listener.check_certificates(&served);
             }

@@ -1,27 +1,28 @@
-//! Updates the certificates of a host in the snapshot, from the route sets that may provide them.
+//! Updates the SNI map: the default certificate first, then wildcards, then exact names.
 //!
-//! The certificate of a guest, or a leftover, is only used if the host would otherwise get one that
-//! does not cover it. That depends on the certificate of its wildcard and on the default one, so
-//! such hosts are compiled again when those change.
+//! The narrower names can fall back to the wider ones, so those that do are compiled again when
+//! these change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, CertificateMap, Hold, HostCertificates};
+use portcullis_certs::map::{Binding, HostCertificates};
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::RouteSet;
 
-use super::certificates::gate::fallback_of;
-use super::certificates::{self, Outcome, RenewalGate, TlsEntries};
+use super::certificates::history::{Departed, only, was_routed};
+use super::certificates::hosts::{self, Host, Outcome, fallbacks_of};
+use super::certificates::{RenewalGate, TlsEntries};
 use super::cipher_suites;
 use super::inherited_certificates::{InheritedCertificates, last_good_certificates};
 use super::mounted::FileAccess;
-use super::out_of_date;
 use super::staples::{LeafChanges, Leaves};
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -63,6 +64,7 @@ pub(crate) struct CertificateState {
     /// The default certificate if no Secret provides one.
     pub generated: Arc<KeyPair>,
     pub inherited: InheritedCertificates,
+    pub departed: Departed,
     pub leaves: Leaves,
     /// Hosts whose result depends on their fallback: the certificate of their wildcard, or else
     /// the default one.
@@ -76,6 +78,7 @@ impl CertificateState {
         Self {
             generated,
             inherited: InheritedCertificates::default(),
+            departed: Departed::default(),
             leaves: Leaves::default(),
             hosts_using_fallback: OrdSet::new(),
             hosts_with_last_good: OrdSet::new(),
@@ -98,8 +101,7 @@ impl CertificateState {
                     .wildcard()
                     .is_some_and(|wildcard| fallbacks.contains(&wildcard))
         };
-        // The reverse order has wildcards first, because exact names fall back to them.
-        let hosts = self.hosts_using_fallback.iter().rev();
+        let hosts = self.hosts_using_fallback.iter();
         hosts.filter(is_affected).cloned().collect()
     }
 }
@@ -129,173 +131,172 @@ impl<'a> CertificateCompiler<'a> {
         }
     }
 
-    pub fn compile_hosts<'h>(
-        &mut self,
-        hosts: impl IntoIterator<Item = &'h HostPattern>,
-        leaves: &mut LeafChanges,
-        out: &mut Output<'_>,
-    ) {
-        for host in hosts {
-            let outcome = self.select(host, out.snapshot);
-            self.publish(host, outcome, leaves, out);
-        }
-    }
-
-    /// Compiles the default certificate, and then the hosts whose fallback has changed.
-    pub fn compile_fallbacks(
-        &mut self,
+    /// Compiles the names in `scope`, and those that depend on them. Returns the names whose
+    /// certificates have changed or expired.
+    pub fn compile(
+        mut self,
         scope: &Scope,
         leaves: &mut LeafChanges,
         out: &mut Output<'_>,
-    ) {
-        let lost_names = if scope.default_certificate {
-            self.compile_default(leaves, out)
-        } else {
-            Vec::new()
-        };
-        let dependent = self.state.hosts_falling_back_to(&self.recertified);
-        self.compile_hosts(lost_names.iter().chain(&dependent), leaves, out);
-    }
+    ) -> Vec<HostPattern> {
+        self.state.departed.expire(self.gate.now);
 
-    /// Returns the hosts whose certificates have changed or expired.
-    pub fn finish(self) -> Vec<HostPattern> {
+        let mut indirect = BTreeSet::new();
+        if scope.default_certificate {
+            indirect.extend(self.compile_default(leaves, out));
+            indirect.extend(self.state.hosts_falling_back_to(&self.recertified));
+        }
+
+        for host in scope.certificates.union(&indirect) {
+            if matches!(host, HostPattern::Wildcard(_)) {
+                self.compile_host(host, leaves, out);
+            }
+        }
+
+        indirect.extend(self.state.hosts_falling_back_to(&self.recertified));
+        for host in scope.certificates.union(&indirect) {
+            if matches!(host, HostPattern::Exact(_)) {
+                self.compile_host(host, leaves, out);
+            }
+        }
+
         // The inherited certificates that are still needed are in the snapshot now.
         self.state.inherited = InheritedCertificates::default();
         self.recertified
     }
 
-    /// Selects the certificates of `host`: those of its owner, or of a guest as a last resort.
-    fn select(&mut self, host: &HostPattern, snapshot: &Snapshot) -> Outcome {
+    fn compile_host(&mut self, host: &HostPattern, leaves: &mut LeafChanges, out: &mut Output<'_>) {
         let gate = self.gate;
-        let served = &snapshot.certificates;
-        let previous = self.previous_certificates(host, served);
         let ingresses = HostIngresses::of(gate.store, self.classes, gate.settings, host);
-        let providers = Providers::of(&ingresses);
-        let mut select_among = |sets: &[&Arc<RouteSet>]| {
-            let sets = (sets, &mut self.entries);
-            certificates::compile_host_certificates(gate, host, sets, previous.as_ref(), served)
-        };
-        let mut outcome = select_among(&providers.own);
+        let outcome = self.select(&ingresses, out.snapshot);
 
-        // The fallback decides whether a guest's certificate, a leftover or a rejected one is
-        // needed, and whether the host's own cipher suites fit. Such a host must follow the changes of its fallback.
-        let own = outcome.certificates.as_deref();
-        let own_policy = snapshot
-            .hosts
-            .get(host)
-            .and_then(|host| host.tls.as_deref());
-        let may_need_guest = own.is_none_or(|own| own.first().hold == Some(Hold::NameLost))
-            && !providers.guests.is_empty();
-        let has_leftover = own.is_some_and(|own| own.iter().any(Binding::is_leftover));
-        let needs_fallback_key = own.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
-        let fallback_decides_effect = own.is_none() && !outcome.diagnostics.is_empty();
-        let rejected = own.filter(|own| gate.rejects_all(own));
-        let denial = match own {
-            Some(_) => None,
-            None => FileAccess::of(gate.store, gate.settings, host).denial(),
-        };
-        let may_hand_over = gate.settings.issues_certificates()
-            && providers
-                .own
-                .iter()
-                .any(|set| certificates::wants_issued(set, host));
-        if may_need_guest
-            || may_hand_over
-            || has_leftover
-            || needs_fallback_key
-            || rejected.is_some()
-            || denial.is_some()
-            || fallback_decides_effect
-        {
+        let is_known = ingresses.oldest.is_some()
+            || outcome.certificates.is_some()
+            || !outcome.diagnostics.is_empty()
+            || gate.store.pem_pairs_of(host).next().is_some();
+        if outcome.follows_fallback && is_known {
             self.state.hosts_using_fallback.insert(host.clone());
         } else if self.state.hosts_using_fallback.contains(host) {
             self.state.hosts_using_fallback.remove(host);
         }
 
-        if let Some(rejected) = rejected
-            && let Some(found) = gate.give_way(host, rejected, fallback_of(gate, served, host))
-        {
-            outcome.diagnostics.extend(found);
-            outcome.certificates = None;
-            return outcome;
+        match (ingresses.oldest, out.snapshot.certificates.get(host)) {
+            (None, Some(last)) => self.state.departed.insert(gate, host, last),
+            (None, None) => {}
+            (Some(_), _) => self.state.departed.remove(host),
         }
+        self.publish(host, outcome, leaves, out);
+    }
 
-        if may_need_guest && !covers(fallback_of(gate, served, host), host) {
-            outcome = select_among(&providers.all());
+    /// Decides among the offers of the host's owner. Guests are the last resort.
+    fn select(&mut self, ingresses: &HostIngresses<'_, '_>, snapshot: &Snapshot) -> Outcome {
+        let gate = self.gate;
+        let name = ingresses.host;
+        let map = &snapshot.certificates;
+        let previous = self.history(ingresses, snapshot);
+        let providers = Providers::of(ingresses);
+        let mut compile = |sets| {
+            let previous = previous.as_ref();
+            let host = Host {
+                gate,
+                name,
+                sets,
+                previous,
+                map,
+            };
+            host.compile(&mut self.entries)
+        };
+
+        let access = FileAccess::of(gate.store, gate.settings, name);
+        let fallback = fallbacks_of(&access, map, name)
+            .next()
+            .unwrap_or(&map.default);
+        let mut outcome = compile(&providers.own);
+        let all;
+        if !outcome.is_covered && !providers.guests.is_empty() {
+            all = providers.all();
+            outcome = compile(&all);
+            outcome.follows_fallback = true;
         } else {
-            let used = own.unwrap_or_else(|| fallback_of(gate, served, host));
+            let used = outcome.certificates.as_ref().unwrap_or(fallback);
             for guest in &providers.guests {
-                let found = report_unused(gate.store, &ingresses, guest, used);
+                let found = report_unused(gate.store, ingresses, guest, used);
                 outcome.diagnostics.extend(found);
             }
         }
-
-        if denial.is_some() && !covers(fallback_of(gate, served, host), host) {
-            outcome.diagnostics.extend(denial);
+        if !outcome.is_covered && outcome.certificates.is_none() {
+            outcome.diagnostics.extend(access.denial());
         }
 
-        let used = match &outcome.certificates {
-            Some(selected) => selected,
-            None if needs_fallback_key => fallback_of(gate, served, host),
-            None => return outcome,
-        };
-        let policy = own_policy.unwrap_or(&snapshot.tls);
-        let mismatch = cipher_suites::diagnose(policy, host, used.iter());
-        outcome.diagnostics.extend(mismatch);
+        // The default policy is checked where the fallback itself is compiled.
+        let own_policy = snapshot
+            .hosts
+            .get(name)
+            .and_then(|host| host.tls.as_deref());
+        let used = outcome
+            .certificates
+            .as_ref()
+            .or(own_policy.map(|_| fallback));
+        if let Some(used) = used {
+            let policy = own_policy.unwrap_or(&snapshot.tls);
+            let mismatch = cipher_suites::diagnose(policy, name, used.iter());
+            outcome.diagnostics.extend(mismatch);
+        }
         outcome
     }
 
-    /// The certificates that clients have got for `host` so far: from another process, from this
-    /// one, or from a listener.
-    fn previous_certificates(
+    /// The certificates that clients have got for the host so far: from another process, from a
+    /// listener, from its own entry, or from its fallback.
+    fn history(
         &self,
-        host: &HostPattern,
-        served: &CertificateMap,
+        ingresses: &HostIngresses<'_, '_>,
+        snapshot: &Snapshot,
     ) -> Option<Arc<HostCertificates>> {
-        let Some(previous) = self.state.inherited.get(host).or(served.get(host)) else {
-            return self.gate.predecessors_of_host(host);
-        };
-
-        let access = FileAccess::of(self.gate.store, self.gate.settings, host);
-        if previous.iter().all(|binding| access.may_keep(binding)) {
-            return Some(previous.clone());
+        let gate = self.gate;
+        let name = ingresses.host;
+        if let Some(inherited) = self.state.inherited.get(name) {
+            return Some(inherited.clone());
         }
-        let mut kept = previous
-            .iter()
-            .filter(|binding| access.may_keep(binding))
-            .cloned();
-        Some(HostCertificates::new(kept.next()?, kept).into())
+
+        let previous = &gate.previous?.snapshot;
+        let is_new = ingresses.oldest.is_some() && previous.hosts.get(name).is_none();
+        if is_new && let Some(of_listener) = self.history_on_listener(previous, name) {
+            return Some(of_listener.into());
+        }
+        if let Some(own) = snapshot.certificates.get(name) {
+            return Some(own.clone());
+        }
+
+        let departed = gate.departed(name).filter(|_| is_new).cloned();
+        departed.or_else(|| Some(history_of_fallback(previous, ingresses)?.into()))
+    }
+
+    fn history_on_listener(
+        &self,
+        previous: &Snapshot,
+        name: &HostPattern,
+    ) -> Option<HostCertificates> {
+        if previous.gateways.0.is_empty() {
+            return None;
+        }
+
+        let listener = previous.listener(SiteKey::Https, Some(&name.to_string()))?;
+        let own = listener.certificates.covering(name)?;
+        let mut bindings = own.iter().filter_map(|old| self.gate.with_owner(old));
+        Some(HostCertificates::in_order(bindings.next()?, bindings))
     }
 
     /// Writes the outcome for `host` to the SNI map.
     fn publish(
         &mut self,
         host: &HostPattern,
-        mut outcome: Outcome,
+        outcome: Outcome,
         leaves: &mut LeafChanges,
         out: &mut Output<'_>,
     ) {
-        // The host can be compiled again in this compile, and must then continue from this result.
-        self.state.inherited.remove(host);
-
         let subject = Subject::Certificates(host.clone());
         let before = out.snapshot.certificates.get(host).cloned();
         let after = outcome.certificates;
-
-        // A claim without a certificate harms no client if something else covers the host.
-        let presented = || {
-            after
-                .as_ref()
-                .unwrap_or_else(|| fallback_of(self.gate, &out.snapshot.certificates, host))
-        };
-        for found in &mut outcome.diagnostics {
-            if found.effect == Effect::UntrustedCertificate
-                && !out_of_date::is_about_dates(found)
-                && covers(presented(), host)
-            {
-                found.effect = Effect::Ignored;
-            }
-        }
 
         if !same(&before, &after) {
             leaves.replace(before.as_deref(), after.as_deref());
@@ -324,7 +325,7 @@ impl<'a> CertificateCompiler<'a> {
         }
     }
 
-    /// Returns the names that the previous default certificate covered and the new one does not.
+    /// If the default certificate changes, this returns the names that the previous one covered.
     fn compile_default(
         &mut self,
         leaves: &mut LeafChanges,
@@ -332,20 +333,20 @@ impl<'a> CertificateCompiler<'a> {
     ) -> Vec<HostPattern> {
         let before = out.snapshot.certificates.default.clone();
         let inherited = self.state.inherited.get(&HostPattern::Any);
-        let previous = inherited.unwrap_or(&before).clone();
-        let mut outcome = certificates::compile_default_certificate(
-            self.gate,
-            &self.state.generated,
-            Some(&previous),
-        );
-        let after = outcome.certificates;
+        let previous = inherited.unwrap_or(&before);
+        let (after, mut outcome) =
+            hosts::compile_default(self.gate, &self.state.generated, Some(previous));
         let mismatch = cipher_suites::diagnose(&out.snapshot.tls, &HostPattern::Any, after.iter());
         outcome.diagnostics.extend(mismatch);
 
         let subject = Subject::DefaultCertificate;
+        let mut names = Vec::new();
         if !Arc::ptr_eq(&before, &after) {
             leaves.replace(Some(&before), Some(&after));
             self.recertified.push(HostPattern::Any);
+            for old in before.iter().filter(|old| old.certificate.secret.is_some()) {
+                names.extend(old.certificate.pair.names.iter().cloned());
+            }
         } else if self.has_changed_validity(&subject, &before, out) {
             self.recertified.push(HostPattern::Any);
         }
@@ -353,30 +354,7 @@ impl<'a> CertificateCompiler<'a> {
         out.snapshot.certificates.default = after;
         out.report.set(subject.clone(), outcome.diagnostics);
         out.rechecks.set(subject, outcome.recheck_at);
-        self.pass_on_to_lost_names(&previous, &out.snapshot.certificates)
-    }
-
-    /// Each name that has lost its cover inherits the previous default certificate, so that it can
-    /// keep it as a leftover. Returns those names.
-    fn pass_on_to_lost_names(
-        &mut self,
-        previous: &HostCertificates,
-        served: &CertificateMap,
-    ) -> Vec<HostPattern> {
-        let mut lost = Vec::new();
-        for old in previous
-            .iter()
-            .filter(|old| old.certificate.secret.is_some())
-        {
-            for name in &old.certificate.pair.names {
-                if !covers(&served.default, name) && served.get(name).is_none() {
-                    let leftover = old.clone().held(Hold::NameLost);
-                    self.state.inherited.insert(name.clone(), vec![leftover]);
-                    lost.push(name.clone());
-                }
-            }
-        }
-        lost
+        names
     }
 
     /// Whether a certificate of `subject` has expired or become valid since its last compile.
@@ -406,10 +384,28 @@ pub(crate) fn report_secrets(input: Input<'_>, out: &mut Output<'_>) {
     }
 }
 
-fn covers(certificates: &HostCertificates, host: &HostPattern) -> bool {
-    certificates
-        .iter()
-        .any(|binding| binding.certificate.pair.covers(host))
+/// The wildcard or default certificates that a name without an entry got, if it was served.
+fn history_of_fallback(
+    previous: &Snapshot,
+    ingresses: &HostIngresses<'_, '_>,
+) -> Option<HostCertificates> {
+    let name = ingresses.host;
+    let map = &previous.certificates;
+    let wildcard = name.wildcard().and_then(|wildcard| map.get(&wildcard));
+    let covering = only(wildcard.unwrap_or(&map.default), |old: &Binding| {
+        old.certificate.secret.is_some() && old.certificate.pair.covers(name)
+    })?;
+
+    // The name of a new Ingress has a history only if the routes of the same namespace had it.
+    let was_served = match ingresses.oldest {
+        Some(set) => {
+            let routes = previous.hosts.find_named(&name.to_string());
+            let owner = routes.and_then(|routes| routes.owner.as_ref());
+            owner.is_some_and(|owner| owner.namespace == set.name().namespace)
+        }
+        None => was_routed(previous, name),
+    };
+    was_served.then_some(covering)
 }
 
 /// Reports a guest that has another certificate for the host than the `used` ones.

@@ -28,13 +28,6 @@ impl InheritedCertificates {
         self.0.is_empty()
     }
 
-    /// Keeps the entry of the default certificate, which the catch-all host does not use.
-    pub fn remove(&mut self, host: &HostPattern) {
-        if *host != HostPattern::Any {
-            self.0.remove(host);
-        }
-    }
-
     /// The hosts with an entry, without the default certificate.
     pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {
         self.0.keys().filter(|host| **host != HostPattern::Any)

@@ -2,20 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
 
+use super::certificates::RenewalGate;
 use super::certificates::gate::is_issued;
+use super::certificates::offers::is_lasting;
+use super::certificates::renewal_warnings::RenewalWarnings;
 use super::host_certificates::Providers;
-use super::issued::{handover_time, issued_secret};
+use super::issued::handover_time;
 use super::mounted;
 use crate::Compiled;
 use crate::routing::classes::Classes;
@@ -165,9 +166,8 @@ impl Compiled {
         self.coverage(store, host, None, None)
     }
 
-    /// The periods in which the namespace `requester` needs no issued certificate for `host`. The
-    /// Secret of an Ingress counts only in the namespace `owner`, or any tenant could displace an
-    /// issued certificate with a wildcard.
+    /// The periods in which the namespace `requester` needs no issued certificate for `host`, which
+    /// belongs to `owner`.
     fn coverage(
         &self,
         store: &Store,
@@ -175,63 +175,63 @@ impl Compiled {
         owner: Option<&str>,
         requester: Option<&str>,
     ) -> Vec<Range<Timestamp>> {
-        let certificates = &self.snapshot.certificates;
-        let issued = issued_secret(host);
-        let wildcard = host
-            .wildcard()
-            .and_then(|wildcard| certificates.get(&wildcard));
-        let served = [
-            certificates.get(host),
-            wildcard,
-            Some(&certificates.default),
-        ]
-        .into_iter()
-        .flatten();
+        let settings = &self.snapshot.settings;
+        let map = &self.snapshot.certificates;
+        let of_listeners = self.routing.gateways.requested_certificates(host);
+        let entries = map.get(host).into_iter().chain(of_listeners);
+        let mut bindings: Vec<_> = entries.flat_map(|entry| entry.iter()).cloned().collect();
 
-        let may_use = |secret: &ObjectName, pair: &Arc<KeyPair>| {
-            mounted::is_usable(&self.snapshot, host, owner.or(requester), secret, pair)
-        };
-        let covers = |binding: &Binding| {
+        // Only `decide` takes an issued certificate out of service, so it is renewed until then.
+        let is_own = |binding: &Binding| {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
-            let ingress = binding.ingress.as_ref();
-            let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
+            secret.as_ref().is_some_and(is_issued) && pair.hosts().any(|name| name == *host)
+        };
+        if bindings.iter().any(is_own) {
+            return Vec::new();
+        }
+
+        // During a hold, the other offers are the ones that were refused.
+        if bindings.iter().all(|binding| binding.hold.is_none()) {
+            let wildcard = host.wildcard().and_then(|wildcard| map.get(&wildcard));
+            let fallbacks = wildcard.into_iter().chain([&map.default]);
+            bindings.extend(fallbacks.flat_map(|entry| entry.iter()).cloned());
+
+            // The Secret of an Ingress can hide a file in the SNI map.
+            for file in mounted::files_for(store, settings, host) {
+                let served = file.key_pair().map(|pair| {
+                    ServedCertificate::new(pair.clone(), Some(file.metadata.name.clone()))
+                });
+                bindings.extend(served.map(|served| Binding::new(served.into(), None)));
+            }
+        }
+
+        let gate = RenewalGate::new(store, settings, RenewalWarnings::new(), self.time);
+        let covers = |binding: &&Binding| {
+            let ServedCertificate { pair, secret, .. } = &*binding.certificate;
+            let may_use = |secret| {
+                mounted::is_usable(&self.snapshot, host, owner.or(requester), secret, pair)
+            };
             // ACME can replace a name that a renewal has lost. The local CA must not: the clients
             // of the held certificate do not trust it.
-            let stays_held =
-                binding.hold == Some(Hold::NameLost) && self.snapshot.settings.local_ca;
-            let is_lasting =
-                binding.missing_since.is_none() && (stays_held || !binding.is_leftover());
-            let is_configured = secret
-                .as_ref()
-                .is_some_and(|secret| *secret != issued && may_use(secret, pair));
-            is_of_owner && is_lasting && is_configured && pair.covers(host)
+            let stays_held = binding.hold == Some(Hold::NameLost) && settings.local_ca;
+            (stays_held || is_lasting(binding, owner))
+                && pair.covers(host)
+                && secret.as_ref().is_some_and(may_use)
+                && !is_own(binding)
+                && !gate.is_rejected(binding)
         };
-        let until_handover = |pair: &KeyPair| pair.accepted_from..handover_time(pair);
         let period = |binding: &Binding| {
             let pair = &binding.certificate.pair;
             // A guest must not replace the owner's Secret while that is valid.
             let is_guest = binding.ingress.is_some() && requester != owner;
             // A late renewal of the gateway's own wildcard must not order each host below it.
-            let is_own = binding.certificate.secret.as_ref().is_some_and(is_issued);
-            if is_guest || is_own {
+            let is_issued = binding.certificate.secret.as_ref().is_some_and(is_issued);
+            if is_guest || is_issued {
                 pair.accepted_from..pair.accepted_until + 1
             } else {
-                until_handover(pair)
+                pair.accepted_from..handover_time(pair)
             }
         };
-        let of_bindings = served
-            .flat_map(|served| served.iter())
-            .filter(|binding| covers(binding))
-            .map(period);
-
-        // A PEM file counts even if it is not served.
-        let of_files = mounted::files_for(store, &self.snapshot.settings, host)
-            .filter(|file| file.metadata.name != issued)
-            .filter(|file| {
-                file.key_pair()
-                    .is_some_and(|pair| may_use(&file.metadata.name, pair))
-            })
-            .filter_map(|file| Some(until_handover(file.key_pair()?)));
-        of_bindings.chain(of_files).collect()
+        bindings.iter().filter(covers).map(period).collect()
     }
 }

@@ -13,7 +13,7 @@ use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::map::{CertificateMap, HostCertificates, ServedCertificate, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
 use portcullis_store::Store;
-use portcullis_store::objects::ACCEPT_CERTIFICATE;
+use portcullis_store::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER};
 
 use super::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::certificates::{RenewalGate, root_validity_at, validity_at};
@@ -162,7 +162,10 @@ impl LeafChanges {
                 touched.insert(pair.fingerprint);
             }
             // During a hold, the certificate with the warning is not the one in the Secret.
-            if secret.metadata.annotations.contains_key(ACCEPT_CERTIFICATE) {
+            let annotations = &secret.metadata.annotations;
+            if annotations.contains_key(ACCEPT_CERTIFICATE)
+                || annotations.contains_key(ACCEPT_ISSUER)
+            {
                 touched.extend(previous.renewal_warnings.keys());
             }
         }

@@ -129,6 +129,12 @@ super::generate::topic! {
     /// does the same.
     accept_certificates: Vec<Serial> = Vec::new(),
         Dynamic, None, "04a1f3c2";
+    /// CAs whose certificates [the gate](certificates.md#accept-an-issuer) does not hold or report
+    /// for their issuer. `KEY` applies to files, issued certificates and the default certificate,
+    /// and `NAMESPACE/KEY` to the Secrets of one namespace. For one Secret, the
+    /// `portcullis.dev/accept-issuer` annotation does the same.
+    accept_issuers: Vec<AcceptedIssuer> = Vec::new(),
+        Dynamic, None, "shop/5d41402abc4b2a76b9719d911017c5925d41402abc4b2a76b9719d911017c592";
     /// Downloads missing intermediate certificates from the issuer's URL in the certificate, under
     /// the address rules of OCSP.
     enable_ssl_chain_completion: bool = false,

@@ -1,6 +1,6 @@
 //! Data plane configuration of Gateways: a site for each port of each address, with its listeners.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use super::hosts::{Host, HostOwnership, PassedHost, Passthrough, Route, RoutePol
 use crate::Snapshot;
 use crate::access::auth_filter::AuthService;
 use crate::backends::clusters::ClusterMap;
+use crate::tls::listener_certificates::ListenerCertificates;
 
 /// The local port of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,7 +81,7 @@ pub struct Listener {
     /// By the hostname of the routes, which can be wider than that of the listener and the host.
     pub hosts: HostTree<Arc<Host>>,
     /// Without any, TLS handshakes fail.
-    pub certificates: Box<[Arc<HostCertificates>]>,
+    pub certificates: ListenerCertificates,
     /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an
     /// issued certificate or the default one.
     pub uses_default_certificate: bool,
@@ -187,15 +188,18 @@ impl Listener {
         self.id.split([' ', '/']).nth(1).unwrap_or_default()
     }
 
-    /// Whether `sni` gets a file, an issued certificate or the default one.
-    ///
-    /// A wildcard listener also serves names with further labels, which its certificate does not
-    /// cover.
-    pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
-        let covers = |own: &Arc<ServedCertificate>| {
-            sni.is_none_or(|sni| own.pair.names.iter().any(|name| name.matches(sni)))
-        };
-        self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
+    /// The listener's own certificates for `sni`. `None` if it has none at all, or if it refers to
+    /// no Secret and so presents a file, an issued certificate or the default one.
+    #[inline]
+    pub fn own_certificates(&self, sni: Option<&str>) -> Option<&Arc<HostCertificates>> {
+        match sni {
+            Some(sni) if self.uses_default_certificate => self.certificates.find(sni),
+            Some(sni) => self
+                .certificates
+                .find(sni)
+                .or_else(|| self.certificates.for_other_names()),
+            None => self.certificates.for_other_names(),
+        }
     }
 
     /// The hosts whose routes may serve a name, the most specific first.
@@ -317,54 +321,6 @@ impl Listener {
             passthrough,
         })
     }
-
-    /// The certificate for a handshake: the first candidate whose key the client supports. If it
-    /// supports none, the first one: rustls then aborts the handshake with the right alert.
-    pub fn certificate_for(
-        &self,
-        sni: Option<&str>,
-        client: ClientKeys,
-    ) -> Option<&Arc<ServedCertificate>> {
-        map::select(
-            self.candidates(sni),
-            |certificate| &certificate.pair,
-            client,
-        )
-        .or_else(|| self.candidates(sni).next())
-    }
-
-    /// The certificates that clients can get for a server name, one for each key algorithm.
-    fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<ServedCertificate>> {
-        let mut seen = BTreeSet::new();
-        self.candidates(sni)
-            .filter(move |certificate| seen.insert(certificate.pair.algorithm))
-    }
-
-    /// The certificates that cover a server name, otherwise the first one and those for its first
-    /// name.
-    fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<ServedCertificate>> {
-        let all = || {
-            self.certificates
-                .iter()
-                .flat_map(|bindings| bindings.iter())
-                .map(|binding| &binding.certificate)
-        };
-        let covers = move |certificate: &ServedCertificate| {
-            sni.is_some_and(|sni| certificate.pair.names.iter().any(|name| name.matches(sni)))
-        };
-
-        let covering = all().position(|certificate| covers(certificate));
-        let mut rest = all().skip(covering.unwrap_or(0));
-        let first = rest.next();
-
-        let is_alternative = move |other: &&Arc<ServedCertificate>| match covering {
-            Some(_) => covers(other),
-            None => first
-                .and_then(|first| first.pair.names.first())
-                .is_none_or(|name| other.pair.names.contains(name)),
-        };
-        first.into_iter().chain(rest.filter(is_alternative))
-    }
 }
 
 impl Snapshot {
@@ -382,19 +338,14 @@ impl Snapshot {
         listener: &'a Listener,
         sni: &'a str,
     ) -> impl Iterator<Item = &'a Arc<ServedCertificate>> {
-        let inherits = listener.inherits_certificates(Some(sni));
-        let inherited = inherits.then(|| {
-            self.common_certificates(sni)
-                .unwrap_or(&self.certificates.default)
+        let presented = listener.own_certificates(Some(sni)).or_else(|| {
+            let common = self.common_certificates(sni);
+            let inherited = common.unwrap_or(&self.certificates.default);
+            listener.uses_default_certificate.then_some(inherited)
         });
-        let inherited = inherited
-            .into_iter()
-            .flat_map(|bindings| bindings.iter())
-            .map(|binding| &binding.certificate);
-
-        let own = (!inherits).then(|| listener.certificates_for(Some(sni)));
-        let all = own.into_iter().flatten().chain(inherited);
-        all.map(move |chosen| {
+        let bindings = presented.into_iter().flat_map(|all| all.iter());
+        bindings.map(move |binding| {
+            let chosen = &binding.certificate;
             self.allowed_or_fallback(chosen, Some(listener), Some(sni), ClientKeys::ALL)
         })
     }

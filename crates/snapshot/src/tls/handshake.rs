@@ -154,17 +154,16 @@ impl Snapshot {
         // A listener without a Secret of its own can use a file or an issued certificate, but
         // never the Secret of an Ingress, which belongs to a namespace.
         let mut default = false;
-        let mut certificate = if listener.inherits_certificates(sni) {
-            let common = sni.and_then(|name| self.common_certificates(name));
-            default = common.is_none();
-            common
-                .unwrap_or_else(|| self.default_certificates(TlsPort::Https, sni, local))
-                .select(keys)
-        } else {
-            listener
-                .certificate_for(sni, keys)
-                .ok_or(HandshakeError::UnrecognizedName)?
+        let certificates = match listener.own_certificates(sni) {
+            Some(own) => own,
+            None if listener.uses_default_certificate => {
+                let common = sni.and_then(|name| self.common_certificates(name));
+                default = common.is_none();
+                common.unwrap_or_else(|| self.default_certificates(TlsPort::Https, sni, local))
+            }
+            None => return Err(HandshakeError::UnrecognizedName),
         };
+        let mut certificate = certificates.select(keys);
 
         // A listener that names its Secrets presents only those, even if they have expired.
         if listener.uses_default_certificate {
@@ -175,8 +174,8 @@ impl Snapshot {
                 Fallback::NotFromIngress,
                 now,
             );
-            certificate = self.allowed_or_fallback(certificate, Some(listener), sni, keys);
         }
+        certificate = self.allowed_or_fallback(certificate, Some(listener), sni, keys);
 
         let choice = Choice {
             certificate: certificate.clone(),

@@ -61,7 +61,7 @@ impl Snapshot {
     ) -> Option<&'a Arc<ServedCertificate>> {
         let of_listener = listener
             .into_iter()
-            .flat_map(|listener| &listener.certificates);
+            .flat_map(|listener| listener.certificates.iter());
         let of_map = map::find(&self.certificates.exact, &self.certificates.wildcard, sni);
         let allowed = of_listener
             .chain(of_map)

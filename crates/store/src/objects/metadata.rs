@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
+use portcullis_settings::issuer_key::IssuerKey;
 use portcullis_settings::serial::Serial;
 
 use super::field::quoted;
-use super::secret::{ACCEPT, CERTIFICATE_NAME};
+use super::secret::{ACCEPT, ACCEPT_ISSUER, CERTIFICATE_NAME};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::{crl_urls, may_restrict};
 use crate::guard_annotations;
@@ -110,6 +111,16 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
                 diagnostics.ignored(&field, Reason::InvalidValue, message);
             }
             read.insert(key.to_owned(), serial.to_owned());
+        } else if key == ACCEPT_ISSUER {
+            let Some(issuer) = field.text(diagnostics) else {
+                continue;
+            };
+
+            if IssuerKey::parse(issuer).is_none() {
+                let message = format!("expected {}", IssuerKey::EXPECTED);
+                diagnostics.ignored(&field, Reason::InvalidValue, message);
+            }
+            read.insert(key.to_owned(), issuer.to_owned());
         } else if key == CERTIFICATE_NAME {
             // The name appears in commands that an operator pastes into a shell.
             if let Some(name) = field.text(&mut Diagnostics::new())
@@ -117,8 +128,8 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
             {
                 read.insert(key.to_owned(), name.to_owned());
             }
-        } else if nearest(key, [ACCEPT]).is_some() {
-            let message = format!("unknown annotation: did you mean {ACCEPT}?");
+        } else if let Some(meant) = nearest(key, [ACCEPT, ACCEPT_ISSUER]) {
+            let message = format!("unknown annotation: did you mean {meant}?");
             diagnostics.ignored(&field, Reason::UnknownAnnotation, message);
         }
     }

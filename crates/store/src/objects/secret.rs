@@ -34,6 +34,9 @@ pub const FALLBACKS_TYPE: &str = "portcullis.dev/fallbacks";
 pub(super) const CERTIFICATE_NAME: &str = "cert-manager.io/certificate-name";
 /// Annotation with the serial number of a certificate that the gate must not hold or report.
 pub const ACCEPT: &str = "portcullis.dev/accept-certificate";
+/// Annotation with the key of a CA whose certificates the gate must not hold or report for their
+/// issuer.
+pub const ACCEPT_ISSUER: &str = "portcullis.dev/accept-issuer";
 /// Limit for the keys of one Secret; the newest ones are used.
 const MAX_TICKET_KEYS: usize = 16;
 /// `type` of Secrets with a workload certificate, as written by Citadel.
@@ -177,6 +180,10 @@ pub enum SecretOrigin {
     Object,
     /// A PEM file in a manifests folder: used for its own DNS names.
     PemPair,
+    /// From ACME or the local CA: used for its own DNS name if no other certificate covers that.
+    Issued,
+    /// Issued by `certs renew`, so it is used although another certificate covers the name.
+    IssuedOnRequest,
 }
 
 impl Secret {
@@ -220,7 +227,7 @@ impl Secret {
 
     /// Whether it is a certificate file or an issued certificate.
     pub fn is_file(&self) -> bool {
-        self.origin == SecretOrigin::PemPair
+        self.origin != SecretOrigin::Object
     }
 
     /// The name of the Certificate from which cert-manager writes this Secret.

@@ -1,5 +1,7 @@
 //! Verifies a chain that the gateway serves, as its clients would. Names are not checked.
 
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::KeyPair;
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -13,7 +15,7 @@ use crate::peer_verifier::PresentedChain;
 /// Whether it verifies against Mozilla's roots or those of the machine. Those are read from disk on
 /// first use.
 pub fn is_public(pair: &KeyPair, now: Timestamp) -> bool {
-    check_leaf(pair).is_ok()
+    check_leaf(pair, Purpose::Server).is_ok()
         && check_issuer_serials(pair, &[]).is_ok()
         && default_roots::admit(&PresentedChain {
             leaf: &pair.leaf().into(),
@@ -28,19 +30,32 @@ pub fn verify_against(
     authorities: &[CertificateDer<'_>],
     now: Timestamp,
 ) -> Result<(), ChainRefusal> {
+    verify_for(Purpose::Server, pair, authorities, now)
+}
+
+fn verify_for(
+    purpose: Purpose,
+    pair: &KeyPair,
+    authorities: &[CertificateDer<'_>],
+    now: Timestamp,
+) -> Result<(), ChainRefusal> {
     // `validate` is more lenient than clients: for example, it checks nothing of a pinned leaf.
-    check_leaf(pair)?;
+    check_leaf(pair, purpose)?;
     check_issuer_serials(pair, authorities)?;
 
     let trust = Trust::new(Profile::Edge, authorities, &[[]; 0])
         .map_err(|_| ChainRefusal::about(ChainError::UnknownIssuer, pair.leaf()))?;
     trust
-        .validate(&pair.leaf().into(), above(pair), Purpose::Server, now)
+        .validate(&pair.leaf().into(), above(pair), purpose, now)
         .map(drop)
 }
 
 /// Verifies all that needs no root: the top of the chain is taken to be trusted.
-pub fn verify_in_itself(pair: &KeyPair, now: Timestamp) -> Result<(), ChainRefusal> {
+pub fn verify_in_itself(
+    pair: &KeyPair,
+    purpose: Purpose,
+    now: Timestamp,
+) -> Result<(), ChainRefusal> {
     // Clients use their own copy of a root, which may be a renewed one.
     let is_outdated_root = |ca: PathCertificate| ca.is_self_issued() && ca.check_time(now).is_err();
     let mut authorities = above(pair).to_vec();
@@ -57,22 +72,43 @@ pub fn verify_in_itself(pair: &KeyPair, now: Timestamp) -> Result<(), ChainRefus
     }
 
     if authorities.is_empty() {
-        return check_leaf(pair);
+        return check_leaf(pair, purpose);
     }
-    verify_against(pair, &authorities, now)
+    verify_for(purpose, pair, &authorities, now)
 }
 
-fn check_leaf(pair: &KeyPair) -> Result<(), ChainRefusal> {
+/// The CAs that the chain verifies against, the topmost last: its own certificates, then
+/// `authorities`. Each is named by the SHA-256 of its `SubjectPublicKeyInfo`, in hex.
+pub fn issuer_keys(
+    pair: &KeyPair,
+    authorities: &[CertificateDer<'_>],
+    now: Timestamp,
+) -> Vec<String> {
+    let mut keys = Vec::new();
+    for der in pair.certified.cert.iter().chain(authorities) {
+        let Ok((_, certificate)) = X509Certificate::from_der(der) else {
+            continue;
+        };
+        let is_issuer = **der != *pair.leaf() || certificate.subject() == certificate.issuer();
+        if is_issuer && verify_against(pair, std::slice::from_ref(der), now).is_ok() {
+            let key = digest(&SHA256, certificate.public_key().raw);
+            keys.push(HEXLOWER.encode(key.as_ref()));
+        }
+    }
+    keys
+}
+
+fn check_leaf(pair: &KeyPair, purpose: Purpose) -> Result<(), ChainRefusal> {
     let leaf = PathCertificate::parse(pair.leaf()).ok_or_else(ChainRefusal::unreadable)?;
     let refuse = |error| Err(ChainRefusal::new(error, &leaf));
 
     if let Some(defect) = leaf.extensions.defect {
         return refuse(defect);
     }
-    if !leaf.has_extended_usage(Purpose::Server) {
+    if !leaf.has_extended_usage(purpose) {
         return refuse(ChainError::Purpose);
     }
-    if !leaf.has_key_usage(Purpose::Server) {
+    if !leaf.has_key_usage(purpose) {
         return refuse(ChainError::KeyUsage);
     }
 

@@ -533,7 +533,7 @@ impl Checks<'_> {
             .next()?;
         let file = presented.secret.as_ref().filter(|name| name.is_path())?;
 
-        let mut bindings = listener.certificates.iter().map(|all| all.first());
+        let mut bindings = listener.certificates.iter().flat_map(|all| all.iter());
         if !bindings.any(|bound| bound.hold.is_some() && Arc::ptr_eq(&bound.certificate, presented))
         {
             return None;

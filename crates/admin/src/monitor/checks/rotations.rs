@@ -35,7 +35,7 @@ impl Checks<'_> {
         };
         let for_names = of_wildcard
             .iter()
-            .flat_map(|listener| &listener.certificates);
+            .flat_map(|listener| listener.certificates.iter());
         let bound = of_ingress
             .into_iter()
             .chain(for_names)

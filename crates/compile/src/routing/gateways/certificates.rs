@@ -4,11 +4,13 @@
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Repair};
+use portcullis_base::diagnostics::{Diagnostic, Finding, Reason};
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
+use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_snapshot::tls::listener_certificates::ListenerCertificates;
 use portcullis_store::Store;
 use portcullis_store::grants::Absence;
 use portcullis_store::objects::reference_grant::Referent;
@@ -23,166 +25,140 @@ const CA_KEY: &str = "ca.crt";
 const MAX_BUNDLES: usize = 16;
 
 /// The certificates of a listener, or the client certificate of a Gateway.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Certificates {
-    /// One certificate in each entry.
-    pub served: Vec<Arc<HostCertificates>>,
-    /// They are files and issued certificates, because the listener refers to no Secret.
-    pub are_files: bool,
+    pub served: ListenerCertificates,
     pub resolved: ConditionResult,
     /// Problems that are not part of a condition.
     pub diagnostics: Vec<Diagnostic>,
     pub recheck_at: Option<Timestamp>,
 }
 
-impl PartialEq for Certificates {
-    fn eq(&self, other: &Self) -> bool {
-        self.are_files == other.are_files
-            && self.resolved == other.resolved
-            && self.diagnostics == other.diagnostics
-            && self.recheck_at == other.recheck_at
-            && self
-                .served
-                .iter()
-                .map(Arc::as_ptr)
-                .eq(other.served.iter().map(Arc::as_ptr))
+impl Default for Certificates {
+    fn default() -> Self {
+        Self {
+            served: ListenerCertificates::default(),
+            resolved: Ok(()),
+            diagnostics: Vec::new(),
+            recheck_at: None,
+        }
     }
-}
-
-/// The Secret of an entry of [`Certificates::served`].
-pub(super) fn secret_of(served: &HostCertificates) -> Option<&ObjectName> {
-    served.first().certificate.secret.as_ref()
 }
 
 impl Certificates {
-    pub const NONE: Self = Self {
-        served: Vec::new(),
-        are_files: false,
-        resolved: Ok(()),
-        diagnostics: Vec::new(),
-        recheck_at: None,
-    };
-
-    /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of
-    /// `previous` stays.
-    pub fn for_backends<'a>(
+    /// The certificate that a Gateway presents to backends.
+    pub fn for_backends(
         gate: &RenewalGate<'_>,
         gateway: &ObjectKey,
         secret: &Referent,
-        mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
+        previous: Option<&Arc<HostCertificates>>,
     ) -> Self {
-        let previous = previous.find(|served| {
-            secret_of(served) == Some(&secret.name) && !gate.is_of_earlier_namespace(served.first())
-        });
-        let serving = |binding: Binding| match previous {
-            Some(same) if same.first().is_same(&binding) => vec![same.clone()],
-            _ => vec![HostCertificates::new(binding, []).into()],
-        };
-
-        let problem = match key_pair(gate, gateway, secret, Reason::InvalidClientCertificateRef) {
-            Err(problem) => problem,
-            Ok(pair) => {
-                let certificate = match previous.map(|served| &served.first().certificate) {
-                    Some(same) if same.pair.digest == pair.digest => same.clone(),
-                    _ => Arc::new(ServedCertificate {
-                        secret_created: gate.creation_of(&secret.name),
-                        ..ServedCertificate::new(pair, Some(secret.name.clone()))
-                    }),
-                };
-                return Self {
-                    served: serving(Binding::new(certificate, None)),
-                    ..Self::NONE
-                };
-            }
-        };
-
-        // Deleting a ReferenceGrant takes effect immediately. All other problems fall back.
-        let kept = match previous {
-            Some(good) if problem.reason != Reason::RefNotPermitted => {
-                gate.unless_withdrawn(good.first().clone())
-            }
-            _ => None,
-        };
-        let kept = kept.map(|kept| {
-            let is_held = kept.missing_since.is_none() && gate.is_good(&kept);
-            Binding {
-                hold: is_held.then_some(Hold::Replacement(problem.reason)),
-                ..kept
-            }
-        });
-
-        match kept {
-            Some(kept) => Self {
-                resolved: Err(with_fallback_note(gate, problem, &secret.name, &kept)),
-                recheck_at: gate.end_of_grace(&kept),
-                served: serving(kept),
-                ..Self::NONE
-            },
-            None => Self {
+        // Deleting a ReferenceGrant takes effect immediately.
+        let reason = Reason::InvalidClientCertificateRef;
+        if let Err(problem) = check_reference(gate.store, gateway, secret, Kind::Secret, reason) {
+            return Self {
                 resolved: Err(problem),
-                ..Self::NONE
-            },
+                ..Self::default()
+            };
         }
+
+        let objects = gate.store.gateways();
+        let is_permitted =
+            |old: &ObjectName| objects.permits(gateway, &Referent::secret(old.clone()));
+        let decided = gate.client_certificate(&secret.name, previous, is_permitted);
+        let resolved = match (decided.hold, &decided.presented) {
+            (Some(hold), Some(kept)) => Err(GatewayProblem::of_hold(
+                gate,
+                &secret.name,
+                kept.first(),
+                hold,
+                reason,
+            )),
+            (_, Some(_)) => Ok(()),
+            (_, None) => Err(GatewayProblem::of_secret(gate, &secret.name, reason)),
+        };
+
+        let entry = decided.presented.map(|entry| (HostPattern::Any, entry));
+        Self {
+            served: ListenerCertificates::new(entry.into_iter().collect()),
+            resolved,
+            diagnostics: Vec::new(),
+            recheck_at: decided.recheck_at,
+        }
+    }
+
+    pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        self.served.iter().flat_map(|entry| entry.iter())
     }
 
     pub fn first(&self) -> Option<&KeyPair> {
-        Some(&self.served.first()?.first().certificate.pair)
+        Some(&self.bindings().next()?.certificate.pair)
     }
 }
 
-/// Adds to a problem of `secret` that `kept` is used in its place, and how to end that.
-pub(super) fn with_fallback_note(
-    gate: &RenewalGate<'_>,
-    mut problem: GatewayProblem,
-    secret: &ObjectName,
-    kept: &Binding,
-) -> GatewayProblem {
-    let until = gate
-        .end_of_grace(kept)
-        .map(|end| format!(" until {}", date(end)));
-    let note = format!(
-        "The last good certificate stays in use{}.",
-        until.unwrap_or_default()
-    );
-    problem.finding.detail.add_sentence(&note);
-    problem
-        .with_effect(Effect::KeptPrevious)
-        .with_repair(gate.replacement(secret, None))
-}
+impl GatewayProblem {
+    /// `secret` is missing, or has no valid key pair.
+    pub(super) fn of_secret(gate: &RenewalGate<'_>, secret: &ObjectName, reason: Reason) -> Self {
+        let store = gate.store;
+        let problem = match store.secret(secret).map(|stored| &stored.pair) {
+            Some(Some(Err(error))) => Self::new(
+                reason,
+                format!("{} is invalid: {error}.", store.source_of(secret)),
+            ),
+            Some(_) => Self::new(
+                reason,
+                format!("Secret {secret} has no certificate: tls.crt and tls.key are missing."),
+            ),
+            None => {
+                let detail = format!(
+                    "{} {}",
+                    gate.name_of_missing(secret),
+                    store.absence_of(secret)
+                );
+                absent_secret(store, secret, reason, sentence(&detail))
+            }
+        };
+        problem.with_repair(gate.replacement(secret, None))
+    }
 
-pub(super) fn key_pair(
-    gate: &RenewalGate<'_>,
-    owner: &ObjectKey,
-    secret: &Referent,
-    reason: Reason,
-) -> Result<Arc<KeyPair>, GatewayProblem> {
-    let store = gate.store;
-    check_reference(store, owner, secret, Kind::Secret, reason)?;
-    let name = &secret.name;
-    let message = match store.secret(name).map(|secret| &secret.pair) {
-        Some(Some(Ok(pair))) => return Ok(pair.clone()),
-        Some(Some(Err(error))) => format!("{} is invalid: {error}.", store.source_of(name)),
-        Some(None) => format!("Secret {name} has no certificate: tls.crt and tls.key are missing."),
-        None => {
-            let detail = sentence(&format!(
-                "{} {}",
-                gate.name_of_missing(name),
-                store.absence_of(name)
-            ));
-            return Err(absent_secret(store, secret, reason, detail));
+    /// `kept` is used in place of `secret`, for the reason in `hold`.
+    pub(super) fn of_hold(
+        gate: &RenewalGate<'_>,
+        secret: &ObjectName,
+        kept: &Binding,
+        hold: Finding,
+        reason: Reason,
+    ) -> Self {
+        if gate
+            .store
+            .secret(secret)
+            .is_some_and(|it| it.key_pair().is_some())
+        {
+            return Self::new(reason, sentence(&hold.detail.to_string()))
+                .with_effect(hold.effect)
+                .with_repair(hold.repair);
         }
-    };
-    let repair = Repair::CorrectOther(ObjectRef::new(Kind::Secret, name), "data".into());
-    Err(GatewayProblem::new(reason, message).with_repair(repair))
+
+        let until = gate
+            .end_of_grace(kept)
+            .map(|end| format!(" until {}", date(end)));
+        let note = format!(
+            "The last good certificate stays in use{}.",
+            until.unwrap_or_default()
+        );
+        let mut problem = Self::of_secret(gate, secret, reason);
+        problem.finding.detail.add_sentence(&note);
+        problem.with_effect(hold.effect)
+    }
 }
 
 fn absent_secret(
     store: &Store,
-    secret: &Referent,
+    secret: &ObjectName,
     reason: Reason,
     detail: String,
 ) -> GatewayProblem {
-    let absence = store.absence_of(&secret.name);
+    let absence = store.absence_of(secret);
     let mut problem = GatewayProblem::new(reason, detail);
     if matches!(absence, Absence::NotGranted { .. }) {
         problem.finding.reason = absence.reason();
@@ -292,7 +268,7 @@ fn read_bundle(
         let detail = format!("Secret {name} {}.", store.absence_of_ca(name));
         return Err(absent_secret(
             store,
-            reference,
+            name,
             Reason::InvalidCACertificateRef,
             detail,
         ));
@@ -348,7 +324,7 @@ fn invalid_bundle(message: impl Into<String>) -> GatewayProblem {
 }
 
 /// Conditions have whole sentences, with a capital letter and a full stop.
-pub(super) fn sentence(message: &str) -> String {
+fn sentence(message: &str) -> String {
     let mut characters = message.chars();
     characters
         .next()

@@ -471,8 +471,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         if let Some(policy) = &options.tls
             && target.listener.clients.is_none()
         {
-            let served = target.listener.certificates.served.iter();
-            let bindings = served.map(|served| served.first());
+            let bindings = target.listener.certificates.bindings();
             self.found
                 .extend(cipher_suites::diagnose(policy, target.host, bindings));
         }

@@ -1,598 +1,635 @@
-//! The certificates of a listener. Each Secret passes the gate; then previous certificates stay for
-//! the names that the result lacks.
+//! The offers of a listener. Each of its names is decided alone, as those of Ingresses are.
 
-use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+mod names;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, Hold, HostCertificates};
+use portcullis_certs::map::{self, Binding, Hold, HostCertificates, ServedCertificate};
 use portcullis_settings::certificate_folders::allows;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::tls::listener_certificates::ListenerCertificates;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 
 use super::assessments::GatewayProblem;
-use super::certificates::{Certificates, key_pair, secret_of, sentence, with_fallback_note};
-use super::hostnames::intersection;
+use super::certificates::{Certificates, check_reference};
+use super::last_good::{Inherited, ListenerName};
 use super::listener_id::ListenerId;
+use super::listeners::CheckedListener;
 use crate::rechecks::earliest;
-use crate::tls::certificates::gate::{RECHECK, is_issued};
-use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date, rank};
+use crate::tls::certificates::RenewalGate;
+use crate::tls::certificates::decision::{Decision, decide};
+use crate::tls::certificates::gate::is_issued;
+use crate::tls::certificates::history::{History, folder_of, known, only};
+use crate::tls::certificates::offers::{Offer, Provider, Source};
 use crate::tls::{cipher_suites, mounted};
 
-/// Previous certificates that one listener keeps for single names.
-const MAX_LEFTOVERS: usize = 8;
-
-/// The certificates of another process, by the ID of a listener. That is empty for client
-/// certificates, and for all certificates of older versions.
-pub(super) type Inherited = BTreeMap<String, Vec<Arc<HostCertificates>>>;
-
-/// The certificates that a listener served before, one in each entry.
-type Previous<'a> = Vec<&'a Arc<HostCertificates>>;
-
 /// Checks the listeners of one Gateway or ListenerSet.
-pub(super) struct ListenerCertificates<'a> {
+pub(super) struct ListenerOffers<'a> {
     gate: &'a RenewalGate<'a>,
     snapshot: &'a Snapshot,
-    /// By the name of the listener.
-    previous: HashMap<&'a str, &'a Certificates>,
+    /// The listeners of the last compile, by name.
+    previous: HashMap<&'a str, &'a CheckedListener>,
     inherited: &'a Inherited,
-    /// What any of the listeners served last, for those that are new.
-    by_secret: HashMap<&'a ObjectName, &'a Arc<HostCertificates>>,
+    /// Listeners were added, edited or removed, so names may have moved between them.
+    is_rearranged: bool,
 }
 
-/// What was served for a listener before this compile.
-struct History<'a> {
-    served: Cow<'a, [Arc<HostCertificates>]>,
-    /// The certificates are known to be from references to Secrets.
-    was_referenced: bool,
-}
-
-impl<'a> ListenerCertificates<'a> {
-    /// `previous` are the names and certificates of the listeners in the last compile.
+impl<'a> ListenerOffers<'a> {
     pub fn new(
         gate: &'a RenewalGate<'a>,
         snapshot: &'a Snapshot,
-        previous: impl Iterator<Item = (&'a str, &'a Certificates)> + Clone,
+        previous: &'a [CheckedListener],
         inherited: &'a Inherited,
     ) -> Self {
-        let of_listeners = previous
-            .clone()
-            .flat_map(|(_, certificates)| &certificates.served);
-        let without_listener = inherited.get("").into_iter().flatten();
-        let mut by_secret = HashMap::default();
-        for served in of_listeners.chain(without_listener) {
-            if let Some(secret) = secret_of(served) {
-                by_secret.entry(secret).or_insert(served);
-            }
-        }
-
         Self {
             gate,
             snapshot,
-            previous: previous.collect(),
+            previous: previous.iter().map(|it| (&*it.id.name, it)).collect(),
             inherited,
-            by_secret,
+            is_rearranged: false,
         }
     }
 
-    /// Selects the certificates of one listener.
-    pub fn select(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
-        let history = self.history(id, spec, sites);
-        let mut before: Previous<'_> = history.served.iter().collect();
-        before.retain(|old| self.may_keep(id, spec, old));
-
-        let mut result;
-        if spec.uses_default_certificate() {
-            result = self.select_files(&spec.host, &before);
-            self.add_mounted_files(id, &spec.host, &before, &mut result);
-            before
-                .retain(|old| self.awaits_issuer(old, &history) || is_replaced_file(old, &result));
-        } else {
-            result = self.select_references(id, spec.certificates(), &mut before);
-        }
-        self.keep_leftovers(id, spec, &before, &mut result);
-
-        // A renewal of a mounted file can have lost all names of this listener.
-        result.served.retain(|served| {
-            let mut names = served.first().certificate.pair.names.iter();
-            mounted::file_of(served.first()).is_none()
-                || names.any(|name| can_serve(&spec.host, name))
-        });
-
-        let bindings = result.served.iter().map(|served| served.first());
-        let other_name = report_other_name(self.gate, id, &spec.host, &result.served);
-        let no_suite = cipher_suites::diagnose(&self.snapshot.tls, &spec.host, bindings);
-        result.diagnostics.extend(other_name);
-        result.diagnostics.extend(no_suite);
-
-        // Certificates that clients accept come first. If there is only one, and no other waits to replace it,
-        // time cannot change the selection.
-        let now = self.gate.now;
-        result.served.sort_by_key(|served| {
-            let is_valid = served.first().certificate.pair.is_accepted_at(now);
-            (!is_valid, self.gate.rejection(served.first()).is_some())
-        });
-        if let [only] = &*result.served
-            && only.first().hold.is_none()
-            && only.first().missing_since.is_none()
-            && only.awaited().is_empty()
-        {
-            result.recheck_at = None;
-        }
-        result
-    }
-
-    /// The certificates that clients have got so far: from another process, from this
-    /// listener, or from the object that had the hostname before.
-    fn history(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> History<'a> {
-        if !self.inherited.is_empty()
-            && let Some(inherited) = self.inherited.get(&id.to_string())
-        {
-            return History {
-                served: Cow::Borrowed(inherited),
-                was_referenced: false,
-            };
-        }
-        if let Some(previous) = self.previous.get(&*id.name) {
-            return History {
-                served: Cow::Borrowed(&previous.served),
-                was_referenced: !previous.are_files,
-            };
-        }
-
-        let wanted = if spec.uses_default_certificate() {
-            Predecessors::Referenced
-        } else {
-            Predecessors::All
+    /// `listeners` are those that the object has now.
+    pub fn rearranged_to(self, listeners: &[Arc<ListenerSpec>]) -> Self {
+        let is_same = |spec: &Arc<ListenerSpec>| {
+            let previous = self.previous.get(&*spec.name);
+            previous.is_some_and(|previous| previous.spec == *spec)
         };
-        let predecessors = self
-            .gate
-            .predecessors_of_listener(sites, &spec.host, wanted);
-        History {
-            served: Cow::Owned(predecessors),
-            was_referenced: true,
+        let is_same = self.previous.len() == listeners.len() && listeners.iter().all(is_same);
+        Self {
+            is_rearranged: !is_same
+                && self
+                    .gate
+                    .previous
+                    .is_some_and(|it| it.snapshot.revision > 0),
+            ..self
         }
+    }
+
+    /// Decides the certificates of one listener.
+    pub fn select(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
+        let mut listener = ListenerNames {
+            parent: self,
+            gate: self.gate,
+            id,
+            spec,
+            sites,
+            previous: self.previous.get(&*id.name).copied(),
+            inherited: self.inherited_by(id),
+            references: Vec::new(),
+            files: BTreeMap::new(),
+            entries: BTreeMap::new(),
+            of_other_folders: Vec::new(),
+            result: Certificates::default(),
+        };
+        listener.read_references();
+
+        // Wildcards come first, because an exact name needs no entry if it gets the same as theirs.
+        for name in listener.names().iter().rev() {
+            listener.decide(name);
+        }
+        listener.decide_other_names();
+        listener.finish()
+    }
+
+    fn inherited_by(&self, id: &ListenerId) -> BTreeMap<&'a HostPattern, &'a [Binding]> {
+        if self.inherited.is_empty() {
+            return BTreeMap::new();
+        }
+
+        let last = ListenerName {
+            listener: id.to_string(),
+            name: HostPattern::Any,
+        };
+        let before = self.inherited.range(..=&last).rev();
+        before
+            .take_while(|(place, _)| place.listener == last.listener)
+            .map(|(place, bindings)| (&place.name, &bindings[..]))
+            .collect()
+    }
+}
+
+/// The decisions for the names of one listener.
+struct ListenerNames<'a> {
+    parent: &'a ListenerOffers<'a>,
+    gate: &'a RenewalGate<'a>,
+    id: &'a ListenerId,
+    spec: &'a ListenerSpec,
+    sites: &'a [SiteKey],
+    previous: Option<&'a CheckedListener>,
+    /// What another process has served, by name.
+    inherited: BTreeMap<&'a HostPattern, &'a [Binding]>,
+    /// The permitted `certificateRefs`.
+    references: Vec<Offer>,
+    /// The files that were offered so far. All their names share one certificate.
+    files: BTreeMap<ObjectName, Offer>,
+    entries: BTreeMap<HostPattern, Arc<HostCertificates>>,
+    of_other_folders: Vec<(HostPattern, Arc<HostCertificates>)>,
+    result: Certificates,
+}
+
+impl<'a> ListenerNames<'a> {
+    fn read_references(&mut self) {
+        let reason = Reason::InvalidCertificateRef;
+        if self.spec.certificates().is_empty() && !self.spec.uses_default_certificate() {
+            let message = "The listener needs tls.certificateRefs.";
+            self.result.resolved = Err(GatewayProblem::new(reason, message));
+        }
+
+        let store = self.gate.store;
+        for (position, secret) in self.spec.certificates().iter().enumerate() {
+            // A reference that is not allowed gets no previous certificate either.
+            if let Err(problem) =
+                check_reference(store, &self.id.parent, secret, Kind::Secret, reason)
+            {
+                self.result.resolved = Err(problem);
+                continue;
+            }
+
+            let offer = self.gate.offer(Some(&secret.name), self.known());
+            if offer.problem().is_some() {
+                self.result.resolved =
+                    Err(GatewayProblem::of_secret(self.gate, &secret.name, reason));
+            }
+            self.references.push(Offer { position, ..offer });
+        }
+    }
+
+    fn previous_entries(&self) -> &'a [(HostPattern, Arc<HostCertificates>)] {
+        self.previous
+            .map_or(&[], |it| it.certificates.served.entries())
+    }
+
+    fn known(&self) -> impl Iterator<Item = &'a Arc<ServedCertificate>> + use<'a> {
+        self.previous_entries()
+            .iter()
+            .flat_map(|(_, entry)| known(entry))
+    }
+
+    /// The previous entry that a handshake for `name` found.
+    fn previous_entry(&self, name: &HostPattern) -> Option<&'a Arc<HostCertificates>> {
+        let previous = self.previous?;
+        let served = &previous.certificates.served;
+        match &previous.spec.host {
+            // Its certificate need not cover its name, for example behind a CDN.
+            host @ HostPattern::Exact(_) if *host == self.spec.host => served.iter().next(),
+            _ => served.covering(name),
+        }
+    }
+
+    /// The certificates that clients have got for `name` so far: from another process, from this
+    /// listener, or from the object that had the name before.
+    fn history(&self, name: &HostPattern) -> History {
+        let gate = self.gate;
+        let new =
+            |entry: Option<&HostCertificates>| History::new(gate, entry, |it| self.may_keep(it));
+
+        if let Some(inherited) = self.inherited_for(name) {
+            return new(Some(&inherited));
+        }
+        if let Some(own) = self.previous_entry(name) {
+            return new(Some(own));
+        }
+        if *name == HostPattern::Any || self.is_served_elsewhere(name) {
+            return History::default();
+        }
+
+        let presented = self
+            .sites
+            .iter()
+            .find_map(|site| gate.presented(*site, name));
+        let departed = || {
+            only(gate.departed(name)?, |old| {
+                old.certificate.pair.covers(name)
+            })
+        };
+        let foreign = match self.previous {
+            Some(_) => presented,
+            None => departed().or(presented),
+        };
+        new(foreign.map(without_ingress).as_ref())
+    }
+
+    fn inherited_for(&self, name: &HostPattern) -> Option<HostCertificates> {
+        let own = self.inherited.get(name);
+        let bindings: Vec<_> = match own.or_else(|| self.inherited.get(&name.wildcard()?)) {
+            Some(named) => named.to_vec(),
+            // Earlier releases store the certificates of a listener without their names.
+            None if self.inherited.len() == 1 => {
+                let is_exact = matches!(self.spec.host, HostPattern::Exact(_));
+                let all = self.inherited.get(&HostPattern::Any)?.iter();
+                all.filter(|old| is_exact || old.certificate.pair.covers(name))
+                    .cloned()
+                    .collect()
+            }
+            None => return None,
+        };
+
+        let mut bindings = bindings.into_iter();
+        Some(HostCertificates::in_order(bindings.next()?, bindings))
     }
 
     /// Whether the listener may still use a previous certificate. Deleting a ReferenceGrant takes
     /// effect immediately.
-    fn may_keep(&self, id: &ListenerId, spec: &ListenerSpec, old: &HostCertificates) -> bool {
-        let Some(name) = secret_of(old) else {
+    fn may_keep(&self, old: &Binding) -> bool {
+        let Some(secret) = &old.certificate.secret else {
             return false;
         };
-        if name.is_path() {
-            return spec.uses_default_certificate() && self.is_listed_for(id, name);
+        if secret.is_path() {
+            return self.is_listed_for(secret);
         }
 
-        let needs_no_grant =
-            (spec.uses_default_certificate() && self.is_file(name)) || is_issued(name);
         let objects = self.gate.store.gateways();
-        needs_no_grant || objects.permits(&id.parent, &Referent::secret(name.clone()))
+        let is_named = self.spec.certificates().iter().any(|it| it.name == *secret);
+        objects.permits(&self.id.parent, &Referent::secret(secret.clone()))
+            || (self.gate.is_common(secret) && !is_named)
     }
 
-    fn is_listed_for(&self, id: &ListenerId, file: &ObjectName) -> bool {
-        allows(
-            &self.gate.settings.certificate_folders,
-            file,
-            &id.parent.1.namespace,
-        )
+    fn is_listed_for(&self, file: &ObjectName) -> bool {
+        let folders = &self.gate.settings.certificate_folders;
+        allows(folders, file, &self.id.parent.1.namespace)
     }
 
-    /// Whether `old` is from a reference that was dropped in favour of an issued certificate.
-    fn awaits_issuer(&self, old: &HostCertificates, history: &History<'_>) -> bool {
-        // A deleted file looks like a deleted Secret, so only the history distinguishes them.
-        let is_moving = history.was_referenced || old.first().hold == Some(Hold::Moving);
-        self.gate.settings.issues_certificates() && self.is_from_secret(old) && is_moving
-    }
-
-    fn is_from_secret(&self, served: &HostCertificates) -> bool {
-        secret_of(served)
-            .is_some_and(|name| !is_issued(name) && !name.is_path() && !self.is_file(name))
-    }
-
-    fn is_file(&self, name: &ObjectName) -> bool {
-        self.gate
-            .store
-            .secret(name)
-            .is_some_and(|secret| secret.is_file())
-    }
-
-    /// Passes each of the `certificateRefs` through the gate. Removes the withdrawn certificates
-    /// from `before`.
-    fn select_references(
-        &self,
-        id: &ListenerId,
-        secrets: &[Referent],
-        before: &mut Previous<'_>,
-    ) -> Certificates {
-        let reason = Reason::InvalidCertificateRef;
-        let mut result = Certificates::NONE;
-        if secrets.is_empty() {
-            let message = "The listener needs tls.certificateRefs.";
-            result.resolved = Err(GatewayProblem::new(reason, message));
+    fn decide(&mut self, name: &HostPattern) {
+        let history = self.history(name);
+        if self.spec.uses_default_certificate() {
+            self.decide_among_files(name, history);
+        } else {
+            let offers = self.references_for(name, &history);
+            self.decide_among_references(name, history, offers);
         }
+    }
 
-        let is_named = |old: &Arc<HostCertificates>| {
-            secrets
-                .iter()
-                .any(|secret| secret_of(old) == Some(&secret.name))
+    /// The references that cover `name`, and those that should because they did before.
+    fn references_for(&self, name: &HostPattern, history: &History) -> Vec<Offer> {
+        let is_served = |offer: &Offer| {
+            let mut held = offer.secret.iter().flat_map(|it| self.gate.held_for(it));
+            history.iter().any(|old| offer.is_source_of(old))
+                || held.any(|old| old.certificate.pair.covers(name))
         };
-        let mut dropped = before.iter().copied().filter(|old| !is_named(old));
-        let mut replaced = Vec::new();
-        for secret in secrets {
-            let problem = match key_pair(self.gate, &id.parent, secret, reason) {
-                // A reference that is not allowed gets no fallback either.
-                Err(problem)
-                    if problem.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret) =>
-                {
-                    result.resolved = Err(problem);
-                    continue;
-                }
-                pair => pair.err(),
-            };
+        let mut offers: Vec<_> = (self.references.iter())
+            .filter(|offer| offer.pair().is_some_and(|pair| pair.covers(name)) || is_served(offer))
+            .map(|offer| offer.clone().for_name(name))
+            .collect();
 
-            // A Secret replaces its own previous certificate, otherwise that of a dropped
-            // reference, otherwise the one that another listener served from it.
-            let last = find_by_secret(before, &secret.name)
-                .or_else(|| dropped.next())
-                .or_else(|| self.by_secret.get(&secret.name).copied());
-            replaced.extend(last);
-            let outcome = compile_reference(self.gate, &secret.name, last);
-
-            let mut diagnostics = outcome.diagnostics.iter();
-            if let Some(problem) = problem {
-                result.resolved = match &outcome.certificates {
-                    Some(kept) => Err(with_fallback_note(
-                        self.gate,
-                        problem,
-                        &secret.name,
-                        kept.first(),
-                    )),
-                    None => Err(problem.with_repair(self.gate.replacement(&secret.name, None))),
-                };
-            } else if let Some(hold) = diagnostics.find(|found| found.severity == Severity::Error) {
-                result.resolved = Err(GatewayProblem::new(
-                    reason,
-                    sentence(&hold.detail.to_string()),
-                )
-                .with_effect(hold.effect)
-                .with_repair(hold.repair.clone()));
-            }
-            result.served.extend(outcome.certificates);
-            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
+        // The Secret of a previous certificate is no longer referred to. Its successor is a
+        // reference that has no certificate yet, or else any, if none covers the name.
+        if history.iter().any(|old| !self.is_referenced(old)) {
+            let is_other = |offer: &&Offer| offers.iter().all(|it| it.position != offer.position);
+            let mut others = self.references.iter().filter(is_other);
+            let successor = others
+                .clone()
+                .find(|offer| offer.problem().is_some())
+                .or_else(|| {
+                    let new = others.clone().find(|offer| self.is_new(offer));
+                    new.or(others.next()).filter(|_| offers.is_empty())
+                });
+            offers.extend(successor.map(|offer| offer.clone().for_name(name)));
         }
-
-        // A reference that was dropped without a replacement is withdrawn on purpose.
-        before.retain(|old| {
-            let is_replaced = replaced.iter().any(|other| Arc::ptr_eq(other, old));
-            is_replaced || (old.first().is_leftover() && !result.served.is_empty())
-        });
-        result
+        offers
     }
 
-    /// The files and issued certificates that have exactly the name `host`. In the map of the
-    /// snapshot, the Secret of an Ingress for the same host would hide them.
-    fn select_files(&self, host: &HostPattern, before: &Previous<'_>) -> Certificates {
-        let mut result = Certificates {
-            are_files: true,
-            ..Certificates::NONE
-        };
-
-        for file in self.gate.store.pem_pairs_of(host) {
-            let secret = &file.metadata.name;
-            if secret.is_path() {
-                continue;
-            }
-            let last = find_by_secret(before, secret)
-                .or_else(|| self.by_secret.get(secret).copied())
-                .or_else(|| before.iter().copied().find(|old| self.is_from_secret(old)));
-            let outcome = compile_reference(self.gate, secret, last);
-            result.served.extend(outcome.certificates);
-            result.diagnostics.extend(outcome.diagnostics);
-            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
-        }
-
-        result
-            .served
-            .sort_by_key(|served| rank(served.first(), self.gate.now));
-
-        // A new generation adds the issued certificates after its first compile, so the inherited
-        // ones stay for a second.
-        if !self.inherited.is_empty() && result.served.is_empty() {
-            let issued = before
-                .iter()
-                .filter(|old| secret_of(old).is_some_and(is_issued));
-            result.served.extend(issued.copied().cloned());
-            result.recheck_at = (!result.served.is_empty()).then_some(self.gate.now + 1);
-        }
-        result
+    fn is_referenced(&self, binding: &Binding) -> bool {
+        self.references
+            .iter()
+            .any(|offer| offer.is_source_of(binding))
     }
 
-    /// Adds the mounted files for all names that the listener can serve. The SNI map has them only
-    /// for the hosts of Ingresses.
-    fn add_mounted_files(
-        &self,
-        id: &ListenerId,
-        host: &HostPattern,
-        before: &Previous<'_>,
-        result: &mut Certificates,
+    fn is_new(&self, reference: &Offer) -> bool {
+        let before = self.previous.map_or(&[][..], |it| it.spec.certificates());
+        before
+            .iter()
+            .all(|old| Some(&old.name) != reference.secret.as_ref())
+    }
+
+    fn decide_among_references(
+        &mut self,
+        name: &HostPattern,
+        mut history: History,
+        offers: Vec<Offer>,
     ) {
-        let RenewalGate {
-            store,
-            settings,
-            now,
-            ..
-        } = *self.gate;
-        if settings.certificate_folders.is_empty() {
+        let gate = self.gate;
+        history.join_holds(gate, name, &offers);
+        let sources = [Source::new(Provider::References, offers)];
+        let decision = decide(gate, &history, &sources, |_| None);
+
+        let reason = Reason::InvalidCertificateRef;
+        for objection in &decision.objections {
+            let Some(finding) = gate.explain(name, objection, &decision) else {
+                continue;
+            };
+            if let (Some(secret), Some(kept)) = (&objection.offer.secret, objection.kept.first())
+                && finding.severity == Severity::Error
+            {
+                self.result.resolved =
+                    Err(GatewayProblem::of_hold(gate, secret, kept, finding, reason));
+            } else if objection.offer.certificate.is_ok() && finding.severity > Severity::Info {
+                self.result
+                    .diagnostics
+                    .extend(gate.report(name, objection, &decision));
+            }
+        }
+        self.add(name, &decision, None);
+    }
+
+    /// A listener without references has its own entry for the files of its hostname, because the
+    /// Secret of an Ingress can hide them in the SNI map. That also lacks its mounted files.
+    fn decide_among_files(&mut self, name: &HostPattern, mut history: History) {
+        let gate = self.gate;
+        let snapshot = self.parent.snapshot;
+        let files = self.files_for(name, &history);
+        history.join_holds(gate, name, &files);
+
+        let sni = name.to_string();
+        let map = &snapshot.certificates;
+        let has_own_files = files
+            .iter()
+            .any(|file| file.secret.iter().any(|it| !it.is_path()));
+        let is_duplicate =
+            |entry| has_own_files && map.get(name).is_some_and(|it| Arc::ptr_eq(it, entry));
+        let fallbacks = map::find(&map.exact, &map.wildcard, &sni)
+            .filter(|entry| {
+                entry
+                    .iter()
+                    .all(|it| it.ingress.is_none() && self.may_keep_common(it))
+            })
+            .filter(|entry| !is_duplicate(entry))
+            .chain([&map.default]);
+
+        let mut sources = Vec::new();
+        gate.add_common_sources(
+            &mut sources,
+            (name, None),
+            &history,
+            files.clone(),
+            fallbacks,
+        );
+        let decision = decide(gate, &history, &sources, |old| self.still_needed(old));
+
+        for objection in &decision.objections {
+            self.result
+                .diagnostics
+                .extend(gate.report(name, objection, &decision));
+        }
+        for old in decision.served.iter().filter(|_| decision.source.is_none()) {
+            let requester = Some((self.object(), "spec.listeners"));
+            self.result
+                .diagnostics
+                .extend(gate.report_leftover(name, old, requester));
+        }
+        let inherited = snapshot.common_certificates(&sni).unwrap_or(&map.default);
+        self.add(name, &decision, Some(inherited));
+        self.decide_other_folders(name, &decision, files);
+    }
+
+    fn may_keep_common(&self, binding: &Binding) -> bool {
+        mounted::file_of(binding).is_none_or(|file| self.is_listed_for(file))
+    }
+
+    /// The files for `name`, and its previous mounted files that are now deleted or invalid.
+    fn files_for(&mut self, name: &HostPattern, history: &History) -> Vec<Offer> {
+        let gate = self.gate;
+        let present =
+            mounted::files_for(gate.store, gate.settings, name).map(|it| &it.metadata.name);
+        let previous = history.iter().filter_map(mounted::file_of);
+        let mut names: Vec<_> = present
+            .chain(previous.filter(|file| gate.is_broken_file(file)))
+            .filter(|file| match file.is_path() {
+                true => self.is_listed_for(file),
+                false => *name == self.spec.host,
+            })
+            .collect();
+        names.sort();
+        names.dedup();
+
+        let mut offers = Vec::new();
+        for file in names {
+            let entry = self.previous_entry(name);
+            let known = entry.into_iter().flat_map(|entry| known(entry));
+            let offer = self.files.entry(file.clone());
+            offers.push(
+                offer
+                    .or_insert_with(|| gate.offer(Some(file), known))
+                    .clone(),
+            );
+        }
+        offers
+    }
+
+    fn still_needed(&self, old: &Binding) -> Option<Binding> {
+        let gate = self.gate;
+        let secret = old.certificate.secret.as_ref()?;
+        if is_issued(secret) || !gate.is_common(secret) {
+            return Some(old.clone().held(Hold::Moving));
+        }
+
+        let successor = gate.successor_of_common(secret)?;
+        (!gate.accepts_current(successor)).then(|| old.clone().held(Hold::NameLost))
+    }
+
+    /// A route gets only the files of folders that list its namespace. So each further folder with
+    /// a certificate for `name` has an entry of its own.
+    fn decide_other_folders(
+        &mut self,
+        name: &HostPattern,
+        first: &Decision<'_>,
+        files: Vec<Offer>,
+    ) {
+        let gate = self.gate;
+        let folder = |binding| mounted::file_of(binding).and_then(folder_of);
+        let Some(used) = first.served.first().and_then(folder) else {
+            return;
+        };
+
+        let mut by_folder = BTreeMap::<_, Vec<_>>::new();
+        for offer in &files {
+            if let Some(other) = offer.secret.as_ref().and_then(folder_of)
+                && other != used
+            {
+                by_folder.entry(other).or_default().push(offer.clone());
+            }
+        }
+
+        for (other, files) in by_folder {
+            let mut entries = self.previous_entries().iter();
+            let previous = entries
+                .find(|(known, entry)| known == name && folder(entry.first()) == Some(other))
+                .map(|(_, entry)| entry);
+            let history = History::new(gate, previous.map(Arc::as_ref), |old| self.may_keep(old));
+            let sources: Vec<_> = gate.file_sources(name, &history, files).collect();
+            let decision = decide(gate, &history, &sources, |_| None);
+
+            for objection in &decision.objections {
+                self.result
+                    .diagnostics
+                    .extend(gate.report(name, objection, &decision));
+            }
+            self.result.recheck_at = earliest(self.result.recheck_at, decision.recheck_at);
+            let entry = decision.entry(None, previous);
+            self.of_other_folders
+                .extend(entry.map(|entry| (name.clone(), entry)));
+        }
+    }
+
+    /// `inherited` is what a handshake finds if the listener has nothing for `name`.
+    fn add(
+        &mut self,
+        name: &HostPattern,
+        decision: &Decision<'_>,
+        inherited: Option<&Arc<HostCertificates>>,
+    ) {
+        self.result.recheck_at = earliest(self.result.recheck_at, decision.recheck_at);
+
+        let wildcard = name
+            .wildcard()
+            .and_then(|wildcard| self.entries.get(&wildcard));
+        let wider = if wildcard.is_some() { None } else { inherited };
+        if let Some(entry) = decision.entry(wider, self.previous_entry(name))
+            && wildcard.is_none_or(|wildcard| !wildcard.is_same(&entry))
+        {
+            self.entries.insert(name.clone(), entry);
+        }
+    }
+
+    /// Names that no reference covers, and clients without a server name, get the first reference.
+    fn decide_other_names(&mut self) {
+        let is_exact = matches!(self.spec.host, HostPattern::Exact(_));
+        let Some(first) = self.references.first() else {
+            return;
+        };
+        if is_exact && !self.entries.is_empty() {
             return;
         }
 
-        let present: Vec<_> = match host {
-            HostPattern::Exact(_) => mounted::files_for(store, settings, host).collect(),
-            _ => {
-                let names = store.pem_hosts().filter(|name| can_serve(host, name));
-                names.flat_map(|name| store.pem_pairs_of(name)).collect()
-            }
-        };
-        // Deleted and unreadable files are no longer in the index.
-        let files: BTreeSet<_> = present
-            .into_iter()
-            .map(|file| &file.metadata.name)
-            .chain(before.iter().filter_map(|old| secret_of(old)))
-            .filter(|name| name.is_path() && self.is_listed_for(id, name))
-            .collect();
-
-        for file in files {
-            let last = find_by_secret(before, file).or_else(|| self.by_secret.get(file).copied());
-            let outcome = compile_reference(self.gate, file, last);
-            result.served.extend(outcome.certificates);
-            result.diagnostics.extend(outcome.diagnostics);
-            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
+        let mut entries = self.entries.values();
+        if let Some(entry) = entries.find(|entry| first.is_source_of(entry.first())) {
+            self.entries.insert(HostPattern::Any, entry.clone());
+            return;
         }
 
-        // A handshake takes the first one that covers its name, so exact names precede wildcards.
-        result.served.sort_by_key(|served| {
-            let binding = served.first();
-            let mut names = binding.certificate.pair.names.iter();
-            let has_wildcard = names.any(|name| matches!(name, HostPattern::Wildcard(_)));
-            (
-                binding.missing_since.is_some(),
-                has_wildcard,
-                rank(binding, now),
-            )
+        // Only a client that connects to an address can verify a certificate without its name.
+        let mut history = self.history(&HostPattern::Any);
+        history.retain(|old| {
+            first.is_source_of(old)
+                || is_exact
+                || !self.is_referenced(old)
+                || !old.certificate.pair.addresses.is_empty()
         });
+        self.decide_among_references(&HostPattern::Any, history, self.references.clone());
+    }
 
-        let (kind, parent) = &id.parent;
-        if let Some(denial) = mounted::denial(store, settings, host, &parent.namespace) {
-            result
-                .diagnostics
-                .push(denial.at(ObjectRef::new(*kind, parent), "spec.listeners"));
+    fn finish(mut self) -> Certificates {
+        let Self { gate, spec, .. } = self;
+        let mut found = std::mem::take(&mut self.result.diagnostics);
+        found.extend(self.report_other_name());
+        found.extend(self.report_unused_references());
+
+        let bindings = self.entries.values().flat_map(|entry| entry.iter());
+        found.extend(cipher_suites::diagnose(
+            &self.parent.snapshot.tls,
+            &spec.host,
+            bindings,
+        ));
+        if spec.uses_default_certificate() {
+            let namespace = &self.id.parent.1.namespace;
+            let denial = mounted::denial(gate.store, gate.settings, &spec.host, namespace);
+            found.extend(denial.map(|denial| denial.at(self.object(), "spec.listeners")));
+        }
+
+        // The names of one certificate share their reports.
+        found.sort();
+        found.dedup();
+        let entries = self.entries.into_iter().chain(self.of_other_folders);
+        Certificates {
+            served: ListenerCertificates::new(entries.collect()),
+            diagnostics: found,
+            ..self.result
         }
     }
 
-    /// Adds each previous certificate that covers a name which the listener needs and `result`
-    /// lacks.
-    fn keep_leftovers(
-        &self,
-        id: &ListenerId,
-        spec: &ListenerSpec,
-        before: &Previous<'_>,
-        result: &mut Certificates,
-    ) {
-        let selected = result.served.len();
-        let candidates = before
-            .iter()
-            .map(|old| old.first())
-            .filter(|old| self.gate.is_good(old))
-            .filter_map(|old| self.gate.unless_withdrawn(old.clone()));
-
-        for old in candidates.take(MAX_LEFTOVERS) {
-            let is_covered = |name: &HostPattern| self.is_covered(spec, result, name);
-            let Some(name) = self.needed_name(id, &spec.host, &old.certificate.pair, is_covered)
-            else {
-                continue;
-            };
-
-            let hold = if spec.uses_default_certificate() && mounted::file_of(&old).is_none() {
-                result
-                    .diagnostics
-                    .push(report_awaiting(id, &name, self.gate.last_second_of(&old)));
-                Hold::Moving
-            } else if let Some(problem) = self.lost_name_problem(&name, &old, result, selected) {
-                result.resolved = Err(problem);
-                Hold::NameLost
-            } else {
-                continue;
-            };
-            let recheck_at = earliest(self.gate.end_of_grace(&old), Some(self.gate.now + RECHECK));
-            result.recheck_at = earliest(result.recheck_at, recheck_at);
-            result.served.push(reuse(before, old.held(hold)));
-        }
-
-        // Clients without a server name would get a certificate that is useless here.
-        if result.served.len() > selected && matches!(spec.host, HostPattern::Exact(_)) {
-            result
-                .served
-                .retain(|served| served.first().certificate.pair.covers(&spec.host));
-        }
-    }
-
-    /// Whether the listener has a certificate for `name`, other than the generated one.
-    fn is_covered(&self, spec: &ListenerSpec, result: &Certificates, name: &HostPattern) -> bool {
-        let covers = |served: &Arc<HostCertificates>| {
-            served.iter().any(|Binding { certificate, .. }| {
-                certificate.secret.is_some() && certificate.pair.covers(name)
-            })
-        };
-        if result.served.iter().any(covers) {
-            return true;
-        }
-
-        // A listener without references also serves the certificates of the SNI map.
-        let snapshot = self.snapshot;
-        spec.uses_default_certificate()
-            && (covers(&snapshot.certificates.default)
-                || snapshot
-                    .common_certificates(&name.to_string())
-                    .is_some_and(covers))
-    }
-
-    /// The problem that the successor of `old` does not cover `name`. `None` if there is no
-    /// successor, or the operator has accepted it. Only the first `selected` entries of `result`
-    /// are not leftovers.
-    fn lost_name_problem(
-        &self,
-        name: &HostPattern,
-        old: &Binding,
-        result: &Certificates,
-        selected: usize,
-    ) -> Option<GatewayProblem> {
-        let mut current = result.served.iter().take(selected);
-        let renewal = current.find(|new| secret_of(new) == old.certificate.secret.as_ref());
-        let secret = secret_of(renewal.or(result.served.first())?)?;
-        if self.gate.accepts_current(secret) {
+    /// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
+    /// condition.
+    fn report_other_name(&self) -> Option<Diagnostic> {
+        let host @ HostPattern::Exact(_) = &self.spec.host else {
             return None;
-        }
+        };
 
-        let until = date(self.gate.last_second_of(old));
+        let first = self.entries.get(&HostPattern::Any)?.first();
+        let secret = first.certificate.secret.as_ref()?;
         let message = format!(
-            "The certificate of {secret} does not cover {name}: the previous certificate \
-             stays in use for that name until {until}.",
-            secret = self.gate.store.source_of(secret)
+            "the certificate of {} does not cover {host}, the hostname of listener {}",
+            self.gate.store.source_of(secret),
+            self.id.name
         );
+        let finding = Finding::warning(Reason::HostMismatch, message)
+            .with_repair(self.gate.replacement(secret, None))
+            .with_effect(Effect::UntrustedCertificate);
         Some(
-            GatewayProblem::new(Reason::InvalidCertificateRef, message)
-                .with_effect(Effect::KeptPrevious)
-                .with_repair(self.gate.repair_for_lost_name(secret)),
+            finding
+                .at(self.object(), "spec.listeners")
+                .with_hosts([host]),
         )
     }
 
-    /// A name that the listener for `host` serves and `pair` covers, and that lacks another
-    /// certificate.
-    fn needed_name(
-        &self,
-        id: &ListenerId,
-        host: &HostPattern,
-        pair: &KeyPair,
-        is_covered: impl Fn(&HostPattern) -> bool,
-    ) -> Option<HostPattern> {
-        let names = pair
-            .names
-            .iter()
-            .filter_map(|name| intersection(host, name));
-        let lost: Vec<_> = names
-            .filter(|name| pair.covers(name) && !is_covered(name))
-            .collect();
-        if lost.is_empty() || matches!(host, HostPattern::Exact(_)) {
-            return lost.first().copied().cloned();
-        }
+    /// Warns of a certificate for an exact name that comes after a wildcard, and so is never served.
+    fn report_unused_references(&self) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        for offer in self.references.iter().skip(1) {
+            let (Some(secret), Some(pair)) = (&offer.secret, offer.pair()) else {
+                continue;
+            };
 
-        // A wider listener needs a name only if a route has it, and no sibling serves it with TLS.
-        let objects = self.gate.store.gateways();
-        let siblings = match id.parent.0 {
-            Kind::Gateway => &objects.gateway(&id.parent.1)?.listeners,
-            _ => &objects.listener_set(&id.parent.1)?.listeners,
-        };
-        let has_listener = |name: &HostPattern| {
-            name != host
-                && siblings
+            let shadowed = pair.names.iter().find_map(|name| {
+                let entry =
+                    (self.entries.get(name)).or_else(|| self.entries.get(&name.wildcard()?))?;
+                let used = entry
                     .iter()
-                    .any(|sibling| sibling.host == *name && sibling.protocol != "HTTP")
-        };
+                    .find(|it| it.certificate.pair.algorithm == pair.algorithm)?;
+                let earlier = self.references.iter().find(|it| it.is_source_of(used))?;
+                let is_wider = !used.certificate.pair.names.contains(name);
+                (is_wider && earlier.position < offer.position)
+                    .then_some((name, earlier.secret.as_ref()?))
+            });
+            if let Some((name, used)) = shadowed {
+                let message = format!(
+                    "listener {} serves {name} with the wildcard of {}: list {} before it in \
+                     certificateRefs",
+                    self.id.name,
+                    self.gate.store.source_of(used),
+                    self.gate.store.source_of(secret)
+                );
+                let finding =
+                    Finding::warning(Reason::HostConflict, message).with_effect(Effect::Ignored);
+                found.push(
+                    finding
+                        .at(self.object(), "spec.listeners")
+                        .with_hosts([name]),
+                );
+            }
+        }
+        found
+    }
 
-        let routes = objects.routes_using(&id.parent);
-        let hostnames = routes
-            .iter()
-            .filter_map(|key| objects.route(key))
-            .flat_map(|route| route.hostnames());
-        let mut routed = hostnames.flat_map(|hostname| {
-            lost.iter()
-                .filter_map(move |name| intersection(hostname, name))
-        });
-        routed
-            .find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name))
-            .cloned()
+    fn object(&self) -> ObjectRef {
+        ObjectRef::new(self.id.parent.0, &self.id.parent.1)
     }
 }
 
-/// Whether a certificate for `name` is of use to a listener for `host`.
-fn can_serve(host: &HostPattern, name: &HostPattern) -> bool {
-    intersection(host, name) == Some(name) || host.wildcard().as_ref() == Some(name)
-}
-
-/// Whether `old` is from a mounted file and no longer selected. It may be needed for a lost name.
-fn is_replaced_file(old: &HostCertificates, result: &Certificates) -> bool {
-    let certificate = &old.first().certificate;
-    let mut selected = result.served.iter();
-    mounted::file_of(old.first()).is_some()
-        && !selected.any(|new| Arc::ptr_eq(&new.first().certificate, certificate))
-}
-
-fn find_by_secret<'a>(
-    before: &Previous<'a>,
-    secret: &ObjectName,
-) -> Option<&'a Arc<HostCertificates>> {
-    before
-        .iter()
-        .copied()
-        .find(|old| secret_of(old) == Some(secret))
-}
-
-/// The entry for a leftover. An unchanged one keeps its `Arc`, by which listeners are compared.
-fn reuse(before: &Previous<'_>, kept: Binding) -> Arc<HostCertificates> {
-    let known = before
-        .iter()
-        .find(|old| old.first().is_same(&kept) && old.awaited().is_empty());
-    match known {
-        Some(known) => Arc::clone(known),
-        None => HostCertificates::new(kept, []).into(),
-    }
-}
-
-fn report_awaiting(id: &ListenerId, name: &HostPattern, until: Timestamp) -> Diagnostic {
-    let until = date(until);
-    let message =
-        format!("{name} keeps its previous certificate until one is issued, at most until {until}");
-    let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    Finding::info(Reason::AwaitingCertificate, message)
-        .with_effect(Effect::KeptPrevious)
-        .at(object, "spec.listeners")
-        .with_hosts([name])
-}
-
-/// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
-/// condition.
-fn report_other_name(
-    gate: &RenewalGate<'_>,
-    id: &ListenerId,
-    host: &HostPattern,
-    served: &[Arc<HostCertificates>],
-) -> Option<Diagnostic> {
-    let is_covered = served
-        .iter()
-        .any(|served| served.first().certificate.pair.covers(host));
-    if is_covered || !matches!(host, HostPattern::Exact(_)) {
-        return None;
-    }
-
-    let secret = secret_of(served.first()?)?;
-    let source = gate.store.source_of(secret);
-    let message = format!(
-        "the certificate of {source} does not cover {host}, the hostname of listener {}",
-        id.name
-    );
-    let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    let finding = Finding::warning(Reason::HostMismatch, message)
-        .with_repair(gate.replacement(secret, None))
-        .with_effect(Effect::UntrustedCertificate);
-    Some(finding.at(object, "spec.listeners").with_hosts([host]))
+/// A listener owns its certificates through its references, and not through an Ingress.
+fn without_ingress(entry: HostCertificates) -> HostCertificates {
+    let unbound = |old: &Binding| Binding {
+        ingress: None,
+        was_listed: false,
+        ..old.clone()
+    };
+    HostCertificates::in_order(unbound(entry.first()), entry.iter().skip(1).map(unbound))
 }

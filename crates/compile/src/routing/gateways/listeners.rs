@@ -18,7 +18,7 @@ use super::addresses::Placement;
 use super::assessments::{ConditionResult, GatewayProblem};
 use super::certificates::{Certificates, authorities};
 use super::for_routes::CheckedForRoutes;
-use super::listener_certificates::ListenerCertificates;
+use super::listener_certificates::ListenerOffers;
 pub(super) use super::listener_id::ListenerId;
 use super::protocol::{Protocol, protocol};
 
@@ -99,7 +99,7 @@ impl CheckedListener {
                 .flat_map(Protocol::route_kinds)
                 .filter(is_listed)
                 .collect(),
-            certificates: Certificates::NONE,
+            certificates: Certificates::default(),
             clients: None,
             for_routes: None,
             filters: None,
@@ -110,7 +110,7 @@ impl CheckedListener {
         }
     }
 
-    pub fn check_certificates(&mut self, certificates: &ListenerCertificates<'_>) {
+    pub fn check_certificates(&mut self, certificates: &ListenerOffers<'_>) {
         if self.terminates_tls() {
             self.certificates = certificates.select(&self.id, &self.spec, &self.sites);
         }

@@ -12,6 +12,7 @@ use portcullis_base::few::Few;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::Algorithm;
+use portcullis_certs::map::HostCertificates;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ListenerSpec;
@@ -26,7 +27,8 @@ use super::backend_tls::TlsPolicies;
 use super::certificates::Certificates;
 use super::conflicts;
 use super::for_routes::CheckedForRoutes;
-use super::listener_certificates::{Inherited, ListenerCertificates};
+use super::last_good::{Inherited, ListenerName};
+use super::listener_certificates::ListenerOffers;
 use super::listeners::{CheckedListener, Clients};
 use super::protocol::Protocol;
 use crate::tls::certificates::RenewalGate;
@@ -72,13 +74,6 @@ impl Parent {
         Some(self.positions[found])
     }
 
-    /// The certificates of each listener, by its name.
-    pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificates)> + Clone {
-        self.listeners
-            .iter()
-            .map(|listener| (&*listener.id.name, &listener.certificates))
-    }
-
     /// The time from which its listeners can have been served.
     pub fn since(&self) -> Timestamp {
         self.object
@@ -113,8 +108,8 @@ impl Parent {
     pub fn key_types(&self) -> impl Iterator<Item = Algorithm> {
         self.listeners
             .iter()
-            .flat_map(|listener| &listener.certificates.served)
-            .map(|served| served.first().certificate.pair.algorithm)
+            .flat_map(|listener| listener.certificates.bindings())
+            .map(|binding| binding.certificate.pair.algorithm)
     }
 }
 
@@ -262,19 +257,23 @@ impl Checker<'_> {
             ))
             .and(AddressPool::check_types(spec));
 
-        let previous = self
-            .previous_gateway(spec)
-            .into_iter()
-            .flat_map(|previous| &previous.client_certificate.served)
-            .chain(self.inherited.get("").into_iter().flatten());
-        let client_certificate = spec
-            .client_certificate
-            .as_ref()
-            .map(|secret| Certificates::for_backends(self.gate, &key, secret, previous));
+        let client_certificate = spec.client_certificate.as_ref().map(|secret| {
+            let mut inherited = self
+                .inherited
+                .get(&ListenerName::NONE)
+                .into_iter()
+                .flatten();
+            let inherited = inherited
+                .find(|old| old.certificate.secret.as_ref() == Some(&secret.name))
+                .map(|old| Arc::new(HostCertificates::new(old.clone(), [])));
+            let own = self.previous_gateway(spec);
+            let own = own.and_then(|own| own.client_certificate.served.for_other_names());
+            Certificates::for_backends(self.gate, &key, secret, inherited.as_ref().or(own))
+        });
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
-            client_certificate: client_certificate.unwrap_or(Certificates::NONE),
+            client_certificate: client_certificate.unwrap_or_default(),
             for_routes: self.for_routes(spec),
         });
 
@@ -373,12 +372,10 @@ impl Checker<'_> {
         let mut positions: Vec<_> = (0..listeners.len()).collect();
         positions.sort_by_key(|position| &listeners[*position].name);
 
-        let previous = self
-            .previous
-            .get(&key)
-            .into_iter()
-            .flat_map(|parent| parent.certificates());
-        let served = ListenerCertificates::new(self.gate, self.snapshot, previous, self.inherited);
+        let previous = self.previous.get(&key);
+        let previous = previous.map_or(&[][..], |parent| &parent.listeners);
+        let served = ListenerOffers::new(self.gate, self.snapshot, previous, self.inherited)
+            .rearranged_to(listeners);
         let listeners = listeners
             .iter()
             .map(|spec| self.check_listener(&key, spec, gateway, &served, clients))
@@ -400,7 +397,7 @@ impl Checker<'_> {
         parent: &ObjectKey,
         spec: &Arc<ListenerSpec>,
         gateway: &CheckedGateway,
-        served: &ListenerCertificates<'_>,
+        served: &ListenerOffers<'_>,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> CheckedListener {
         let Self {

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
+use portcullis_certs::map::HostCertificates;
+use portcullis_store::routes::gateway::ObjectKey;
 
 use super::listeners::CheckedListener;
 use super::parents::{Parent, Parents};
@@ -35,6 +37,43 @@ impl GatewayState {
             }
         }
         requesters
+    }
+
+    /// The certificates for `host` on the listeners that request one for it.
+    pub fn requested_certificates<'a>(
+        &'a self,
+        host: &'a HostPattern,
+    ) -> impl Iterator<Item = &'a Arc<HostCertificates>> {
+        self.requesting_listeners(host)
+            .filter_map(|(_, listener)| listener.certificates.served.covering(host))
+    }
+
+    /// Adds the parents whose listeners may now prefer a file, an issued certificate or the default
+    /// one to their own entries.
+    pub(super) fn follow_sni_map(&self, recertified: &[HostPattern], dirty: &mut Dirty) {
+        let has_entries = |key: &&ObjectKey| {
+            let mut listeners = self
+                .parents
+                .get(*key)
+                .into_iter()
+                .flat_map(|it| &it.listeners);
+            listeners
+                .any(|it| it.spec.uses_default_certificate() && !it.certificates.served.is_empty())
+        };
+
+        // For an exact name, only a previous certificate hides that of the map.
+        if recertified
+            .iter()
+            .any(|name| !matches!(name, HostPattern::Exact(_)))
+        {
+            dirty
+                .parents
+                .extend(self.parents.keys().filter(has_entries).cloned());
+        } else if !recertified.is_empty() {
+            dirty
+                .parents
+                .extend(self.last_good.keys().filter(has_entries).cloned());
+        }
     }
 
     /// Whether the route serves its host on a wider listener without `certificateRefs`.

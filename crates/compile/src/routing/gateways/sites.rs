@@ -105,15 +105,11 @@ impl GatewayCompiler<'_> {
         };
 
         let is_accepted = listener.accepted.is_ok();
-        let certificates: &[_] = if is_accepted {
-            &listener.certificates.served
-        } else {
-            &[]
-        };
+        let certificates = is_accepted.then(|| listener.certificates.served.clone());
         let served = Listener {
             id: listener.id.to_string().into(),
             hosts: routes.hosts.clone(),
-            certificates: certificates.into(),
+            certificates: certificates.unwrap_or_default(),
             uses_default_certificate: is_accepted && listener.spec.uses_default_certificate(),
             tls: listener
                 .clients
@@ -271,7 +267,7 @@ fn served_certificates(
         .into_iter()
         .flat_map(|parent| &parent.listeners)
         .filter(|listener| !listener.sites.is_empty())
-        .flat_map(|listener| &listener.certificates.served)
+        .flat_map(|listener| listener.certificates.served.iter())
 }
 
 /// The listeners of the dirty parents.

@@ -16,7 +16,7 @@ use portcullis_telemetry::route_stats::RouteStats;
 
 use super::assessments::Assessments;
 use super::fan_out::FanOut;
-use super::listener_certificates::Inherited;
+use super::last_good::{Inherited, ListenerName};
 use super::listeners::{CheckedListener, ListenerId};
 use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};
@@ -44,7 +44,7 @@ pub(crate) struct GatewayState {
     pub(super) with_challenge_hosts: OrdSet<ObjectKey>,
     /// The HTTPRoutes of cert-manager's solvers. They are in `routes`, but not in `hosts`.
     pub(super) solvers: OrdMap<HostPattern, Vec<Arc<Attachment>>>,
-    pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
+    pub(super) last_good: OrdMap<ObjectKey, Vec<(ListenerName, Binding)>>,
     /// `last_good` of another process, until the next compile.
     pub(super) inherited: Inherited,
     pub assessments: Arc<Assessments>,

@@ -1,39 +1,33 @@
-//! The gate as all sources of certificates use it: with the settings, the revocations and what the
-//! operator accepts.
+//! What all decisions about certificates share during one compile.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::gate::{self, Candidate, Choice, Flaw, Strictness};
+use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, CertificateMap, Hold, HostCertificates};
+use portcullis_certs::map::{Binding, CertificateMap, Hold};
 use portcullis_settings::Settings;
-use portcullis_settings::serial::Serial;
 use portcullis_store::Store;
-use portcullis_store::objects::ACCEPT_CERTIFICATE;
 
+use super::decision::{Decision, Standing};
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::verification::Verified;
 use crate::Compiled;
-use crate::tls::mounted::FileAccess;
 
 /// Seconds between two checks of a hold whose end causes no event, as when it depends on routes.
 pub(crate) const RECHECK: i64 = 60;
 
-/// Decides, during one compile, whether a new certificate may replace those in use.
-///
-/// The rules are those of [`gate::choose`]. What passes them is verified.
+/// The inputs of all decisions in one compile, and their caches.
 pub struct RenewalGate<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
     pub now: Timestamp,
-    pub(super) previous: Option<&'a Compiled>,
+    pub(crate) previous: Option<&'a Compiled>,
     /// The warnings of earlier compiles.
-    renewal_warnings: RenewalWarnings,
+    pub(super) renewal_warnings: RenewalWarnings,
     /// The warnings of this compile.
     new_warnings: RefCell<Vec<RenewalWarning>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
@@ -64,7 +58,7 @@ impl<'a> RenewalGate<'a> {
         }
     }
 
-    /// Adds the previous result, whose certificates follow their hosts to new objects.
+    /// Adds the previous result, which has the history of each name.
     pub(crate) fn after(self, previous: &'a Compiled) -> Self {
         Self {
             previous: Some(previous),
@@ -82,41 +76,42 @@ impl<'a> RenewalGate<'a> {
             && !self.is_of_earlier_namespace(binding)
     }
 
-    /// Decides whether `pair`, which is from `secret`, replaces `serving`. Those certificates must
-    /// be [good](Self::is_good).
-    pub(super) fn choose(
-        &self,
-        serving: &[Binding],
-        secret: &ObjectName,
-        pair: &KeyPair,
-    ) -> Choice {
-        if serving.is_empty() || self.accepts(secret, pair) {
-            return Choice::Serve(None);
+    /// Whether the served certificates work, and no offer fails.
+    pub(super) fn is_settled(&self, decision: &Decision<'_>) -> bool {
+        let mut served = decision.served.iter();
+        decision.objections.is_empty() && served.all(|it| self.standing(it) == Standing::Works)
+    }
+
+    /// Whether the certificate is the operator's, and so belongs to no namespace: a file, an issued
+    /// one or the default one.
+    pub(crate) fn is_common(&self, secret: &ObjectName) -> bool {
+        secret.namespace.is_empty()
+            || self.settings.default_ssl_certificate.as_ref() == Some(secret)
+            || self
+                .store
+                .secret(secret)
+                .is_some_and(|stored| stored.is_file())
+    }
+
+    /// Whether the file of a previous certificate is now deleted or invalid, and so in no index.
+    pub(crate) fn is_broken_file(&self, secret: &ObjectName) -> bool {
+        if is_issued(secret) || self.settings.default_ssl_certificate.as_ref() == Some(secret) {
+            return false;
         }
+        let stored = self.store.secret(secret);
+        stored.is_none_or(|stored| stored.is_file() && stored.key_pair().is_none())
+    }
 
-        let pairs: Vec<_> = serving
-            .iter()
-            .map(|binding| &*binding.certificate.pair)
-            .collect();
-        let candidate = Candidate {
-            pair,
-            is_revoked: self.store.is_revoked(&pair.fingerprint),
-        };
-
-        // A rollback after a warning changes the root or key type again, but only back to what
-        // clients accepted before. So it is neither held for that change nor warned about.
-        let reverts = pairs
-            .iter()
-            .filter_map(|served| self.renewal_warnings.get(&served.fingerprint))
-            .any(|warning| Flaw::between(&warning.before, &pair.lineage).is_none());
-        let strictness = if self.settings.strict_renewals && !reverts {
-            Strictness::Strict
+    /// What the operator provides now in place of a previous file or default certificate. `None`
+    /// if that was withdrawn.
+    pub(crate) fn successor_of_common<'s>(
+        &'s self,
+        secret: &'s ObjectName,
+    ) -> Option<&'s ObjectName> {
+        if self.store.secret(secret)?.is_file() {
+            Some(secret)
         } else {
-            Strictness::Lenient
-        };
-        match gate::choose(&pairs, candidate, strictness, self.now) {
-            Choice::Serve(Some(_)) if reverts || self.is_for_cdn(pair) => Choice::Serve(None),
-            choice => choice,
+            self.settings.default_ssl_certificate.as_ref()
         }
     }
 
@@ -133,28 +128,9 @@ impl<'a> RenewalGate<'a> {
         self.new_warnings.take()
     }
 
-    /// Whether the operator has accepted `pair`, which is from `secret`.
-    pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
-        let annotation = self
-            .store
-            .secret(secret)
-            .and_then(|secret| secret.metadata.annotations.get(ACCEPT_CERTIFICATE));
-        let annotation = annotation.and_then(|text| Serial::parse(text));
-        let mut serials = annotation.iter().chain(&self.settings.accept_certificates);
-        serials.any(|serial| Serial::parse(&pair.serial).as_ref() == Some(serial))
-    }
-
-    /// Whether the operator has accepted the certificate that `secret` has now.
-    pub(crate) fn accepts_current(&self, secret: &ObjectName) -> bool {
-        self.store
-            .secret(secret)
-            .and_then(|secret| secret.key_pair())
-            .is_some_and(|pair| self.accepts(secret, pair))
-    }
-
     /// The previous certificates of `secret` that hosts or listeners serve in place of its current
     /// one, the best first.
-    pub(super) fn held_for(&self, secret: &ObjectName) -> &[Binding] {
+    pub(crate) fn held_for(&self, secret: &ObjectName) -> &[Binding] {
         let held = self.held.get_or_init(|| {
             let mut held = BTreeMap::<_, Vec<_>>::new();
             for binding in self
@@ -218,19 +194,6 @@ impl<'a> RenewalGate<'a> {
             HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
         }
     }
-}
-
-/// The certificates of a host that has none of its own.
-pub(crate) fn fallback_of<'a>(
-    gate: &RenewalGate<'_>,
-    served: &'a CertificateMap,
-    host: &HostPattern,
-) -> &'a Arc<HostCertificates> {
-    let access = FileAccess::of(gate.store, gate.settings, host);
-    host.wildcard()
-        .and_then(|wildcard| served.get(&wildcard))
-        .filter(|all| all.iter().any(|binding| access.may_fall_back_to(binding)))
-        .unwrap_or(&served.default)
 }
 
 /// The Secrets that stand for issued certificates have no namespace.

@@ -79,7 +79,7 @@ impl RenewalGate<'_> {
     }
 
     /// A flaw that `pair` has whatever it replaces.
-    fn own_flaw(&self, pair: &KeyPair) -> Option<Flaw> {
+    pub(super) fn own_flaw(&self, pair: &KeyPair) -> Option<Flaw> {
         if self.now > pair.accepted_until {
             Some(Flaw::Expired)
         } else if self.now < pair.accepted_from {

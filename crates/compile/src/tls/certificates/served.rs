@@ -25,12 +25,13 @@ impl RenewalGate<'_> {
         let flaw = Flaw::inherent(pair)
             .or(Flaw::suspected(pair))
             .or(warning.map(|warning| warning.flaw))?;
-        if self.accepts(secret, pair) {
+        if self.tolerates(flaw, secret, pair) {
             return None;
         }
 
         let what = flaw.predicate();
-        let mut message = format!("the certificate is served, but it {what}");
+        let issuer = self.issuer_note(flaw, secret, pair);
+        let mut message = format!("the certificate is served, but it {what}{issuer}");
         let repair = self.repair_for_flaw(secret, pair, flaw);
 
         // Serving such a certificate must be as loud as holding it back. A staging directory in the

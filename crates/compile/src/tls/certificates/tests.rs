@@ -1,9 +1,15 @@
 mod last_good;
 mod properties;
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
-use portcullis_certs::keys::{Algorithm, ClientKeys, KeyPairError};
+use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::{ObjectRef, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::{Algorithm, ClientKeys, KeyPair, KeyPairError};
+use portcullis_certs::map::{CertificateMap, HostCertificates};
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_settings::Settings;
 use portcullis_store::objects::{
@@ -11,6 +17,7 @@ use portcullis_store::objects::{
 };
 use portcullis_store::{Event, Store};
 
+use super::hosts::{Host, Outcome, compile_default};
 use super::*;
 
 const DAY: i64 = 24 * 3600;
@@ -201,13 +208,14 @@ impl World {
         let compile = |previous| {
             let mut all = self.store.routes_for(&self.host);
             all.retain(|set| !set.tls.is_empty());
-            compile_host_certificates(
-                &gate,
-                &self.host,
-                (&all, &mut TlsEntries::default()),
+            let host = Host {
+                gate: &gate,
+                name: &self.host,
+                sets: &all,
                 previous,
-                &OTHERS,
-            )
+                map: &OTHERS,
+            };
+            host.compile(&mut TlsEntries::default())
         };
         let outcome = compile(self.served.as_ref());
         let again = compile(outcome.certificates.as_ref());
@@ -504,13 +512,14 @@ fn ingresses_of_other_classes_are_ignored() {
         renewal_warnings::RenewalWarnings::new(),
         NOW,
     );
-    let outcome = compile_host_certificates(
-        &gate,
-        &world.host,
-        (&[], &mut TlsEntries::default()),
-        None,
-        &OTHERS,
-    );
+    let host = Host {
+        gate: &gate,
+        name: &world.host,
+        sets: &[],
+        previous: None,
+        map: &OTHERS,
+    };
+    let outcome = host.compile(&mut TlsEntries::default());
     assert!(outcome.certificates.is_none() && outcome.diagnostics.is_empty());
 }
 
@@ -719,10 +728,10 @@ fn the_default_certificate_can_be_rotated() {
             renewal_warnings::RenewalWarnings::new(),
             world.now,
         );
-        let outcome = compile_default_certificate(&gate, &generated, world.served.as_ref());
-        let again = compile_default_certificate(&gate, &generated, Some(&outcome.certificates));
-        assert!(Arc::ptr_eq(&outcome.certificates, &again.certificates));
-        world.served = Some(outcome.certificates);
+        let (served, outcome) = compile_default(&gate, &generated, world.served.as_ref());
+        let (again, _) = compile_default(&gate, &generated, Some(&served));
+        assert!(Arc::ptr_eq(&served, &again));
+        world.served = Some(served);
         let reasons: Vec<_> = outcome
             .diagnostics
             .iter()

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::hash::Hash;
+use std::rc::Rc;
 
 use ahash::HashMap;
 use portcullis_base::digests::ChainDigest;
@@ -9,8 +10,9 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{KeyPair, Origin};
-use portcullis_certs::map::Binding;
-use portcullis_tls::path::{ChainRefusal, own_chain};
+use portcullis_tls::path::{ChainRefusal, Purpose, own_chain};
+
+use rustls_pki_types::CertificateDer;
 
 use super::RenewalGate;
 
@@ -24,38 +26,35 @@ pub(super) struct Verified {
     is_for_cdn: Cache<ChainDigest, bool>,
     in_itself: Cache<ChainDigest, Verdict>,
     against_ca: Cache<(ChainDigest, ObjectName), Option<Verdict>>,
+    issuer_keys: Cache<(ChainDigest, ObjectName), Rc<[String]>>,
 }
 
 impl RenewalGate<'_> {
-    /// Why clients that verify one of `serving` would reject `next`, which is from `secret`.
+    /// Why clients that verify `previous` would reject `next`, which is from `secret`.
     pub(super) fn verify(
         &self,
-        serving: &[Binding],
+        previous: &KeyPair,
         secret: &ObjectName,
         next: &KeyPair,
     ) -> Option<Flaw> {
-        let before: Vec<_> = serving.iter().map(|old| &*old.certificate.pair).collect();
-        let is_served = before.iter().any(|old| old.digest == next.digest);
-        if is_served || self.accepts(secret, next) || self.is_public(next) {
+        if previous.digest == next.digest || self.is_public(next) {
             return None;
         }
 
         // A hold only helps if clients accept the predecessor.
-        let works = |old: &&KeyPair| {
-            let is_placeholder = Flaw::inherent(old).is_some()
-                || old.lineage.origin == Origin::SelfSigned
-                    && next.lineage.origin != Origin::SelfSigned;
-            !is_placeholder && (self.is_public(old) || self.defect(secret, old).is_none())
-        };
-        if self.defect(secret, next).is_some() && before.iter().any(works) {
+        let is_placeholder = Flaw::inherent(previous).is_some()
+            || previous.lineage.origin == Origin::SelfSigned
+                && next.lineage.origin != Origin::SelfSigned;
+        let works = || self.is_public(previous) || self.defect(secret, previous).is_none();
+        if self.defect(secret, next).is_some() && !is_placeholder && works() {
             return Some(Flaw::InvalidChain);
         }
 
         // A `ca.crt` may be that of clients. Only the predecessor shows that it names the issuer.
-        let is_within_ca = |pair: &&KeyPair| self.against_ca(secret, pair) == Some(Ok(()));
-        let flaw = if !is_within_ca(&next) && before.iter().any(is_within_ca) {
+        let is_within_ca = |pair| self.against_ca(secret, pair) == Some(Ok(()));
+        let flaw = if !is_within_ca(next) && is_within_ca(previous) {
             Flaw::OutsideOwnCa
-        } else if self.settings.keep_public_trust && before.iter().any(|old| self.is_public(old)) {
+        } else if self.settings.keep_public_trust && self.is_public(previous) {
             Flaw::PublicTrustLost
         } else {
             return None;
@@ -69,7 +68,7 @@ impl RenewalGate<'_> {
             Some(Ok(())) => None,
             Some(Err(refusal)) if !refusal.error.is_unknown_authority() => Some(refusal),
             _ => cached(&self.verified.in_itself, pair.digest, || {
-                own_chain::verify_in_itself(pair, self.now)
+                own_chain::verify_in_itself(pair, Purpose::Server, self.now)
             })
             .err(),
         }
@@ -89,15 +88,25 @@ impl RenewalGate<'_> {
 
     /// `None` if `secret` has no readable `ca.crt`.
     fn against_ca(&self, secret: &ObjectName, pair: &KeyPair) -> Option<Verdict> {
+        let key = (pair.digest, secret.clone());
+        cached(&self.verified.against_ca, key, || {
+            let authorities = self.authorities_of(secret)?;
+            Some(own_chain::verify_against(pair, &authorities, self.now))
+        })
+    }
+
+    /// The keys by which the operator can accept the issuer of `pair`, the topmost last.
+    pub(super) fn issuer_keys(&self, secret: &ObjectName, pair: &KeyPair) -> Rc<[String]> {
+        let key = (pair.digest, secret.clone());
+        cached(&self.verified.issuer_keys, key, || {
+            let authorities = self.authorities_of(secret).unwrap_or_default();
+            own_chain::issuer_keys(pair, &authorities, self.now).into()
+        })
+    }
+
+    fn authorities_of(&self, secret: &ObjectName) -> Option<Vec<CertificateDer<'static>>> {
         let bundle = self.store.secret(secret)?.client_ca.as_ref()?;
-        cached(
-            &self.verified.against_ca,
-            (pair.digest, secret.clone()),
-            || {
-                let authorities = pem::parse_saved_file(bundle.certificates()).ok()?;
-                Some(own_chain::verify_against(pair, &authorities, self.now))
-            },
-        )
+        pem::parse_saved_file(bundle.certificates()).ok()
     }
 }
 

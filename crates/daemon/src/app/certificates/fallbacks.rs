@@ -22,6 +22,7 @@ use std::time::Duration;
 use portcullis_admin::view::{FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::object::ObjectName;
+use portcullis_compile::ListenerName;
 use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
@@ -225,7 +226,7 @@ impl Fallbacks {
         let mut report = ReportBuilder::default();
 
         for (place, binding) in gate.places() {
-            let is_for_backends = matches!(&place, Place::Listener(id) if id.is_empty());
+            let is_for_backends = place == Place::Listener(ListenerName::NONE);
             if binding.missing_since.is_some() && !is_for_backends {
                 let keeping = Keeping::Off("its Secret or file was deleted".into());
                 report.add(&binding.certificate, FallbackKind::Deleted, keeping);

@@ -20,9 +20,9 @@ use portcullis_base::pem;
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{Binding, Hold, ServedCertificate};
-use portcullis_compile::Compiled;
 use portcullis_compile::tls::certificates::rank;
 use portcullis_compile::tls::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
+use portcullis_compile::{Compiled, ListenerName};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_snapshot::Snapshot;
@@ -39,8 +39,8 @@ use crate::app::inputs::state_dir::Author;
 #[derive(Default)]
 pub(crate) struct GateState {
     by_host: BTreeMap<HostPattern, Vec<Binding>>,
-    /// The certificates that stay in use on Gateways, each with the ID of its listener.
-    of_gateways: Vec<(String, Binding)>,
+    /// The certificates that stay in use on Gateways, each with its listener and name.
+    of_gateways: Vec<(ListenerName, Binding)>,
     suspended: SuspendedHolds,
     renewal_warnings: RenewalWarnings,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
@@ -57,7 +57,7 @@ pub(crate) struct GateState {
 /// The meaning of a field must never change, because other versions read it.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct SavedBinding {
-    /// Empty for the default certificate, and for Gateways.
+    /// Empty for the default certificate, and for all names of a listener.
     pub host: String,
     pub secret: (String, String),
     pub ingress: Option<(String, String)>,
@@ -544,25 +544,31 @@ fn has_same_secret(store: &Store, binding: &Binding) -> bool {
 pub(crate) enum Place {
     /// `Any` is the default certificate.
     Host(HostPattern),
-    /// The ID is empty for the certificate that a Gateway presents to backends.
-    Listener(String),
+    Listener(ListenerName),
 }
 
 impl Place {
     /// The fields `host` and `listener` of the stored forms.
     pub fn into_fields(self) -> (String, Option<String>) {
-        match self {
-            Self::Host(HostPattern::Any) => (String::new(), None),
-            Self::Host(host) => (host.to_string(), None),
-            Self::Listener(listener) => (String::new(), Some(listener)),
+        let (host, listener) = match self {
+            Self::Host(host) => (host, None),
+            Self::Listener(ListenerName { listener, name }) => (name, Some(listener)),
+        };
+        match host {
+            HostPattern::Any => (String::new(), listener),
+            host => (host.to_string(), listener),
         }
     }
 
     pub fn from_fields(host: &str, listener: Option<&str>) -> Option<Self> {
-        match listener {
-            Some(listener) => Some(Self::Listener(listener.to_owned())),
-            None => HostPattern::parse(host).ok().map(Self::Host),
-        }
+        let name = HostPattern::parse(host).ok()?;
+        Some(match listener {
+            Some(listener) => Self::Listener(ListenerName {
+                listener: listener.to_owned(),
+                name,
+            }),
+            None => Self::Host(name),
+        })
     }
 
     /// Makes `bindings` the previous certificates of this place in the next compile.

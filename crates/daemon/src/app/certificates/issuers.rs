@@ -28,7 +28,7 @@ use portcullis_issuers::revocation::Update;
 use portcullis_issuers::{acme, local_ca};
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
-use portcullis_store::objects::{Kind, Metadata, Object, Secret};
+use portcullis_store::objects::{Kind, Metadata, Object, Secret, SecretOrigin};
 use portcullis_store::{Changes, Event, Store};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -528,18 +528,22 @@ impl Issuers {
             let name = issued_secret(&host);
             let stored = store
                 .secret(&name)
-                .and_then(|secret| Some(secret.key_pair()?.digest));
+                .and_then(|secret| Some((secret.key_pair()?.digest, secret.origin)));
             let pair = self.pair_of(&host);
-            if pair.as_ref().map(|pair| pair.digest) == stored {
+            let origin = match self.requests.get(&host) {
+                Some(request) if self.is_forced(request) => SecretOrigin::IssuedOnRequest,
+                _ => SecretOrigin::Issued,
+            };
+            if pair.as_ref().map(|pair| (pair.digest, origin)) == stored {
                 continue;
             }
 
             changed = true;
             store.apply(match pair {
-                Some(pair) => Event::Apply(Object::Secret(Secret::from_pair(
-                    Metadata::named(name),
-                    Ok(pair),
-                ))),
+                Some(pair) => Event::Apply(Object::Secret(Secret {
+                    origin,
+                    ..Secret::from_pair(Metadata::named(name), Ok(pair))
+                })),
                 None => Event::Delete(Kind::Secret, name),
             });
         }
@@ -560,13 +564,14 @@ impl Issuers {
 
     /// When the other certificate of a host stops to suffice. `None` if it needs an issued one now.
     fn handover_of(&self, request: &Request) -> Option<Timestamp> {
+        request.covered_until.filter(|_| !self.is_forced(request))
+    }
+
+    /// Whether `certs renew` has asked for the certificate, whatever else covers its host.
+    fn is_forced(&self, request: &Request) -> bool {
         match (&request.source, &self.acme) {
-            (Source::Acme(subject), Some(acme))
-                if acme.issued.borrow().forced.contains(subject) =>
-            {
-                None
-            }
-            _ => request.covered_until,
+            (Source::Acme(subject), Some(acme)) => acme.issued.borrow().forced.contains(subject),
+            _ => false,
         }
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct Held {
     pub secret: (String, String),
     /// The digest of the chain, by which entries share their PEM text.
     pub content: String,
-    /// Empty for the default certificate, and for listeners.
+    /// Empty for the default certificate, and for all names of a listener.
     pub host: String,
     pub listener: Option<String>,
     pub ingress: Option<(String, String)>,

@@ -20,7 +20,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::serial::Serial;
 use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
-use portcullis_tls::path::own_chain;
+use portcullis_tls::path::{Purpose, own_chain};
 
 use super::document::{WorkingFile, WorkingFiles};
 use crate::app::certificates::gate_state::GateState;
@@ -208,7 +208,7 @@ impl OwnFile {
             Some(Flaw::Revoked)
         } else if let Some(flaw) = Flaw::inherent(&pair) {
             Some(flaw)
-        } else if !is_public && own_chain::verify_in_itself(&pair, now).is_err() {
+        } else if !is_public && own_chain::verify_in_itself(&pair, Purpose::Server, now).is_err() {
             Some(Flaw::InvalidChain)
         } else {
             None

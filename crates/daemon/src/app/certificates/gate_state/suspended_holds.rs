@@ -15,6 +15,7 @@ use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
+use portcullis_compile::ListenerName;
 use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
@@ -227,11 +228,9 @@ fn served_before<'a>(
         if let Some(site) = before.gateways.site(*site)
             && let Some(listener) = site.listeners.get(host)
         {
-            for certificates in &listener.certificates {
-                served.push((
-                    Place::Listener(listener.id.to_string()),
-                    certificates.first(),
-                ));
+            for (name, certificates) in listener.certificates.entries() {
+                let place = Place::Listener(ListenerName::new(&listener.id, host, name));
+                served.extend(certificates.iter().map(|binding| (place.clone(), binding)));
             }
         }
     }

@@ -1,0 +1,274 @@
+//! The diagnostics about Ingresses and files whose certificates a host does not use.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Repair};
+use portcullis_base::names::kind::Kind;
+use portcullis_store::routes::RouteSet;
+
+use super::{Host, wants_default, wants_issued};
+use crate::tls::certificates::decision::{Decision, Ground, Objection};
+use crate::tls::certificates::gate::is_issued;
+use crate::tls::certificates::offers::{Offer, Provider, Source};
+use crate::tls::certificates::validity::date;
+use crate::tls::issued::handover_time;
+
+impl Host<'_> {
+    /// `outranked` are the Ingresses that took no part in the decision.
+    pub(super) fn report_conflicts(
+        &self,
+        sources: &[Source<'_>],
+        outranked: &[Source<'_>],
+        decision: &Decision<'_>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let winner = match decision.source.map(|source| source.provider) {
+            Some(Provider::Ingress(set)) => Some(set),
+            _ => outranked.first().and_then(ingress_of),
+        };
+
+        for source in sources.iter().chain(outranked) {
+            let Some(set) = ingress_of(source) else {
+                continue;
+            };
+
+            if decision.source.is_some_and(|won| std::ptr::eq(won, source)) {
+                continue;
+            }
+            self.report_unread(source, decision, found);
+            found.extend(self.report_loser(source, winner, decision));
+            if winner.is_none() && source.offers.is_empty() && !wants_issued(set, self.name) {
+                found.extend(self.report_unmatched(set, decision));
+            }
+        }
+
+        match decision.source {
+            Some(source) => {
+                self.report_duplicates(source, decision, found);
+                found.extend(self.announce_handover(source, sources, decision));
+            }
+            None => {
+                for old in &decision.served {
+                    let requester = self.requester().map(|set| (set.object(), "spec.tls"));
+                    found.extend(self.gate.report_leftover(self.name, old, requester));
+                }
+            }
+        }
+    }
+
+    /// The decision ends with the first source that works, but a broken reference after it is still
+    /// a mistake.
+    fn report_unread(
+        &self,
+        source: &Source<'_>,
+        decision: &Decision<'_>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        for offer in meant_offers(source) {
+            if let Some(problem) = offer.problem()
+                && objection_to(offer, decision).is_none()
+            {
+                let objection = Objection {
+                    source,
+                    offer,
+                    ground: Ground::Unusable(problem),
+                    kept: Vec::new(),
+                };
+                found.extend(self.gate.report(self.name, &objection, decision));
+            }
+        }
+    }
+
+    /// Reports an Ingress whose certificate is not used because of `winner`, or of a handover.
+    fn report_loser(
+        &self,
+        loser: &Source<'_>,
+        winner: Option<&Arc<RouteSet>>,
+        decision: &Decision<'_>,
+    ) -> Option<Diagnostic> {
+        let host = self.name;
+        let set = ingress_of(loser)?;
+        let has_unused = meant_offers(loser).any(|offer| is_unused(offer, decision));
+
+        let used = decision
+            .served
+            .first()
+            .and_then(|it| it.certificate.secret.as_ref());
+        if let Some(successor) = used.filter(|used| is_issued(used))
+            && loser.hands_over
+            && has_unused
+        {
+            let message = format!(
+                "{host} uses {successor}, not the certificate in secretName: remove secretName, \
+                 unless another host needs it"
+            );
+            return Some(self.conflict(set, "spec.tls".into(), message));
+        }
+
+        let winner = winner?;
+        let wins_default = wants_default(winner, host);
+        let loses_default = wants_default(set, host) && !wins_default;
+        if !loses_default && !has_unused {
+            return None;
+        }
+
+        let by = winner.name();
+        let has_issuer = self.gate.settings.issues_certificates();
+        let message = match (wins_default, loses_default) {
+            (true, _) if has_issuer => format!(
+                "Ingress {by} requests an automatic certificate for {host}, which replaces the \
+                 one in secretName"
+            ),
+            (true, _) => format!(
+                "{host} uses the default certificate because of Ingress {by}, not the one in \
+                 secretName"
+            ),
+            (false, true) if has_issuer => format!(
+                "{host} uses the certificate of Ingress {by}, and an automatic one only if that \
+                 is not renewed"
+            ),
+            (false, true) => {
+                format!("{host} uses the certificate of Ingress {by}, not the default certificate")
+            }
+            (false, false) => {
+                format!("{host} uses the certificate of Ingress {by}, not the one in secretName")
+            }
+        };
+        Some(self.conflict(set, "spec.tls".into(), message))
+    }
+
+    /// Reports offers of the winning source that come after another with the same key type.
+    fn report_duplicates(
+        &self,
+        winner: &Source<'_>,
+        decision: &Decision<'_>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let host = self.name;
+        for offer in &winner.offers {
+            let (Some(secret), Some(pair)) = (&offer.secret, offer.pair()) else {
+                continue;
+            };
+            let mut served = decision.served.iter().map(|binding| &binding.certificate);
+            let Some(used) = served
+                .find(|used| {
+                    used.pair.algorithm == pair.algorithm && used.pair.digest != pair.digest
+                })
+                .and_then(|used| used.secret.as_ref())
+                .filter(|_| !offer.is_supplement && objection_to(offer, decision).is_none())
+            else {
+                continue;
+            };
+
+            let used = self.gate.store.source_of(used);
+            if let Provider::Ingress(set) = winner.provider {
+                let field = format!("spec.tls[{}].secretName", offer.position);
+                let message = format!(
+                    "{host} uses the certificate of {used}, which comes first and has the same key \
+                     algorithm"
+                );
+                found.push(self.conflict(set, field, message));
+            } else {
+                let message = format!("{host} uses the certificate of {used}, not this one");
+                let finding = Finding::warning(Reason::HostConflict, message);
+                let diagnostic = finding.at(ObjectRef::new(Kind::Secret, secret), "");
+                found.push(diagnostic.with_effect(Effect::Ignored).with_hosts([host]));
+            }
+        }
+    }
+
+    /// Says when the served certificates give way to an issued one that is ready.
+    fn announce_handover(
+        &self,
+        winner: &Source<'_>,
+        sources: &[Source<'_>],
+        decision: &Decision<'_>,
+    ) -> Option<Diagnostic> {
+        if !winner.hands_over || matches!(winner.provider, Provider::Fallback) {
+            return None;
+        }
+
+        let offers = sources.iter().flat_map(|source| &source.offers);
+        let successor = offers.flat_map(|it| &it.secret).find(|it| is_issued(it))?;
+        let times = decision
+            .served
+            .iter()
+            .map(|it| handover_time(&it.certificate.pair));
+        let at = times.max().filter(|at| self.gate.now < *at)?;
+        let message = format!(
+            "unless its certificate is renewed, {} switches to {successor} on {}",
+            self.name,
+            date(at)
+        );
+        Some(
+            Finding::info(Reason::AwaitingCertificate, message)
+                .at(self.requester()?.object(), "spec.tls"),
+        )
+    }
+
+    /// Reports an Ingress with `spec.tls` that has nothing for the host.
+    fn report_unmatched(&self, set: &RouteSet, decision: &Decision<'_>) -> Option<Diagnostic> {
+        let effect = match decision.source.map(|source| source.provider) {
+            Some(Provider::Fallback) => Effect::Ignored,
+            None if decision.served.is_empty() => Effect::UntrustedCertificate,
+            _ => return None,
+        };
+
+        let host = self.name;
+        let message = format!(
+            "no entry has the host {host} and no certificate covers it, so it uses the default \
+             certificate"
+        );
+        let mut finding = Finding::warning(Reason::HostMismatch, message).with_effect(effect);
+        let implied = set.tls.iter().find(|entry| entry.implies(host));
+        if let Some(secret) = implied.and_then(|entry| entry.secret.name()) {
+            finding.repair =
+                Repair::CorrectOther(ObjectRef::new(Kind::Secret, secret), "data".into());
+        }
+        Some(finding.at(set.object(), "spec.tls").with_hosts([host]))
+    }
+
+    fn conflict(&self, set: &RouteSet, field: String, message: String) -> Diagnostic {
+        set.warning(field, Reason::HostConflict, message)
+            .with_effect(Effect::Ignored)
+            .with_hosts([self.name])
+    }
+}
+
+fn ingress_of<'a>(source: &Source<'a>) -> Option<&'a Arc<RouteSet>> {
+    match source.provider {
+        Provider::Ingress(set) => Some(set),
+        _ => None,
+    }
+}
+
+/// The entries that name the host, and the others if none of those is usable.
+fn meant_offers<'a>(source: &'a Source<'_>) -> impl Iterator<Item = &'a Offer> {
+    let has_own = source
+        .offers
+        .iter()
+        .any(|it| it.is_listed && it.certificate.is_ok());
+    source
+        .offers
+        .iter()
+        .filter(move |it| it.is_listed || !has_own)
+}
+
+fn objection_to(offer: &Offer, decision: &Decision<'_>) -> Option<Ground> {
+    let mut all = decision.objections.iter();
+    Some(all.find(|it| std::ptr::eq(it.offer, offer))?.ground)
+}
+
+/// Whether the offer has a certificate that is neither served nor about to be.
+fn is_unused(offer: &Offer, decision: &Decision<'_>) -> bool {
+    let Some(pair) = offer.pair() else {
+        return false;
+    };
+
+    let mut served = decision.served.iter();
+    !served.any(|binding| binding.certificate.pair.digest == pair.digest)
+        && matches!(
+            objection_to(offer, decision),
+            None | Some(Ground::Outranked(_))
+        )
+}

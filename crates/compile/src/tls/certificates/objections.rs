@@ -1,0 +1,394 @@
+//! The diagnostics about offers that are not served. Each states what clients get instead.
+
+use portcullis_base::diagnostics::{
+    Alternative, Diagnostic, Effect, Finding, ObjectRef, Reason, Repair,
+};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, Hold};
+
+use super::decision::{Decision, Ground, Objection, Standing};
+use super::gate::RenewalGate;
+use super::offers::{Offer, Provider, Unusable};
+use super::validity::{date, limiting_certificate, validity_at};
+
+/// Limit for the DNS names of a certificate in one message.
+const MAX_SHOWN_NAMES: usize = 5;
+
+impl RenewalGate<'_> {
+    /// `None` if the ground is no problem.
+    pub(super) fn reason_of(&self, offer: &Offer, ground: Ground) -> Option<Reason> {
+        match ground {
+            Ground::Held(flaw) => Some(flaw.reason()),
+            Ground::Unusable(problem) => {
+                Some(self.describe_unusable(offer, problem, &HostPattern::Any).0)
+            }
+            Ground::Waiting(_) | Ground::Outranked(_) => None,
+        }
+    }
+
+    /// Reports an objection on the entry of its Ingress, or else on its Secret or file.
+    pub(crate) fn report(
+        &self,
+        name: &HostPattern,
+        objection: &Objection<'_>,
+        decision: &Decision<'_>,
+    ) -> Option<Diagnostic> {
+        let finding = self.explain(name, objection, decision)?;
+        let offer = objection.offer;
+        if let (Provider::Ingress(set), false) = (
+            objection.source.provider,
+            matches!(objection.ground, Ground::Outranked(_)),
+        ) {
+            let field = format!("spec.tls[{}].secretName", offer.position);
+            return Some(finding.at(set.object(), field));
+        }
+
+        let secret = offer.secret.as_ref()?;
+        let field = match objection.ground {
+            Ground::Outranked(Standing::OutOfDate) => self.store.certificate_field(secret),
+            _ => "",
+        };
+        let diagnostic = finding.at(ObjectRef::new(Kind::Secret, secret), field);
+        Some(match objection.kept.first() {
+            _ if *name == HostPattern::Any => diagnostic,
+            // All names of a file share one report.
+            Some(old) if offer.is_source_of(old) => {
+                diagnostic.with_hosts(old.certificate.pair.names.iter())
+            }
+            _ => diagnostic.with_hosts([name]),
+        })
+    }
+
+    /// `None` if there is nothing to report, or another place reports it.
+    pub(crate) fn explain(
+        &self,
+        name: &HostPattern,
+        objection: &Objection<'_>,
+        decision: &Decision<'_>,
+    ) -> Option<Finding> {
+        let offer = objection.offer;
+        match objection.ground {
+            Ground::Unusable(problem) => self.explain_unusable(name, objection, problem, decision),
+            Ground::Held(flaw) => self.explain_hold(objection, flaw),
+            // All other waits end within seconds.
+            Ground::Waiting(until) if offer.pair()?.must_staple => {
+                let message = format!(
+                    "the certificate of {} requires an OCSP staple (must-staple) and waits for \
+                     it: the previous certificate stays in use until {} at the latest",
+                    self.source_of(offer),
+                    date(until)
+                );
+                Some(
+                    Finding::info(Reason::AwaitingStaple, message)
+                        .with_effect(Effect::KeptPrevious),
+                )
+            }
+            Ground::Waiting(_) => None,
+            // A fallback is reported under its own name.
+            Ground::Outranked(_) if matches!(objection.source.provider, Provider::Fallback) => None,
+            Ground::Outranked(standing) => self.explain_rank(name, objection, standing, decision),
+        }
+    }
+
+    fn explain_hold(&self, objection: &Objection<'_>, flaw: Flaw) -> Option<Finding> {
+        let offer = objection.offer;
+        let (secret, pair) = (offer.secret.as_ref()?, offer.pair()?);
+        let mut what = describe(flaw, &self.source_of(offer), pair);
+        if flaw == Flaw::InvalidChain
+            && !matches!(objection.source.provider, Provider::ForBackends)
+            && let Some(defect) = self.defect(secret, pair)
+        {
+            what += &format!(" ({defect})");
+        }
+        what += &self.issuer_note(flaw, secret, pair);
+
+        let until = objection
+            .kept
+            .iter()
+            .map(|old| self.last_second_of(old))
+            .max()?;
+        let message = format!(
+            "{what}: the previous certificate stays in use until {}",
+            date(until)
+        );
+        Some(
+            Finding::error(flaw.reason(), message)
+                .with_effect(Effect::KeptPrevious)
+                .with_repair(self.repair_for_flaw(secret, pair, flaw)),
+        )
+    }
+
+    /// Names the key that `accept-issuers` takes, if that would end the problem.
+    pub(super) fn issuer_note(&self, flaw: Flaw, secret: &ObjectName, pair: &KeyPair) -> String {
+        if !flaw.is_about_issuer() || !self.own_flaw(pair).is_none_or(Flaw::is_about_issuer) {
+            return String::new();
+        }
+
+        let keys = self.issuer_keys(secret, pair);
+        keys.last()
+            .map(|key| format!(" (issuer key {key})"))
+            .unwrap_or_default()
+    }
+
+    fn explain_rank(
+        &self,
+        name: &HostPattern,
+        objection: &Objection<'_>,
+        standing: Standing,
+        decision: &Decision<'_>,
+    ) -> Option<Finding> {
+        let offer = objection.offer;
+        let (secret, pair) = (offer.secret.as_ref()?, offer.pair()?);
+        let winner = decision.source?;
+        let used = decision.served.first()?.certificate.secret.as_ref()?;
+
+        // After a handover, the expiry of the old certificate is no fault of the host.
+        let is_handed_over = objection.source.hands_over && winner.has_issued();
+        let finding = match (standing, objection.source.provider) {
+            (Standing::Rejected, _) => {
+                let flaw = self.own_flaw(pair)?;
+                let message = format!(
+                    "the certificate of {} {}, so {name} uses that of {}",
+                    self.source_of(offer),
+                    flaw.predicate(),
+                    self.store.source_of(used)
+                );
+                Finding::error(flaw.reason(), message)
+                    .with_repair(self.repair_for_flaw(secret, pair, flaw))
+            }
+            (_, Provider::Files) if is_handed_over => {
+                let message = format!(
+                    "{name} uses {used} instead of this certificate: delete the file, unless \
+                     another host needs it"
+                );
+                Finding::warning(Reason::HostConflict, message)
+            }
+            // These are reported as conflicts of the Ingress.
+            (_, Provider::Ingress(set))
+                if is_handed_over || is_other_ingress(winner.provider, set.name()) =>
+            {
+                return None;
+            }
+            (Standing::OutOfDate, _) => {
+                let mut finding = validity_at(pair, self.now).finding?;
+                if finding.reason == Reason::CertificateExpired {
+                    finding.repair = self.replacement(secret, None);
+                }
+                finding
+            }
+            (Standing::Ending | Standing::Works, _) => return None,
+        };
+        Some(finding.with_effect(Effect::Ignored))
+    }
+
+    /// Reports why an offer cannot be used, and for how long its previous certificates stay.
+    fn explain_unusable(
+        &self,
+        name: &HostPattern,
+        objection: &Objection<'_>,
+        problem: Unusable,
+        decision: &Decision<'_>,
+    ) -> Option<Finding> {
+        let Objection { offer, kept, .. } = objection;
+        let until = kept.iter().find_map(|old| self.end_of_grace(old));
+        let consequence = match (kept.first(), until) {
+            (None, _) if problem == Unusable::Missing => String::new(),
+            (None, _) => "; it is not used".to_owned(),
+            (Some(_), None) => "; the previous certificate stays in use".to_owned(),
+            (Some(first), Some(until)) if offer.is_source_of(first) => {
+                format!("; its certificate stays in use until {}", date(until))
+            }
+            (Some(_), Some(until)) => format!(
+                "; the previous certificate, which was deleted, stays in use until {}",
+                date(until)
+            ),
+        };
+        let effect = match (kept.is_empty(), decision.served.is_empty()) {
+            (false, _) => Effect::KeptPrevious,
+            (true, false) => Effect::Ignored,
+            (true, true) => Effect::UntrustedCertificate,
+        };
+
+        let (reason, mut what) = self.describe_unusable(offer, problem, name);
+        if let Provider::Files = objection.source.provider {
+            // Deleting a file is no problem, and an invalid file is reported by itself.
+            let file = offer.secret.as_ref().filter(|_| until.is_some())?;
+            if !file.is_path() {
+                what = format!("the certificate file of {} does not exist", file.name);
+            }
+            return Some(Finding::info(reason, what + &consequence).with_effect(effect));
+        }
+
+        Some(
+            Finding::error(reason, what + &consequence)
+                .with_effect(effect)
+                .with_repair(self.way_out(objection, problem)),
+        )
+    }
+
+    fn describe_unusable(
+        &self,
+        offer: &Offer,
+        problem: Unusable,
+        name: &HostPattern,
+    ) -> (Reason, String) {
+        let source = self.source_of(offer);
+        let Some(secret) = &offer.secret else {
+            return (
+                Reason::SecretNotFound,
+                format!("the {source} does not exist"),
+            );
+        };
+
+        match (
+            problem,
+            self.store.secret(secret).map(|stored| &stored.pair),
+        ) {
+            (Unusable::NotAllowed, _) => (
+                Reason::CertificateNotAllowed,
+                format!(
+                    "the {source} can only be the default certificate if certificate-folders \
+                     lists its folder with *"
+                ),
+            ),
+            (_, None) => {
+                let absence = self.store.absence_of(secret);
+                let message = format!("the {} {absence}", self.name_of_missing(secret));
+                (absence.reason(), message)
+            }
+            (_, Some(None)) => (
+                Reason::KeyPairMissing,
+                format!("{source} has no certificate: tls.crt and tls.key are missing"),
+            ),
+            (_, Some(Some(Err(error)))) => {
+                (error.reason(), format!("{source} is invalid: {error}"))
+            }
+            (_, Some(Some(Ok(pair)))) => (
+                Reason::HostMismatch,
+                format!(
+                    "the certificate of {source} does not cover {name}: {}",
+                    names_of(pair)
+                ),
+            ),
+        }
+    }
+
+    fn way_out(&self, objection: &Objection<'_>, problem: Unusable) -> Repair {
+        let Some(secret) = &objection.offer.secret else {
+            return Repair::Correct;
+        };
+
+        match problem {
+            // The certificate is fine, and the setting is not.
+            Unusable::NotAllowed => Repair::Correct,
+            Unusable::OtherName if objection.offer.is_listed => {
+                self.replacement(secret, Some(Alternative::RemoveHost))
+            }
+            Unusable::OtherName if !objection.kept.is_empty() => self.repair_for_lost_name(secret),
+            Unusable::OtherName | Unusable::Missing | Unusable::Invalid => {
+                self.replacement(secret, None)
+            }
+        }
+    }
+
+    /// Reports a certificate that no source offers, and that stays for `name`. `requester` is the
+    /// object that has the name, with its field.
+    pub(crate) fn report_leftover(
+        &self,
+        name: &HostPattern,
+        old: &Binding,
+        requester: Option<(ObjectRef, &str)>,
+    ) -> Option<Diagnostic> {
+        let until = date(self.last_second_of(old));
+        let secret = old.certificate.secret.as_ref()?;
+
+        let diagnostic = match old.hold? {
+            Hold::NameLost => {
+                let successor = self.successor_of_common(secret)?;
+                let message = format!(
+                    "the certificate of {} does not cover {name}: the previous certificate stays \
+                     in use for that name until {until}",
+                    self.store.source_of(successor)
+                );
+                Finding::error(Reason::HostMismatch, message)
+                    .with_repair(self.repair_for_lost_name(successor))
+                    .at(ObjectRef::new(Kind::Secret, successor), "")
+            }
+            Hold::Moving if self.settings.issues_certificates() => {
+                let (object, field) = requester?;
+                let message = format!(
+                    "{name} keeps its previous certificate until one is issued, at most until {until}"
+                );
+                Finding::info(Reason::AwaitingCertificate, message).at(object, field)
+            }
+            Hold::Moving => {
+                let (object, field) = requester?;
+                let message = format!(
+                    "neither a file nor the default certificate covers {name}, so it keeps that of \
+                     {} until {until}: provide one, or delete the old certificate",
+                    self.store.source_of(secret)
+                );
+                Finding::warning(Reason::AwaitingCertificate, message).at(object, field)
+            }
+            Hold::Replacement(_) | Hold::Unreadable => return None,
+        };
+        Some(
+            diagnostic
+                .with_effect(Effect::KeptPrevious)
+                .with_hosts([name]),
+        )
+    }
+
+    /// The Secret or file of an offer, for messages.
+    fn source_of(&self, offer: &Offer) -> String {
+        match &offer.secret {
+            Some(secret) => self.store.source_of(secret),
+            None => "Secret with this name".into(),
+        }
+    }
+}
+
+fn is_other_ingress(provider: Provider<'_>, own: &ObjectName) -> bool {
+    matches!(provider, Provider::Ingress(set) if set.name() != own)
+}
+
+fn describe(flaw: Flaw, source: &str, pair: &KeyPair) -> String {
+    let from = pair.accepted_from;
+    let until = pair.accepted_until;
+    match flaw {
+        Flaw::Expired => {
+            format!(
+                "{} of {source} expired on {}",
+                limiting_certificate(until < pair.not_after),
+                date(until)
+            )
+        }
+        Flaw::NotYetValid => {
+            format!(
+                "{} of {source} is not valid before {}",
+                limiting_certificate(from > pair.not_before),
+                date(from)
+            )
+        }
+        _ => format!("the certificate of {source} {}", flaw.predicate()),
+    }
+}
+
+/// A few names are enough for a message.
+fn names_of(pair: &KeyPair) -> String {
+    let shown: Vec<_> = pair
+        .names
+        .iter()
+        .take(MAX_SHOWN_NAMES)
+        .map(HostPattern::to_string)
+        .collect();
+    match (pair.names.len(), shown.len()) {
+        (0, _) => "it has no DNS names".to_owned(),
+        (all, few) if all > few => format!("it covers {} and {} more", shown.join(", "), all - few),
+        _ => format!("it covers {}", shown.join(", ")),
+    }
+}

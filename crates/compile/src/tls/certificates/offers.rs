@@ -1,0 +1,274 @@
+//! The certificates that sources offer for a name. An offer knows nothing of earlier ones.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use portcullis_base::clock::Timestamp;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
+use portcullis_store::objects::SecretOrigin;
+use portcullis_store::routes::RouteSet;
+
+use super::gate::{RenewalGate, is_issued};
+use super::history::History;
+
+/// Offers that a name can use together, one for each key type. Earlier ones are preferred.
+pub(crate) struct Source<'a> {
+    pub provider: Provider<'a>,
+    pub offers: Vec<Offer>,
+    /// An issued certificate is ready to take over shortly before these expire.
+    pub hands_over: bool,
+}
+
+/// Who makes the offers of a source.
+#[derive(Clone, Copy)]
+pub(crate) enum Provider<'a> {
+    /// The entries of `spec.tls`.
+    Ingress(&'a Arc<RouteSet>),
+    /// The `certificateRefs` of a listener, or another direct reference such as a setting.
+    References,
+    /// A reference to the client certificate for backends.
+    ForBackends,
+    /// Files and issued certificates, which apply through their own DNS names.
+    Files,
+    /// What is served for a wider name: a wildcard, or the default certificate.
+    Fallback,
+}
+
+/// One reference to a certificate, or one file.
+#[derive(Clone)]
+pub(crate) struct Offer {
+    /// `None` if the reference has an invalid name.
+    pub secret: Option<ObjectName>,
+    pub certificate: Result<Binding, Unusable>,
+    /// The index in `spec.tls` or `certificateRefs`.
+    pub position: usize,
+    /// An entry of `spec.tls` names the host.
+    pub is_listed: bool,
+    /// It does not name the host. If an earlier offer works, it only adds a less preferred key type.
+    pub is_supplement: bool,
+}
+
+/// Why an offer has no certificate for the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unusable {
+    Missing,
+    /// The Secret has no key pair, or an invalid one.
+    Invalid,
+    OtherName,
+    /// A mounted file that is not for all namespaces cannot be the default certificate.
+    NotAllowed,
+}
+
+impl<'a> Source<'a> {
+    pub fn new(provider: Provider<'a>, offers: Vec<Offer>) -> Self {
+        Self {
+            provider,
+            offers,
+            hands_over: false,
+        }
+    }
+
+    /// The part of `served` that covers `name`, without the generated certificate.
+    pub fn fallback(served: &HostCertificates, name: &HostPattern) -> Self {
+        let covering = served.iter().filter(|binding| {
+            binding.certificate.secret.is_some() && binding.certificate.pair.covers(name)
+        });
+        let offers = covering
+            .map(|binding| Offer::new(binding.certificate.secret.clone(), Ok(binding.clone())));
+        Self::new(Provider::Fallback, offers.collect())
+    }
+
+    pub fn certificates(&self) -> impl Iterator<Item = &Binding> {
+        self.offers.iter().flat_map(|offer| &offer.certificate)
+    }
+
+    pub fn has_issued(&self) -> bool {
+        let mut secrets = self.offers.iter().flat_map(|offer| &offer.secret);
+        secrets.any(is_issued)
+    }
+}
+
+impl Offer {
+    pub fn new(secret: Option<ObjectName>, certificate: Result<Binding, Unusable>) -> Self {
+        Self {
+            secret,
+            certificate,
+            position: 0,
+            is_listed: false,
+            is_supplement: false,
+        }
+    }
+
+    pub fn pair(&self) -> Option<&Arc<KeyPair>> {
+        Some(&self.certificate.as_ref().ok()?.certificate.pair)
+    }
+
+    pub fn problem(&self) -> Option<Unusable> {
+        self.certificate.as_ref().err().copied()
+    }
+
+    /// Whether `binding` is from the same Secret or file.
+    pub fn is_source_of(&self, binding: &Binding) -> bool {
+        self.secret == binding.certificate.secret
+    }
+
+    /// The same offer, for clients that ask for `name`.
+    #[must_use]
+    pub fn for_name(mut self, name: &HostPattern) -> Self {
+        if self.pair().is_some_and(|pair| !pair.covers(name)) {
+            self.certificate = Err(Unusable::OtherName);
+        }
+        self
+    }
+}
+
+impl RenewalGate<'_> {
+    /// What `secret` offers now, whatever its names are. `known` are earlier certificates of the
+    /// same place: an unchanged one keeps its `Arc`.
+    pub(crate) fn offer<'k>(
+        &self,
+        secret: Option<&ObjectName>,
+        known: impl Iterator<Item = &'k Arc<ServedCertificate>>,
+    ) -> Offer {
+        let certificate = match secret.and_then(|name| self.store.secret(name)) {
+            Some(stored) => match stored.key_pair() {
+                Some(pair) => Ok(self.bind(&stored.metadata.name, pair, known)),
+                None => Err(Unusable::Invalid),
+            },
+            None => Err(Unusable::Missing),
+        };
+        Offer::new(secret.cloned(), certificate)
+    }
+
+    fn bind<'k>(
+        &self,
+        secret: &ObjectName,
+        pair: &Arc<KeyPair>,
+        known: impl Iterator<Item = &'k Arc<ServedCertificate>>,
+    ) -> Binding {
+        // The store keeps the last good version of an unreadable file, but a new process cannot.
+        let is_stale = self.store.unreadable().secrets.contains(secret);
+        let bound = |certificate| Binding {
+            hold: is_stale.then_some(Hold::Unreadable),
+            ..Binding::new(certificate, None)
+        };
+
+        // The count of handshakes continues across the renewals of a Secret.
+        let mut handshakes = None;
+        for known in known.filter(|known| known.secret.as_ref() == Some(secret)) {
+            // A renewed root in `ca.crt` leaves the digest as it is.
+            if known.pair.digest == pair.digest && known.pair.root_until == pair.root_until {
+                return bound(known.clone());
+            }
+            handshakes = Some(&known.handshakes);
+        }
+
+        bound(Arc::new(ServedCertificate {
+            pair: pair.clone(),
+            secret: Some(secret.clone()),
+            handshakes: handshakes.cloned().unwrap_or_default(),
+            secret_created: self.creation_of(secret),
+        }))
+    }
+
+    /// Puts the sources that belong to no Ingress or listener in their order, after `sources`.
+    ///
+    /// `files` are for `name` or its wildcard, and include its issued certificate. `fallbacks` are
+    /// in the order of a handshake. `owner` is the namespace of the name.
+    pub(crate) fn add_common_sources<'a>(
+        &self,
+        sources: &mut Vec<Source<'a>>,
+        (name, owner): (&HostPattern, Option<&str>),
+        history: &History,
+        files: Vec<Offer>,
+        fallbacks: impl Iterator<Item = &'a Arc<HostCertificates>>,
+    ) {
+        let (issued, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
+            let secret = offer.secret.as_ref().and_then(|it| self.store.secret(it));
+            secret.is_some_and(|secret| secret.origin == SecretOrigin::Issued)
+        });
+        let first_common = sources.len();
+        sources.extend(self.file_sources(name, history, files));
+
+        // An issued certificate is the last resort. Only a fallback that is about to end, or that
+        // another namespace controls, comes after it.
+        let mut after_issued = Vec::new();
+        for served in fallbacks {
+            let source = Source::fallback(served, name);
+            if source.offers.is_empty() {
+                continue;
+            }
+            if issued.is_empty() || source.certificates().any(|it| is_lasting(it, owner)) {
+                sources.push(source);
+            } else {
+                after_issued.push(source);
+            }
+        }
+        if !issued.is_empty() {
+            sources.push(Source::new(Provider::Files, issued));
+        }
+        sources.append(&mut after_issued);
+
+        let has_successor = sources.iter().any(Source::has_issued);
+        for source in &mut sources[first_common..] {
+            source.hands_over = has_successor && !source.has_issued();
+        }
+    }
+
+    /// As in a handshake, the files for the exact name precede those for its wildcard.
+    pub(crate) fn file_sources<'a>(
+        &self,
+        name: &HostPattern,
+        history: &History,
+        mut files: Vec<Offer>,
+    ) -> impl Iterator<Item = Source<'a>> + use<'a> {
+        // Some ACME clients write each renewal to a new file, so the newest is preferred. A file
+        // keeps the place of its previous certificate, whatever has replaced that.
+        let versions = |offer: &'_ Offer| {
+            let previous = history.iter().filter(|old| offer.is_source_of(old));
+            let all = previous.chain(&offer.certificate);
+            all.cloned().collect::<Vec<_>>()
+        };
+        files.sort_by_key(|offer| versions(offer).iter().map(|it| rank(it, self.now)).min());
+
+        let (exact, wider): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
+            let is_exact = |pair: &KeyPair| pair.hosts().any(|host| host == *name);
+            match offer.pair() {
+                Some(pair) => is_exact(pair),
+                None => versions(offer)
+                    .iter()
+                    .any(|old| is_exact(&old.certificate.pair)),
+            }
+        });
+        [exact, wider]
+            .into_iter()
+            .filter(|offers| !offers.is_empty())
+            .map(|offers| Source::new(Provider::Files, offers))
+    }
+}
+
+/// Whether a name of `owner` can rely on a certificate, and so needs no issued one. The Secret of
+/// another namespace does not count, or any tenant could displace an issued certificate.
+pub(crate) fn is_lasting(binding: &Binding, owner: Option<&str>) -> bool {
+    let ingress = binding.ingress.as_ref();
+    ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner)
+        && binding.missing_since.is_none()
+        && !binding.is_leftover()
+}
+
+/// The sort key of certificates that compete for one name. The best comes first: the newest of
+/// those that clients accept.
+pub fn rank(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
+    let pair = &binding.certificate.pair;
+    (
+        !pair.is_accepted_at(now),
+        Flaw::inherent(pair).is_some(),
+        binding.missing_since.is_some(),
+        Flaw::suspected(pair).is_some(),
+        Reverse(pair.not_before),
+    )
+}

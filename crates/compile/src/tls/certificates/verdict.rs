@@ -1,0 +1,154 @@
+//! Whether one certificate may replace another. [`RenewalGate::judge`] is the table in
+//! `docs/rules/certificates.md`.
+
+use portcullis_base::clock::Timestamp;
+use portcullis_certs::gate::{self, Candidate, Choice, Flaw, Strictness};
+use portcullis_certs::keys::{KeyPair, Origin};
+use portcullis_certs::map::Binding;
+use portcullis_tls::path::{Purpose, own_chain};
+
+use super::decision::Standing;
+use super::gate::{RenewalGate, is_issued};
+
+/// What the clients of one certificate would get in its place.
+pub(super) struct Change<'a> {
+    /// It must be [good](RenewalGate::is_good).
+    pub previous: &'a Binding,
+    pub next: &'a Binding,
+    pub purpose: Purpose,
+    pub key_type: KeyType,
+    /// Since when `next` waits for its first checks. `None` if it does not wait.
+    pub waiting_since: Option<Timestamp>,
+}
+
+/// Whether the name still has a certificate with the previous key type.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyType {
+    Kept,
+    Lost,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Serve,
+    /// It is served, although some clients may reject it.
+    Warn(Flaw),
+    Wait(Timestamp),
+    Hold(Flaw),
+}
+
+impl RenewalGate<'_> {
+    /// The first rule that fits decides.
+    pub(super) fn judge(&self, change: Change<'_>) -> Verdict {
+        let previous = &*change.previous.certificate.pair;
+        let next = &*change.next.certificate.pair;
+        let Some(secret) = &change.next.certificate.secret else {
+            return Verdict::Serve;
+        };
+        if change.purpose == Purpose::Client {
+            let flaw = self.flaw_for_backends(previous, next);
+            let flaw = flaw.filter(|_| !self.accepts(secret, next));
+            return flaw.map_or(Verdict::Serve, Verdict::Hold);
+        }
+
+        let matters = |flaw: &Flaw| {
+            !self.tolerates(*flaw, secret, next)
+                && (*flaw != Flaw::KeyTypeLost || change.key_type == KeyType::Lost)
+        };
+
+        // These flaws need no verification: dates, purpose, revocation and test CAs.
+        let candidate = Candidate {
+            pair: next,
+            is_revoked: self.store.is_revoked(&next.fingerprint),
+        };
+        let difference = match gate::choose(&[previous], candidate, Strictness::Lenient, self.now) {
+            Choice::Hold { flaw, .. } if matters(&flaw) => return Verdict::Hold(flaw),
+            Choice::Hold { .. } => None,
+            Choice::Serve(difference) => difference.filter(matters),
+        };
+
+        // The wait precedes the verification, which may first read the roots of the machine. That
+        // would use up the time for an answer.
+        if let (Some(since), Some(delay)) = (change.waiting_since, self.rotation_delay(next))
+            && self.now < since + delay
+        {
+            return Verdict::Wait(since + delay);
+        }
+        if !self.accepts(secret, next)
+            && let Some(flaw) = self.verify(previous, secret, next).filter(matters)
+        {
+            return Verdict::Hold(flaw);
+        }
+
+        // What is left, such as a new private root, can be intended.
+        match difference {
+            None => Verdict::Serve,
+            Some(_) if self.is_rollback(previous, next) => Verdict::Serve,
+            Some(flaw) if self.settings.strict_renewals => Verdict::Hold(flaw),
+            Some(_) if self.is_for_cdn(next) => Verdict::Serve,
+            Some(flaw) => Verdict::Warn(flaw),
+        }
+    }
+
+    /// Which CAs a backend trusts is not known, so only flaws count that every backend rejects.
+    fn flaw_for_backends(&self, previous: &KeyPair, next: &KeyPair) -> Option<Flaw> {
+        let is_temporary = |pair: &KeyPair| pair.lineage.origin == Origin::Temporary;
+        let is_broken =
+            |pair| own_chain::verify_in_itself(pair, Purpose::Client, self.now).is_err();
+
+        if self.now > next.accepted_until {
+            Some(Flaw::Expired)
+        } else if self.now < next.accepted_from {
+            Some(Flaw::NotYetValid)
+        } else if next.lacks_client_auth && !previous.lacks_client_auth {
+            Some(Flaw::NotForClients)
+        } else if is_temporary(next) && !is_temporary(previous) {
+            Some(Flaw::Temporary)
+        } else if is_broken(next) && !is_broken(previous) {
+            Some(Flaw::InvalidChain)
+        } else {
+            None
+        }
+    }
+
+    /// Judges the loss of a key type that only clients without support for `remaining` have used.
+    pub(super) fn judge_lost_key_type(&self, remaining: &Binding) -> Verdict {
+        let certificate = &remaining.certificate;
+        let mut secret = certificate.secret.iter();
+        if secret.any(|secret| self.accepts(secret, &certificate.pair)) {
+            Verdict::Serve
+        } else if self.settings.strict_renewals {
+            Verdict::Hold(Flaw::KeyTypeLost)
+        } else {
+            Verdict::Warn(Flaw::KeyTypeLost)
+        }
+    }
+
+    /// A rollback after a warning changes the root or key type again, but only back to what clients
+    /// accepted before.
+    fn is_rollback(&self, previous: &KeyPair, next: &KeyPair) -> bool {
+        let warning = self.renewal_warnings.get(&previous.fingerprint);
+        warning.is_some_and(|warning| Flaw::between(&warning.before, &next.lineage).is_none())
+    }
+
+    /// Judges a certificate without a history, so a new replica comes to the same result.
+    pub(super) fn standing(&self, binding: &Binding) -> Standing {
+        let pair = &binding.certificate.pair;
+        if !pair.is_accepted_at(self.now) {
+            Standing::OutOfDate
+        } else if self.is_rejected(binding) || self.store.is_revoked(&pair.fingerprint) {
+            Standing::Rejected
+        } else {
+            Standing::Works
+        }
+    }
+
+    /// Whether all clients reject the certificate, and the operator has not chosen it anyway.
+    pub(crate) fn is_rejected(&self, binding: &Binding) -> bool {
+        let pair = &binding.certificate.pair;
+        match (Flaw::inherent(pair), &binding.certificate.secret) {
+            (Some(flaw), Some(secret)) => !is_issued(secret) && !self.tolerates(flaw, secret, pair),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The certificates of one listener, by server name.
+
+use std::sync::Arc;
+
+use portcullis_base::names::{HostPattern, parent_of};
+use portcullis_certs::map::HostCertificates;
+
+type Entry = (HostPattern, Arc<HostCertificates>);
+
+/// The counterpart of the SNI map for a listener. Most listeners have one entry, so it is a sorted
+/// list. `Any` has the certificates for all other names.
+///
+/// A name has several entries if several mounted folders cover it. The first is preferred.
+#[derive(Clone, Default)]
+pub struct ListenerCertificates(Box<[Entry]>);
+
+impl ListenerCertificates {
+    pub fn new(mut entries: Vec<Entry>) -> Self {
+        entries.sort_by(|(a, _), (b, _)| sort_key(a).cmp(&sort_key(b)));
+        Self(entries.into())
+    }
+
+    /// The entry of the exact name, or else of its wildcard. `sni` must be canonical.
+    #[inline]
+    pub fn find(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
+        self.entry((EXACT, sni))
+            .or_else(|| self.entry((WILDCARD, parent_of(sni)?)))
+    }
+
+    /// Like [`Self::find`], for a name that can be a wildcard itself.
+    pub fn covering(&self, name: &HostPattern) -> Option<&Arc<HostCertificates>> {
+        match name {
+            HostPattern::Exact(name) => self.find(name.as_str()),
+            wider => self.entry(sort_key(wider)),
+        }
+    }
+
+    /// The certificates for names without an entry, and for clients without a server name.
+    pub fn for_other_names(&self) -> Option<&Arc<HostCertificates>> {
+        self.covering(&HostPattern::Any).or(self.iter().next())
+    }
+
+    #[inline]
+    fn entry(&self, key: (u8, &str)) -> Option<&Arc<HostCertificates>> {
+        let position = self.0.partition_point(|(name, _)| sort_key(name) < key);
+        let (name, certificates) = self.0.get(position)?;
+        (sort_key(name) == key).then_some(certificates)
+    }
+
+    pub fn entries(&self) -> &[Entry] {
+        &self.0
+    }
+
+    /// A certificate appears once for each of its names.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<HostCertificates>> + Clone {
+        self.0.iter().map(|(_, certificates)| certificates)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Compares the entries by address, because an unchanged one keeps its `Arc`.
+impl PartialEq for ListenerCertificates {
+    fn eq(&self, other: &Self) -> bool {
+        let is_same = |(a, b): (&Entry, &Entry)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1);
+        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(is_same)
+    }
+}
+
+const EXACT: u8 = 0;
+const WILDCARD: u8 = 1;
+const ANY: u8 = 2;
+
+/// A key that a handshake can build from its server name without an allocation.
+#[inline]
+fn sort_key(name: &HostPattern) -> (u8, &str) {
+    match name {
+        HostPattern::Exact(name) => (EXACT, name.as_str()),
+        HostPattern::Wildcard(parent) => (WILDCARD, parent.as_str()),
+        HostPattern::Any => (ANY, ""),
+    }
+}
