@@ -36,13 +36,13 @@ fn starts_while_a_third_is_rejected_and_then_asks_for_little() {
         }));
     }
 
-    let front = Front::start(plane);
+    let front = Front::start(plane, "busy", |number, _| number.is_multiple_of(3));
     let flags = ["--publish-status-address=203.0.113.9"];
     let gateway = Gateway::start_in(&front.kubeconfig, "busy", &flags);
     gateway.expect_http("busy.example.com", 308);
     expect_addresses(plane, "busy", "web", "203.0.113.9");
 
-    front.log.lock().unwrap().rejects = false;
+    front.stop_rejecting();
     front.requests_during_renewals(3);
     // The Lease is renewed every 2 s, so the budget is one request for each renewal.
     let requests = front.requests_during_renewals(18);
@@ -50,20 +50,20 @@ fn starts_while_a_third_is_rejected_and_then_asks_for_little() {
 }
 
 struct Log {
-    /// Every third request gets 429.
-    rejects: bool,
+    /// Selects the requests that get 429, by their number and request line.
+    rejects: fn(usize, &str) -> bool,
     request_lines: Vec<String>,
 }
 
 /// Stands before `kubectl proxy`, where requests are not encrypted.
-struct Front {
-    kubeconfig: PathBuf,
+pub struct Front {
+    pub kubeconfig: PathBuf,
     log: Arc<Mutex<Log>>,
     _kubectl: Process,
 }
 
 impl Front {
-    fn start(plane: &ControlPlane) -> Self {
+    pub fn start(plane: &ControlPlane, name: &str, rejects: fn(usize, &str) -> bool) -> Self {
         let [port] = ports::free();
         let kubectl = Process::spawn_with_log(
             Command::new(plane.path().join("bin/kubectl"))
@@ -81,11 +81,11 @@ impl Front {
             "contexts": [{ "name": "busy", "context": { "cluster": "busy" } }],
             "clusters": [{ "name": "busy", "cluster": { "server": server } }],
         });
-        let kubeconfig = plane.path().join("busy.kubeconfig");
+        let kubeconfig = plane.path().join(format!("{name}.kubeconfig"));
         fs::write(&kubeconfig, config.to_string()).unwrap();
 
         let log = Arc::new(Mutex::new(Log {
-            rejects: true,
+            rejects,
             request_lines: Vec::new(),
         }));
         let shared = log.clone();
@@ -100,6 +100,10 @@ impl Front {
             log,
             _kubectl: kubectl,
         }
+    }
+
+    pub fn stop_rejecting(&self) {
+        self.log.lock().unwrap().rejects = |_, _| false;
     }
 
     /// The requests besides the Lease, until that was renewed `count` more times.
@@ -132,7 +136,7 @@ fn relay(mut client: TcpStream, mut server: TcpStream, log: &Mutex<Log>) -> io::
         if let Some((line, _)) = text.split_once(" HTTP/1.1\r\n") {
             let mut log = log.lock().unwrap();
             log.request_lines.push(line.to_owned());
-            if log.rejects && log.request_lines.len().is_multiple_of(3) {
+            if (log.rejects)(log.request_lines.len(), line) {
                 drop(log);
                 client.write_all(REJECTION.as_bytes())?;
                 io::copy(&mut client, &mut io::sink())?;

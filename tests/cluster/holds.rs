@@ -15,6 +15,7 @@ use portcullis_base::clock::now;
 use portcullis_base::pem;
 use serde_json::{Value, json};
 
+use super::busy_server::Front;
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::rights::{expect_denied, kubeconfig, rbac_in};
@@ -444,6 +445,23 @@ fn a_revoked_renewal_stays_held_while_its_crl_is_unavailable() {
     let reasons = second.reasons(site.namespace, "web");
     assert!(reasons.contains(&"CandidateRevoked".into()), "{reasons:?}");
     assert!(serves(&second, HOST, &site.good));
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn a_replica_is_unready_while_its_reads_of_the_copies_are_throttled() {
+    let site = Site::new("hold-throttled");
+    site.holding().end();
+
+    let front = Front::start(site.plane, site.namespace, |_, line| {
+        line.contains("fallbacks")
+    });
+    let replica = Gateway::start_only_in(&front.kubeconfig, site.namespace, site.plane.path(), &[]);
+    replica.until_unready_because("HTTP 429");
+
+    front.stop_rejecting();
+    replica.wait_until_ready();
+    assert!(serves(&replica, HOST, &site.good));
 }
 
 #[test]

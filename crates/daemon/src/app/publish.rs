@@ -156,6 +156,11 @@ impl Control {
     /// Decides whether a new replica leaves the traffic to the others. This precedes its first
     /// connection, so it is never ready in between.
     fn check_readiness(&mut self) {
+        // A start from the on-disk cache cannot reach the others, and they may be just as cut off.
+        if !self.handover.serving && self.inputs.sources.has_cached_objects() {
+            self.handover.successor_state.mark_ready();
+        }
+
         let fallbacks = &mut self.certificates.fallbacks;
         let gate = self.handover.successor_state.gate();
         fallbacks.check_readiness(self.handover.stage(), gate, &self.config, &self.settings);

@@ -87,7 +87,7 @@ impl Fallbacks {
 
     /// Whether the first snapshot would have the fallbacks of the other replicas.
     pub fn is_read(&self, store: &Store, settings: &Settings) -> bool {
-        let has_entries = self.cluster.as_ref().is_none_or(ClusterStorage::is_read);
+        let has_entries = self.cluster.as_ref().is_none_or(ClusterStorage::is_settled);
         !settings.keep_objects || (has_entries && !self.awaits_secrets(store))
     }
 
@@ -147,7 +147,12 @@ impl Fallbacks {
         };
 
         if settings.keep_objects {
-            self.readiness.check(stage, cluster, gate, config, settings);
+            let unread = cluster.unread().or_else(|| {
+                self.awaits_secrets(&config.store)
+                    .then(|| "the Secret of a hold is not read yet".into())
+            });
+            self.readiness
+                .check(stage, unread, cluster, gate, config, settings);
         } else {
             self.readiness = Readiness::default();
         }

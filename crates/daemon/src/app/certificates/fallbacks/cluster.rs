@@ -87,10 +87,25 @@ impl ClusterStorage {
         self.changed.notified().await;
     }
 
-    pub fn is_read(&self) -> bool {
+    /// Whether the first snapshot need not wait any more.
+    pub fn is_settled(&self) -> bool {
         self.shards
             .iter()
             .all(|shard| shard.state.borrow().is_settled)
+    }
+
+    /// Why a Secret is still unread, unless waiting would not help.
+    pub fn unread(&self) -> Option<String> {
+        for shard in &self.shards {
+            let state = shard.state.borrow();
+            match &state.error {
+                _ if state.was_read => {}
+                None => return Some("the API server has not responded".into()),
+                Some(error) if state.is_error_temporary => return Some(error.clone()),
+                Some(_) => {}
+            }
+        }
+        None
     }
 
     /// The Secrets that the stored holds are from.

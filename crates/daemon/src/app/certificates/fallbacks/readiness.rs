@@ -18,6 +18,8 @@ use crate::app::config::Config;
 /// The longest wait for a repaired file. It outlasts the default progress deadline of a Deployment
 /// and the delay of the alert `PortcullisNotReady`, so both report the stalled rollout.
 const MAX_WAIT_FOR_FILES: Duration = Duration::from_secs(15 * 60);
+/// The longest wait for the fallbacks. It is shorter, because no other replica may be ready.
+const MAX_WAIT_FOR_FALLBACKS: Duration = Duration::from_secs(5 * 60);
 /// How often a waiting replica asks whether a better one is still ready.
 const QUESTION_INTERVAL: Duration = Duration::from_secs(5);
 /// Without an answer in this time, none is.
@@ -57,9 +59,11 @@ impl Readiness {
         self.obstacle.is_some() || !self.better.is_empty()
     }
 
+    /// `unread` says why the last compile may lack fallbacks of other replicas.
     pub fn check(
         &mut self,
         stage: Stage,
+        unread: Option<String>,
         cluster: &ClusterStorage,
         gate: &GateState,
         config: &Config,
@@ -70,13 +74,25 @@ impl Readiness {
         if !settings.certificate_folders.is_empty() {
             // Later changes of the files pass the gate, and reach the replicas at different times.
             if stage == Stage::New || !self.has_compared {
-                self.has_compared = cluster.is_read();
+                self.has_compared = unread.is_none();
                 self.better.extend(cluster.working_files());
             }
             self.compare_files(gate, config, settings);
         }
 
         let was_waiting = self.obstacle.take().is_some();
+        if stage == Stage::New
+            && waited < MAX_WAIT_FOR_FALLBACKS
+            && let Some(cause) = unread
+        {
+            let obstacle = format!("waiting for the fallbacks of other replicas: {cause}");
+            if !was_waiting {
+                tracing::warn!("not ready: {obstacle}");
+            }
+            self.obstacle = Some(obstacle);
+            return;
+        }
+
         if stage == Stage::New
             && waited < MAX_WAIT_FOR_FILES
             && let Some(cause) = self.regressions.values().next().cloned()

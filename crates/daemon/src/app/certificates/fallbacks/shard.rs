@@ -25,7 +25,7 @@ const OTHER_KEY_STAYS: Duration = Duration::from_secs(10);
 const OTHER_INTERMEDIATE_STAYS: Duration = Duration::from_secs(24 * 3600);
 /// The same for other entries. It is long enough for the pods that replace a crashed one to start.
 const OTHER_FACT_STAYS: Duration = Duration::from_secs(20 * 60);
-/// How long a new replica waits for a Secret that it cannot read.
+/// How long a new replica keeps its ports closed for a Secret that it cannot read.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// When a write is checked again if the watch does not report its result.
 const CONFIRMATION: Duration = Duration::from_secs(2);
@@ -35,6 +35,7 @@ const CONFIRMATION: Duration = Duration::from_secs(2);
 pub(super) struct ShardState {
     /// The start need not wait for it any more.
     pub is_settled: bool,
+    pub was_read: bool,
     pub stored: Entries,
     /// The entries of this replica for which there is no room.
     pub over_budget: Vec<Entry>,
@@ -160,6 +161,7 @@ impl Shard {
 
         self.report(|state| {
             state.is_settled = true;
+            state.was_read = true;
             state.stored = stored.unwrap_or_default();
             state.error = error;
             state.is_error_temporary = false;
