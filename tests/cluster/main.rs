@@ -26,6 +26,7 @@ mod gateway_api;
 mod gateway_status;
 mod grants;
 mod hbone;
+mod histories;
 mod holds;
 mod ingress_nginx;
 mod notices;

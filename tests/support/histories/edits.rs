@@ -127,7 +127,7 @@ impl History {
         let issuer = [None, None, Some(Issuer::LocalCa), Some(Issuer::Acme)][rng.usize(..4)];
         let setup = Setup {
             in_cluster: stage == Stage::ApiServer || stage == Stage::Memory && rng.bool(),
-            is_strict: rng.u32(..4) == 0,
+            is_strict: seed % 4 == 2,
             has_ca_crt: rng.bool(),
             issuer: issuer.filter(|_| stage == Stage::Memory),
         };
