@@ -152,7 +152,7 @@ impl Fallbacks {
                     .then(|| "the Secret of a hold is not read yet".into())
             });
             self.readiness
-                .check(stage, unread, cluster, gate, config, settings);
+                .check(stage, unread, &cluster.mounted(), gate, config, settings);
         } else {
             self.readiness = Readiness::default();
         }
@@ -203,7 +203,7 @@ impl Fallbacks {
             } else {
                 &nothing
             };
-            let mut facts = self.readiness.entries(stage, cluster);
+            let mut facts = self.readiness.entries(stage, &cluster.mounted());
             // A revocation can be the reason of a hold, which would end without it.
             if shared.places().any(|(_, binding)| binding.hold.is_some()) {
                 let in_use = config.compiled.certificates_in_use();

@@ -19,7 +19,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::Keeping;
-use super::document::{Entries, Entry, Question, SHARDS, WorkingFiles};
+use super::document::{Entries, Entry, MOUNTED_SHARD, SHARDS};
 use super::entries;
 use super::shard::{Shard, ShardState};
 use crate::app::certificates::gate_state::{GateState, Place};
@@ -122,40 +122,9 @@ impl ClusterStorage {
         names
     }
 
-    /// The mounted files of all replicas, including those that have exited.
-    pub fn working_files(&self) -> BTreeSet<WorkingFiles> {
-        let mut all = BTreeSet::new();
-        for shard in &self.shards {
-            for entry in shard.state.borrow().stored.keys() {
-                if let Entry::Mounted(files) = entry {
-                    all.insert(files.clone());
-                }
-            }
-        }
-        all
-    }
-
-    pub fn questions_about(&self, files: &WorkingFiles) -> Vec<Question> {
-        let shard = &self.shards[Entry::Mounted(files.clone()).shard()];
-        let mut all = Vec::new();
-        for entry in shard.state.borrow().stored.keys() {
-            if let Entry::Question(question) = entry
-                && question.content == files.content
-            {
-                all.push(question.clone());
-            }
-        }
-        all
-    }
-
-    pub fn contains(&self, entry: &Entry) -> bool {
-        let state = self.shards[entry.shard()].state.borrow();
-        state.stored.contains_key(entry)
-    }
-
-    /// Whether the Secret for `entry` cannot be read or written for the moment.
-    pub fn is_failing(&self, entry: &Entry) -> bool {
-        self.shards[entry.shard()].state.borrow().is_error_temporary
+    /// The Secret with the mounted files of all replicas, including those that have exited.
+    pub fn mounted(&self) -> watch::Ref<'_, ShardState> {
+        self.shards[MOUNTED_SHARD].state.borrow()
     }
 
     /// Makes the Secrets contain the holds and intermediates of `gate`, and the `facts`, which have

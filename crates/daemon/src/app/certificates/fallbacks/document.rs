@@ -21,6 +21,9 @@ use crate::app::certificates::gate_state::SavedHold;
 
 /// The number of Secrets. A Role lists their names, so it is fixed.
 pub(super) const SHARDS: usize = 16;
+/// The Secret for all entries about mounted files. One write then replaces the entry of a replica
+/// whose files change, so a new pod never finds neither.
+pub(super) const MOUNTED_SHARD: usize = 0;
 /// The API server accepts 1 MiB of data in a Secret.
 const MAX_BYTES: usize = 1_000_000;
 
@@ -174,6 +177,10 @@ impl Entry {
 
     /// The Secret that has it. A namespace spreads over all, and the hosts of a key stay together.
     pub fn shard(&self) -> usize {
+        if let Self::Mounted(_) | Self::Question(_) | Self::Answer(_) = self {
+            return MOUNTED_SHARD;
+        }
+
         let hash = digest(&SHA256, self.content().as_bytes());
         hash.as_ref()
             .first()

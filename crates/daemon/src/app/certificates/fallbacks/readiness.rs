@@ -9,9 +9,9 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_settings::Settings;
 use tokio::time::Instant;
 
-use super::cluster::ClusterStorage;
 use super::document::{Entry, Question, WorkingFiles};
 use super::mounted::OwnFiles;
+use super::shard::ShardState;
 use crate::app::certificates::gate_state::GateState;
 use crate::app::config::Config;
 
@@ -64,7 +64,7 @@ impl Readiness {
         &mut self,
         stage: Stage,
         unread: Option<String>,
-        cluster: &ClusterStorage,
+        shared: &ShardState,
         gate: &GateState,
         config: &Config,
         settings: &Settings,
@@ -75,7 +75,11 @@ impl Readiness {
             // Later changes of the files pass the gate, and reach the replicas at different times.
             if stage == Stage::New || !self.has_compared {
                 self.has_compared = unread.is_none();
-                self.better.extend(cluster.working_files());
+                for entry in shared.stored.keys() {
+                    if let Entry::Mounted(files) = entry {
+                        self.better.insert(files.clone());
+                    }
+                }
             }
             self.compare_files(gate, config, settings);
         }
@@ -96,7 +100,7 @@ impl Readiness {
         if stage == Stage::New
             && waited < MAX_WAIT_FOR_FILES
             && let Some(cause) = self.regressions.values().next().cloned()
-            && self.may_better_replica_be_ready(cluster, now)
+            && self.may_better_replica_be_ready(shared, now)
         {
             self.obstacle = Some(format!("waiting for a repaired certificate file. {cause}"));
             return;
@@ -106,8 +110,8 @@ impl Readiness {
         if was_waiting && !self.better.is_empty() {
             // A replica removes its entry when its own gate lets the files change. One that has
             // exited leaves it.
-            let stored = cluster.working_files();
-            self.better.retain(|files| stored.contains(files));
+            self.better
+                .retain(|files| shared.stored.contains_key(&Entry::Mounted(files.clone())));
             self.compare_files(gate, config, settings);
         }
     }
@@ -133,15 +137,13 @@ impl Readiness {
 
     /// Asks the replicas with better files, again and again. Unlike a heartbeat, that needs no
     /// common clock, and no writes while no replica waits.
-    fn may_better_replica_be_ready(&mut self, cluster: &ClusterStorage, now: Instant) -> bool {
+    fn may_better_replica_be_ready(&mut self, shared: &ShardState, now: Instant) -> bool {
         let (number, asked) = *self.question.get_or_insert((fastrand::u32(..), now));
         let is_answered = questions(&self.better, number)
-            .any(|question| cluster.contains(&Entry::Answer(question)));
-        // Silence means nothing while the API server fails.
-        let is_undeliverable = questions(&self.better, number)
-            .any(|question| cluster.is_failing(&Entry::Question(question)));
+            .any(|question| shared.stored.contains_key(&Entry::Answer(question)));
 
-        if (is_answered || is_undeliverable) && now >= asked + QUESTION_INTERVAL {
+        // Silence means nothing while the API server fails.
+        if (is_answered || shared.is_error_temporary) && now >= asked + QUESTION_INTERVAL {
             self.question = Some((number.wrapping_add(1), now));
             return true;
         }
@@ -149,7 +151,7 @@ impl Readiness {
     }
 
     /// What this replica stores for the others.
-    pub fn entries(&self, stage: Stage, cluster: &ClusterStorage) -> Vec<Entry> {
+    pub fn entries(&self, stage: Stage, shared: &ShardState) -> Vec<Entry> {
         if self.obstacle.is_some() {
             let asked = self.question.iter();
             let questions = asked.flat_map(|(number, _)| questions(&self.better, *number));
@@ -159,9 +161,13 @@ impl Readiness {
         // The better files stay stored, so that the error outlasts the replicas that had them.
         let mut entries: Vec<_> = self.better.iter().cloned().map(Entry::Mounted).collect();
         if let Some(working) = self.own.working() {
-            if stage != Stage::Draining {
-                let questions = cluster.questions_about(&working);
-                entries.extend(questions.into_iter().map(Entry::Answer));
+            for entry in shared.stored.keys() {
+                if let Entry::Question(question) = entry
+                    && question.content == working.content
+                    && stage != Stage::Draining
+                {
+                    entries.push(Entry::Answer(question.clone()));
+                }
             }
             entries.push(Entry::Mounted(working));
         }
