@@ -161,10 +161,10 @@ fn presents_a_client_certificate_that_can_be_rotated() {
         "secret.yaml",
         &secret("own", Some(&new.leaf(&["gateway.example"]).issue()), None),
     );
-    eventually("a warning about the usage", || {
-        is_reported() && status("b") == 502
-    });
+    eventually("an error about the usage", is_reported);
+    assert_eq!(status("b"), 200, "the renewal is held");
 
+    gateway.apply("secret-grace-period: 0s");
     std::fs::remove_file(gateway.path("manifests/secret.yaml")).unwrap();
     eventually("a closed route", || status("b") == 503);
 }

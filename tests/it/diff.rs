@@ -410,9 +410,16 @@ fn shows_the_certificates_that_the_gate_would_hold() {
         .split_once("Certificates after the change:")
         .unwrap_or_else(|| panic!("{text}"));
     assert!(
-        gate.contains("Secret default/bad is from a staging CA") && !gate.contains("good"),
+        gate.contains("Secret default/bad is from a staging CA"),
         "{text}"
     );
+    let names_of = |secret: &str| {
+        let mut lines = gate.lines().map(str::trim);
+        let line = lines.find(|line| line.starts_with(&format!("Secret default/{secret}, serial")));
+        line.and_then(|line| Some(line.split_once(": serves ")?.1))
+    };
+    assert_eq!(names_of("good"), Some("good.example"), "{text}");
+    assert_eq!(names_of("bad"), Some("no name"), "{text}");
     assert_eq!(answer.code(), Some(0));
 }
 

@@ -3,7 +3,9 @@
 //! that verifies.
 
 mod advice;
+mod backends;
 mod chains;
+mod consent;
 mod damage;
 mod histories;
 mod issuers;

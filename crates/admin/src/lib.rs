@@ -28,6 +28,8 @@ use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
+
+pub use self::api::certificates::{Served, served as served_certificates};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snapshot::shared::Shared;

@@ -11,9 +11,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use certificates::Forecast;
 use clap::Args;
 use objects::{Folder, ObjectChange};
-use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::field::display;
 use portcullis_settings::load::{ConfigMapSettings, Inputs, LoadError};
 use portcullis_settings::{ChangeClass, SettingChange, Settings};
@@ -24,7 +24,8 @@ use super::table::{Cell, Table};
 
 /// Compare two settings files or two folders of manifests
 ///
-/// For folders, also shows the certificates that a running gateway would hold or report.
+/// For folders, also shows the names that each new certificate would serve, or why a running
+/// gateway would hold it.
 ///
 /// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires
 /// a restart, and with 1 on an error.
@@ -92,9 +93,8 @@ struct Report {
     changes: Vec<Row>,
     dynamic: usize,
     restart: usize,
-    /// Certificates that the gate would hold or report.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    certificates: Vec<Diagnostic>,
+    #[serde(flatten)]
+    certificates: Forecast,
 }
 
 #[derive(Debug, Serialize)]
@@ -139,7 +139,7 @@ fn compare_folders(old: &Path, new: &Path) -> Result<Report, DiffError> {
 
     let settings = before.diff(&after);
     let certificates =
-        certificates::problems(old, before, new, after).map_err(DiffError::Certificates)?;
+        certificates::forecast(old, before, new, after).map_err(DiffError::Certificates)?;
     let objects = old_folder.changes(&new_folder);
 
     let settings = settings.into_iter().map(ChangedItem::Setting);
@@ -207,13 +207,14 @@ impl Report {
             restart: changes.len() - dynamic,
             dynamic,
             changes,
-            certificates: Vec::new(),
+            certificates: Forecast::default(),
         }
     }
 
     /// The form for people: the changes, their totals, and the problems of the new certificates.
     fn to_table(&self) -> Text {
-        if self.changes.is_empty() && self.certificates.is_empty() {
+        let Forecast { served, problems } = &self.certificates;
+        if self.changes.is_empty() && problems.is_empty() {
             return Text::from_line("No differences.");
         }
 
@@ -228,10 +229,13 @@ impl Report {
             self.dynamic, self.restart
         ));
 
-        if !self.certificates.is_empty() {
+        if !served.is_empty() || !problems.is_empty() {
             text.line("");
             text.line("Certificates after the change:");
-            for problem in &self.certificates {
+            for certificate in served {
+                text.line(format!("  {certificate}"));
+            }
+            for problem in problems {
                 text.line(format!("  {problem}"));
             }
         }

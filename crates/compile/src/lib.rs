@@ -58,7 +58,7 @@ use self::routing::{gateways, solvers, streams};
 use self::scope::Scope;
 use self::tls::certificates::RenewalGate;
 use self::tls::certificates::renewal_warnings::RenewalWarnings;
-use self::tls::certificates::{history, hosts};
+use self::tls::certificates::{hosts, withdrawals};
 use self::tls::expiries::ExpiryIndex;
 use self::tls::host_certificates::{self, CertificateCompiler, CertificateState};
 use self::tls::staples::{CompletedChains, Demand, LeafChanges};
@@ -161,7 +161,7 @@ impl Compiled {
             && changes.is_empty()
             && self.certificates.inherited.is_empty()
             && !self.routing.gateways.has_inherited_certificates()
-            && history::affected_places(changes, self).is_empty()
+            && withdrawals::affected_places(changes, self).is_empty()
             && !mesh::state::has_changes(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)
@@ -185,7 +185,17 @@ impl Compiled {
 
     /// When the control loop must call [`compile`] even without changes.
     pub fn recheck_at(&self) -> Option<Timestamp> {
-        rechecks::earliest(self.rechecks.next(), self.certificates.departed.next_end)
+        let CertificateState {
+            departed,
+            for_backends,
+            ..
+        } = &self.certificates;
+        let all = [
+            self.rechecks.next(),
+            departed.next_end,
+            for_backends.recheck_at(),
+        ];
+        all.into_iter().flatten().min()
     }
 
     pub fn policies(&self) -> &Arc<Policies> {
@@ -214,11 +224,16 @@ impl Compiled {
         inherited_certificates::last_good_certificates(&self.snapshot, store, host)
     }
 
-    /// Certificates in use that the Secrets of listeners and Gateways no longer provide.
+    /// Certificates in use for listeners and backends that their Secrets no longer provide.
     pub fn last_good_listener_certificates(
         &self,
-    ) -> impl Iterator<Item = &(ListenerName, Binding)> {
-        self.routing.gateways.last_good_certificates()
+    ) -> impl Iterator<Item = (&ListenerName, &Binding)> {
+        static BACKENDS: ListenerName = ListenerName::NONE;
+        let of_listeners = self.routing.gateways.last_good_certificates();
+        let for_backends = self.certificates.for_backends.last_good();
+        of_listeners
+            .map(|(place, binding)| (place, binding))
+            .chain(for_backends.map(|binding| (&BACKENDS, binding)))
     }
 
     /// The certificates that no object provides: those of all hosts and listeners, and those that
@@ -231,7 +246,9 @@ impl Compiled {
             .chain([&map.default])
             .chain(self.certificates.inherited.all());
         let of_listeners = self
-            .last_good_listener_certificates()
+            .routing
+            .gateways
+            .last_good_certificates()
             .map(|(_, binding)| binding);
         let entries = of_hosts.flat_map(|all| all.iter());
         entries
@@ -250,6 +267,9 @@ impl Compiled {
         listener: ListenerName,
         bindings: Vec<Binding>,
     ) {
+        if listener == ListenerName::NONE {
+            self.certificates.for_backends.inherit(&bindings);
+        }
         self.routing
             .gateways
             .inherit_certificates(listener, bindings);
@@ -285,16 +305,25 @@ pub fn compile(
     previous: &Compiled,
     now: Timestamp,
 ) -> Compiled {
-    let scope = &Scope::new(store, changes, settings, previous, now);
+    let mut gate =
+        RenewalGate::new(store, settings, previous.renewal_warnings.clone(), now).after(previous);
+    let mut for_backends = previous.certificates.for_backends.clone();
+    let scope = &if for_backends.update(&gate, changes) {
+        Scope::everything(store, changes, settings, previous)
+    } else {
+        Scope::new(store, changes, settings, previous, now)
+    };
+    gate.for_backends = for_backends;
+
+    let gate = &gate;
     let classes = &Classes::new(store, settings);
-    let gate =
-        &RenewalGate::new(store, settings, previous.renewal_warnings.clone(), now).after(previous);
     let input = Input {
         store,
         changes,
         settings,
         scope,
         classes,
+        for_backends: &gate.for_backends,
         now,
     };
 
@@ -369,8 +398,14 @@ pub fn compile(
     mesh.compile_trust(input, out);
 
     // The Gateways and the trust of the mesh determine which CA bundles are in use.
-    next.expiries
-        .compile(input, &routing.gateways, mesh, &mut next.crl_downloads, out);
+    let has_new_users =
+        next.expiries
+            .compile(input, &routing.gateways, mesh, &mut next.crl_downloads, out);
+    next.certificates.for_backends = gate.for_backends.clone();
+    if has_new_users || scope.gateways {
+        let in_use = next.expiries.backend_credentials();
+        next.certificates.for_backends.follow_use(gate, in_use);
+    }
 
     // Each of these depends only on the settings and one Secret.
     ticket_keys::compile(input, &mut next.ticket_keys, out);

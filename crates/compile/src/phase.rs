@@ -11,6 +11,7 @@ use crate::rechecks::Rechecks;
 use crate::report::Report;
 use crate::routing::classes::Classes;
 use crate::scope::Scope;
+use crate::tls::certificates::backends::ClientCertificates;
 
 /// The arguments of a compile, and the values that follow from them.
 #[derive(Clone, Copy)]
@@ -20,6 +21,7 @@ pub(crate) struct Input<'a> {
     pub settings: &'a Arc<Settings>,
     pub scope: &'a Scope,
     pub classes: &'a Classes<'a>,
+    pub for_backends: &'a ClientCertificates,
     pub now: Timestamp,
 }
 

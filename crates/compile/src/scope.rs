@@ -15,7 +15,7 @@ use super::Compiled;
 use super::report::Subject;
 use crate::backends::clusters;
 use crate::mesh::trust;
-use crate::tls::certificates::history;
+use crate::tls::certificates::withdrawals;
 use crate::tls::mounted;
 
 /// The work of one compile: all that changed objects, changed settings or due rechecks affect.
@@ -112,13 +112,8 @@ impl Scope {
         for subject in due_subjects(store, changes, previous, now) {
             scope.add_due(subject);
         }
-        for subject in history::affected_places(changes, previous) {
+        for subject in withdrawals::affected_places(changes, previous) {
             scope.add_due(&subject);
-        }
-
-        // The check of a single parent only covers its listeners.
-        if !scope.parents.is_empty() && previous.routing.gateways.has_deleted_client_certificate() {
-            scope.gateways = true;
         }
         scope
     }
@@ -144,7 +139,7 @@ impl Scope {
     }
 
     /// All current and all previous objects.
-    fn everything(
+    pub fn everything(
         store: &Store,
         changes: &Changes,
         settings: &Arc<Settings>,

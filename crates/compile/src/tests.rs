@@ -100,7 +100,7 @@ impl World {
 
     fn delete(&mut self, kind: Kind, namespace: &str, name: &str) {
         self.store
-            .apply(Event::Delete(kind, ObjectName::new(namespace, name)));
+            .apply(Event::Delete(kind, ObjectName::of_stored(namespace, name)));
         self.compile();
     }
 

@@ -15,7 +15,7 @@ pub(crate) mod expiries;
 pub(crate) mod host_certificates;
 pub(crate) mod inherited_certificates;
 pub mod issuance;
-pub mod issued;
+pub(crate) mod issued;
 pub(crate) mod mounted;
 pub(crate) mod revocation;
 pub mod staples;

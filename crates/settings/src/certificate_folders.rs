@@ -169,7 +169,8 @@ mod tests {
         let folders = ["/a/ = shop + blog", "/ab=*", "/ab/c=shop"].map(|text| read(text).unwrap());
         assert!(overlap(&folders) && !overlap(&folders[..2]));
 
-        let may_use = |file, namespace| allows(&folders, &ObjectName::new("", file), namespace);
+        let may_use =
+            |file: &str, namespace| allows(&folders, &ObjectName::of_file(file), namespace);
         assert!(may_use("/a/tls.crt", "blog") && may_use("/ab/tls.crt", "other"));
         assert!(!may_use("/a/tls.crt", "other") && !may_use("/abc/tls.crt", "shop"));
     }

@@ -54,7 +54,7 @@ impl TrustLocation {
     pub fn object(&self) -> ObjectName {
         match self {
             Self::ConfigMap(name) | Self::Secret(name) => name.clone(),
-            Self::Path(path) => object_of(path),
+            Self::Path(path) => ObjectName::of_file(path),
         }
     }
 }
@@ -71,15 +71,9 @@ impl KeyPairLocation {
     pub fn object(&self) -> ObjectName {
         match self {
             Self::Secret(name) => name.clone(),
-            Self::Path(path) => object_of(path),
+            Self::Path(path) => ObjectName::of_file(path),
         }
     }
-}
-
-/// Returns an object name for a file. It cannot conflict with a Kubernetes object, because the
-/// namespace is empty.
-pub fn object_of(path: &Path) -> ObjectName {
-    ObjectName::new("", path.to_string_lossy())
 }
 
 fn absolute(text: &str) -> Option<PathBuf> {

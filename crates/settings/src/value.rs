@@ -399,7 +399,7 @@ impl Scalar for IpNet {
 impl Scalar for ObjectName {
     fn read(text: &str, unit: Unit) -> Option<Self> {
         if unit == Unit::NameOrPath && text.starts_with('/') {
-            return Some(Self::new("", text));
+            return Some(Self::of_file(text));
         }
 
         let is_name = |name: &str| {

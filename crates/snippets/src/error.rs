@@ -53,7 +53,13 @@ pub struct Causes {
 impl Causes {
     /// Each with a capital letter and a full stop. `None` if there is no cause.
     pub fn sentences(&self) -> Option<String> {
-        let sentence = |cause: &Cause| cause.to_string().replacen("the", "The", 1) + ".";
+        let sentence = |cause: &Cause| {
+            let mut text = cause.to_string();
+            if let Some(first) = text.get_mut(..1) {
+                first.make_ascii_uppercase();
+            }
+            text + "."
+        };
         let more = self.has_more.then(|| "There are more.".to_owned());
         let all: Vec<_> = self.listed.iter().map(sentence).chain(more).collect();
         (!all.is_empty()).then(|| all.join(" "))

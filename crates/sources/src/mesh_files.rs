@@ -16,9 +16,10 @@ use std::time::Duration;
 use aws_lc_rs::digest::{Context, SHA256};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::digests::Sha256;
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 use portcullis_settings::Settings;
-use portcullis_settings::locations::{KeyPairLocation, TrustLocation, object_of};
+use portcullis_settings::locations::{KeyPairLocation, TrustLocation};
 use portcullis_store::Event;
 use portcullis_store::objects::{
     Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin,
@@ -76,7 +77,7 @@ impl MeshFiles {
             self.0.remove(&path);
             batch
                 .events
-                .push(Event::Delete(Kind::Secret, object_of(&path)));
+                .push(Event::Delete(Kind::Secret, ObjectName::of_file(&path)));
             batch.diagnostics.push(FileDiagnostics {
                 file: Arc::new(path),
                 diagnostics: Vec::new(),
@@ -94,7 +95,7 @@ impl MeshFiles {
 
             batch.events.push(match secret {
                 Some(content) => Event::Apply(Object::Secret(content.into_secret(path))),
-                None => Event::Delete(Kind::Secret, object_of(path)),
+                None => Event::Delete(Kind::Secret, ObjectName::of_file(path)),
             });
             batch.diagnostics.push(diagnose(path, &found));
             self.0.insert(path.clone(), found);
@@ -250,7 +251,11 @@ impl Content {
             })
         });
 
-        let secret = Secret::from_pem(Metadata::named(object_of(path)), &certificates, &key);
+        let secret = Secret::from_pem(
+            Metadata::named(ObjectName::of_file(path)),
+            &certificates,
+            &key,
+        );
         let fields = PairFields {
             certificate: "certificate",
             key: "key",
@@ -330,7 +335,7 @@ mod tests {
             &*secret.authorities.as_ref().unwrap().roots,
             authority.pem()
         );
-        assert_eq!(secret.metadata.name, object_of(folder.path()));
+        assert_eq!(secret.metadata.name, ObjectName::of_file(folder.path()));
         assert!(files.scan(&path).events.is_empty());
 
         let none = files.scan(&MeshPaths::default());

@@ -59,29 +59,46 @@ fn the_key_of_a_deleted_secret_leaves_every_source_after_the_grace_period() {
 fn so_does_one_that_only_a_hold_still_uses() {
     let pki = Pki::new();
     let old = pki.first.leaf(&HOSTS).issue();
-    let expired = pki
-        .first
-        .leaf(&HOSTS)
-        .valid(now() - 9 * DAY, now() - DAY)
-        .issue();
-
-    for next in ["missing", "expired"] {
-        let gateway = setup("secret-grace-period: 1s")
-            .secret("expired", &expired)
-            .named("old.yaml", &secret("old", &old))
-            .named("routes.yaml", &routes("old"))
-            .start();
-        gateway.until_applied(|| gateway.write("routes.yaml", &routes(next)));
-        for host in HOSTS {
-            assert_eq!(verified(&gateway, &pki.root.pem(), host), Ok(leaf_of(&old)));
-        }
-
-        delete(&gateway, "old.yaml");
-        for host in HOSTS {
-            until_unserved(&gateway, &pki, host);
-        }
-        eventually("the key is deleted", || !has_keys(&gateway));
+    let gateway = setup("secret-grace-period: 1s")
+        .named("old.yaml", &secret("old", &old))
+        .named("routes.yaml", &routes("old"))
+        .start();
+    gateway.until_applied(|| gateway.write("routes.yaml", &routes("missing")));
+    for host in HOSTS {
+        assert_eq!(verified(&gateway, &pki.root.pem(), host), Ok(leaf_of(&old)));
     }
+
+    delete(&gateway, "old.yaml");
+    for host in HOSTS {
+        until_unserved(&gateway, &pki, host);
+    }
+    eventually("the key is deleted", || !has_keys(&gateway));
+}
+
+/// Tools that put a hash into the name of a Secret delete the old one at each renewal.
+#[test]
+fn a_secret_that_is_deleted_for_a_bad_successor_stays_as_long_as_that() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let old = pki.first.leaf(&HOSTS).issue();
+    let site = |name, pair| secret(name, pair) + &routes(name);
+    let gateway = setup("secret-grace-period: 0s")
+        .named("site.yaml", &site("tls-1", &old))
+        .start();
+
+    let bad = staging.leaf(&HOSTS).issue();
+    gateway.until_applied(|| gateway.write("site.yaml", &site("tls-2", &bad)));
+    let gateway = through_interruptions(gateway, |gateway, when| {
+        for host in HOSTS {
+            let served = verified(gateway, &pki.root.pem(), host);
+            assert_eq!(served, Ok(leaf_of(&old)), "{host} {when}");
+        }
+    });
+
+    gateway.write("site.yaml", &routes("tls-2"));
+    for host in HOSTS {
+        until_unserved(&gateway, &pki, host);
+    }
+    eventually("the key is deleted", || !has_keys(&gateway));
 }
 
 #[test]

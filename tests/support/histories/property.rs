@@ -152,9 +152,6 @@ impl<'a> Name<'a> {
         if to == Ca::Public && *verifies {
             return true;
         }
-        if self.is_strict_for(old) {
-            return false;
-        }
 
         let names_old_root = certificate.has_root_of(old)
             && has_ca_crt(
@@ -162,8 +159,14 @@ impl<'a> Name<'a> {
                 self.home(certificate).0,
                 certificate,
             );
-        // A self-signed certificate is a placeholder, and no better than a staging one.
-        let replaces_placeholder = from == Ca::SelfSigned && to == Ca::Staging;
+        if self.is_strict_for(old) {
+            // Only the root's key could show that its signature is forged.
+            let forged = Some(Flaw::Damage(Edit::BadSignature, Position::Upper));
+            return certificate.recipe.flaw == forged && !names_old_root;
+        }
+
+        // A self-signed certificate is a placeholder, whose clients lose with any other one.
+        let replaces_placeholder = from == Ca::SelfSigned && to != Ca::SelfSigned;
         *verifies
             || (hides_root(certificate) && !names_old_root || replaces_placeholder)
                 && certificate.covers(HOSTS[self.host])
@@ -172,17 +175,29 @@ impl<'a> Name<'a> {
     /// Whether the name has changed to the key type of the `other` client on purpose.
     fn may_lose_key_type(self, before: Self, other: usize, old: &Certificate) -> bool {
         // The name had only the other key type, and the handshake fell back to a wider certificate.
-        let had_own = before
-            .served(other)
-            .is_some_and(|it| !before.is_fallback(&it.certificate));
-        if had_own && before.is_fallback(old) {
+        if before.gets_wider_for_key_type(1 - other) {
             return true;
         }
 
         let has_successor = self.served(other).is_some_and(|new| {
             new.verifies && new.certificate.has_root_of(old) || self.may_replace(old, new)
         });
-        !self.is_strict_for(old) && !self.is_offered(old.recipe.key) && has_successor
+        let is_referenced = !self.secrets().is_empty() && self.is_offered(old.recipe.key);
+        let is_withdrawn = !self.world().sources.contains_key(&before.home(old).0);
+        let is_placeholder = old.recipe.ca == Ca::SelfSigned;
+        has_successor
+            && (is_withdrawn && self.event() == Event::Wait
+                || is_placeholder
+                || !self.is_strict_for(old) && !is_referenced)
+    }
+
+    /// Whether `client` gets a wildcard or the default certificate, and other clients do not.
+    fn gets_wider_for_key_type(self, client: usize) -> bool {
+        let (Some(own), Some(preferred)) = (self.served(client), self.served(2)) else {
+            return false;
+        };
+        let (home, _) = self.home(&own.certificate);
+        own.certificate != preferred.certificate && !self.secrets().contains(&home)
     }
 
     /// Whether the key of `old` may leave with its Secret or file, or with the replicas.
@@ -192,6 +207,15 @@ impl<'a> Name<'a> {
         let is_file = matches!(home, Source::File(_));
         let is_replacement = self.event() == Event::Replace;
         if is_file && setup.in_cluster && is_replacement {
+            return true;
+        }
+
+        // The name had left it, so creating it again is no renewal.
+        let was_deleted = steps[last_used.step..self.step]
+            .iter()
+            .any(|it| !it.world.sources.contains_key(&home));
+        let has_returned = was_deleted && self.world().sources.contains_key(&home);
+        if has_returned && !self.intended().contains(&home) && self.event() == Event::Wait {
             return true;
         }
 
@@ -206,17 +230,42 @@ impl<'a> Name<'a> {
             Source::File(_) => {
                 is_file
                     && self.secrets().is_empty()
-                    && new.covers(HOSTS[self.host])
+                    && new.recipe.names == old.recipe.names
                     && new.recipe.key == old.recipe.key
             }
-            _ => self.secrets().contains(source) && !last_used.secrets().contains(source),
+            // No Secret succeeds a certificate of the operator.
+            _ => {
+                !is_file
+                    && home != Source::Default
+                    // A shared listener cannot tell which reference was meant for the name.
+                    && (self.run.form != Form::WildcardListener || new.covers(HOSTS[self.host]))
+                    && self.secrets().contains(source)
+                    && !last_used.secrets().contains(source)
+            }
         };
-        self.secrets().contains(&home) || !self.world().sources.iter().any(is_successor)
+        // The object that both hosts share still refers to the Secret, so that has no successor.
+        let is_shared = self.run.form != Form::Listeners
+            && self.past().any(|it| {
+                it.world().sites[1 - self.host].secrets.contains(&home)
+                    && !it.secrets().contains(&home)
+            });
+        self.secrets().contains(&home)
+            || is_shared
+            || !self.world().sources.iter().any(is_successor)
     }
 
     fn find_needless_hold(self) -> Found {
         // Without its object, the name may have got a file or the default certificate.
         if self.event() == Event::Recreate || self.has_rival() {
+            return None;
+        }
+
+        if self.has_deleted() && self.secrets().is_empty() && self.event() != Event::Wait {
+            return None;
+        }
+
+        // Strictly, the default certificate can itself be held, for its other clients.
+        if self.run.history.setup.is_strict && self.intended() == [Source::Default] {
             return None;
         }
 
@@ -229,7 +278,7 @@ impl<'a> Name<'a> {
             .flat_map(|it| it.clients().iter().flatten());
         let mut rejected = served.filter(|it| !it.verifies).map(|it| &*it.certificate);
         if working().any(|old| self.may_linger(old))
-            || rejected.any(|old| hides_root(old) && self.is_strict_for(old))
+            || rejected.any(|old| hides_root(old) || self.may_linger(old))
         {
             return None;
         }
@@ -269,8 +318,13 @@ impl<'a> Name<'a> {
             return true;
         }
 
-        // A name without Secrets changes its source without an edit of its object.
+        // The first reference keeps its place while its renewal is held.
         let (home, _) = self.home(old);
+        if self.secrets().len() > 1 && self.secrets()[0] == home {
+            return true;
+        }
+
+        // A name without Secrets changes its source without an edit of its object.
         let intended = self.intended();
         if !self.secrets().is_empty() || intended.contains(&home) {
             return false;
@@ -309,11 +363,30 @@ impl<'a> Name<'a> {
         } else {
             CLIENTS.len()
         };
+        // A listener that names Secrets presents only those, and none of another key type.
+        let mut of_twin = (0..CLIENTS.len()).filter_map(|client| twin.verified(client));
+        if of_twin.any(|it| twin.is_fallback(it)) {
+            return None;
+        }
+
+        // A listener does not know whether a deleted certificate was a file or a Secret, so it finds
+        // a successor in more cases.
+        if self.before().is_some_and(Self::has_deleted) || self.has_deleted() || twin.has_deleted()
+        {
+            return None;
+        }
+
         for client in 0..clients {
+            // What other clients fall back to depends on the form.
+            let has_worked = self.before().is_none_or(|it| it.verified(client).is_some());
+            if !has_worked
+                || self.gets_wider_for_key_type(client)
+                || twin.gets_wider_for_key_type(client)
+            {
+                continue;
+            }
             let (own, other) = (self.verified(client), twin.verified(client));
-            // A listener that names Secrets presents only those, and none of another key type.
-            let is_fallback = other.is_some_and(|it| twin.is_fallback(it));
-            if !is_fallback && own.map(|it| &it.root_pem) != other.map(|it| &it.root_pem) {
+            if own.map(|it| &it.root_pem) != other.map(|it| &it.root_pem) {
                 let detail = format!("on an Ingress, {}", summary(twin.clients()));
                 return Some((
                     "the verdict differs from that for an Ingress".into(),
@@ -403,7 +476,7 @@ impl<'a> Name<'a> {
             versions.any(|it| it.covers(HOSTS[self.host]))
         };
         let is_shared = match self.run.form {
-            Form::Ingresses => self.secrets().is_empty(),
+            Form::Ingresses => true,
             Form::Listeners => false,
             Form::WildcardListener => !self.secrets().is_empty(),
         };
@@ -411,6 +484,12 @@ impl<'a> Name<'a> {
             && others
                 .iter()
                 .any(|it| !self.secrets().contains(it) && can_serve(it))
+    }
+
+    /// Whether a client verifies a certificate whose source is deleted.
+    fn has_deleted(self) -> bool {
+        let mut verified = (0..CLIENTS.len()).filter_map(|client| self.verified(client));
+        verified.any(|it| !self.world().sources.contains_key(&self.home(it).0))
     }
 
     fn is_strict_for(self, old: &Certificate) -> bool {

@@ -177,7 +177,7 @@ impl CertificateWriter {
     pub fn of(secret: &ObjectName, file: Option<&Arc<PathBuf>>, certificate: Option<&str>) -> Self {
         match (file, certificate) {
             _ if secret.is_path() => Self::File(Arc::new(PathBuf::from(&*secret.name))),
-            _ if secret.namespace.is_empty() => Self::Gateway,
+            _ if secret.is_issued() => Self::Gateway,
             (Some(file), _) => Self::File(file.clone()),
             (None, Some(certificate)) => Self::CertManager(certificate.into()),
             (None, None) => Self::Operator,

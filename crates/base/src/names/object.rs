@@ -1,47 +1,105 @@
 //! Names of Kubernetes objects.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::ops::Deref;
+use std::path::Path;
 use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::HostPattern;
+
 /// Namespace and name behind one pointer, because many tables and indexes have a copy.
+///
+/// Mounted files and issued certificates are stored and reported alongside objects. Their
+/// [`Origin`] distinguishes them, so no manifest can name one, however it spells the name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ObjectName(Arc<NameParts>);
 
 /// The content of an [`ObjectName`].
-#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct NameParts {
-    /// Empty for cluster-scoped kinds.
+    /// Empty for cluster-scoped kinds, and for what is no object.
     pub namespace: Arc<str>,
     pub name: Arc<str>,
+    #[serde(skip)]
+    pub origin: Origin,
 }
+
+/// Where the thing with a name comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// The API server, or a folder of manifests.
+    Object,
+    /// A file that a setting names. Its name is its path.
+    File,
+    /// ACME or the local CA.
+    Issuer,
+}
+
+/// The prefix by which messages, metrics and stored holds show an issued certificate.
+const ISSUED: &str = "issued:";
 
 impl ObjectName {
     pub fn new(namespace: impl Into<Arc<str>>, name: impl Into<Arc<str>>) -> Self {
+        Self::of(Origin::Object, namespace.into(), name.into())
+    }
+
+    pub fn of_file(path: impl AsRef<Path>) -> Self {
+        let path = path.as_ref().to_string_lossy();
+        Self::of(Origin::File, "".into(), path.into())
+    }
+
+    /// The certificate that the gateway has issued for `host`.
+    pub fn of_issued(host: &HostPattern) -> Self {
+        Self::of(Origin::Issuer, "".into(), format!("{ISSUED}{host}").into())
+    }
+
+    /// Reads the source of a certificate from a stored hold, whose format has no origin.
+    pub fn of_stored(namespace: &str, name: &str) -> Self {
+        let origin = match namespace {
+            "" if name.starts_with('/') => Origin::File,
+            "" if name.starts_with(ISSUED) => Origin::Issuer,
+            _ => Origin::Object,
+        };
+        Self::of(origin, namespace.into(), name.into())
+    }
+
+    fn of(origin: Origin, namespace: Arc<str>, name: Arc<str>) -> Self {
         Self(Arc::new(NameParts {
-            namespace: namespace.into(),
-            name: name.into(),
+            namespace,
+            name,
+            origin,
         }))
     }
 
-    /// Whether this is the path of a file that stands in for a Secret. No object can have such a
-    /// name.
+    /// Whether its origin is [`Origin::File`].
     pub fn is_path(&self) -> bool {
-        self.namespace.is_empty() && self.name.starts_with('/')
+        self.origin == Origin::File
+    }
+
+    /// Whether its origin is [`Origin::Issuer`].
+    pub fn is_issued(&self) -> bool {
+        self.origin == Origin::Issuer
     }
 
     /// Names the source of a certificate in a message: `Secret shop/tls`, `file /certs/tls.crt` or
     /// `issued:shop.example`.
     pub fn as_source(&self) -> String {
-        if self.is_path() {
-            format!("file {self}")
-        } else if self.namespace.is_empty() {
-            self.to_string()
-        } else {
-            format!("Secret {self}")
+        match self.origin {
+            Origin::Object => format!("Secret {self}"),
+            Origin::File => format!("file {self}"),
+            Origin::Issuer => self.to_string(),
         }
+    }
+}
+
+/// Requests hash the names of Services, and the origin would only make that slower.
+impl Hash for NameParts {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.namespace.hash(state);
+        self.name.hash(state);
     }
 }
 

@@ -1,26 +1,68 @@
 //! What the gate does with the certificates of a new folder, in a gateway that serves the old one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use portcullis_admin::{Served, served_certificates};
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::KeyPair;
 use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
 use portcullis_sources::Batch;
-use portcullis_store::Event;
 use portcullis_store::objects::{Kind, Object, ObjectName};
+use portcullis_store::{Event, Store};
+use serde::Serialize;
 
 use crate::examine::{Examined, examine_batch, read};
 
+/// What the gateway would do with the certificates of the new folder.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Forecast {
+    /// New certificates, and those that get further names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub served: Vec<NewlyServed>,
+    /// Certificates that the gate would hold or report.
+    #[serde(rename = "certificates", skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Diagnostic>,
+}
+
+/// A certificate with the names that get it only after the change.
+#[derive(Debug, Serialize)]
+pub(super) struct NewlyServed {
+    source: String,
+    serial: String,
+    hosts: Vec<String>,
+    /// It becomes the default certificate.
+    default: bool,
+}
+
+impl fmt::Display for NewlyServed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut names = self.hosts.clone();
+        if self.default {
+            names.push("all names without a certificate".into());
+        }
+        if names.is_empty() {
+            names.push("no name".into());
+        }
+
+        let Self { source, serial, .. } = self;
+        write!(f, "{source}, serial {serial}: serves {}", names.join(", "))
+    }
+}
+
 /// Compiles the old folder, and then applies the new one as an update.
-pub(super) fn problems(
+pub(super) fn forecast(
     old: &Path,
     old_settings: Settings,
     new: &Path,
     new_settings: Settings,
-) -> anyhow::Result<Vec<Diagnostic>> {
+) -> anyhow::Result<Forecast> {
     let mut before = read(vec![old.into()], &old_settings);
     relocate(&mut before, old, new);
     let after = read(vec![new.into()], &new_settings);
@@ -41,6 +83,19 @@ pub(super) fn problems(
         compiled,
         ..
     } = examine_batch(before, old_settings)?;
+    let mut new_pairs = Vec::new();
+    for event in &after.events {
+        if let Event::Apply(Object::Secret(secret)) = event
+            && let Some(pair) = secret.key_pair()
+        {
+            let name = &secret.metadata.name;
+            let old = store.secret(name).and_then(|old| old.key_pair());
+            if old.is_none_or(|old| old.fingerprint != pair.fingerprint) {
+                new_pairs.push((name.clone(), pair.clone()));
+            }
+        }
+    }
+
     for (name, path) in old_ca_files {
         store.apply(Event::TrustFile(name, path, None));
     }
@@ -52,13 +107,64 @@ pub(super) fn problems(
     }
 
     let changes = store.take_changes();
-    Ok(preview(
-        &store,
-        &changes,
-        &Arc::new(new_settings),
-        &compiled,
-        now(),
-    ))
+    let after = preview(&store, &changes, &Arc::new(new_settings), &compiled, now());
+    Ok(Forecast {
+        served: newly_served(&store, &compiled.snapshot, &after.snapshot, &new_pairs),
+        problems: after.problems,
+    })
+}
+
+fn newly_served(
+    store: &Store,
+    before: &Snapshot,
+    after: &Snapshot,
+    new_pairs: &[(ObjectName, Arc<KeyPair>)],
+) -> Vec<NewlyServed> {
+    let key = |row: &Served| {
+        Some((
+            row.certificate.secret.clone()?,
+            row.certificate.pair.fingerprint,
+        ))
+    };
+    let by_key = |snapshot| -> BTreeMap<_, _> {
+        let rows = served_certificates(snapshot).into_iter();
+        rows.filter_map(|row| Some((key(&row)?, row))).collect()
+    };
+    let (before, after) = (by_key(before), by_key(after));
+
+    let mut found = Vec::new();
+    for (key @ (secret, _), row) in &after {
+        let old = before.get(key);
+        let is_new =
+            |host: &&HostPattern| old.is_none_or(|old| old.hosts.binary_search(host).is_err());
+        let hosts: Vec<_> = row
+            .hosts
+            .iter()
+            .filter(is_new)
+            .map(ToString::to_string)
+            .collect();
+        let default = row.default && old.is_none_or(|old| !old.default);
+        if old.is_none() || default || !hosts.is_empty() {
+            found.push(NewlyServed {
+                source: store.source_of(secret),
+                serial: row.certificate.pair.serial.to_string(),
+                hosts,
+                default,
+            });
+        }
+    }
+
+    for (secret, pair) in new_pairs {
+        if !after.contains_key(&(secret.clone(), pair.fingerprint)) {
+            found.push(NewlyServed {
+                source: store.source_of(secret),
+                serial: pair.serial.to_string(),
+                hosts: Vec::new(),
+                default: false,
+            });
+        }
+    }
+    found
 }
 
 /// Messages name files. With the path of the old folder, an unchanged problem would count as new.

@@ -17,6 +17,7 @@ use portcullis_tls::client::{self, BackendTrust, ClientTls};
 
 use crate::problem::Problem;
 use crate::tls::bundles::why_key_pair_is_no_ca;
+use crate::tls::certificates::backends::ClientCertificates;
 
 const PROXY_SSL_SECRET: &str = "proxy-ssl-secret";
 
@@ -59,29 +60,36 @@ pub(crate) fn with_tls(effects: &Effects) -> Effects {
 }
 
 /// Builds the TLS client that the `proxy-ssl-*` options of a route describe.
-pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTls>, Problem> {
-    let secret = match &stated.secret {
+pub(crate) fn resolve(
+    stated: &StatedTls,
+    store: &Store,
+    certificates: &ClientCertificates,
+) -> Result<Arc<BackendTls>, Problem> {
+    let name = stated.secret.as_ref().map(Result::as_ref).transpose();
+    let name = name.map_err(|error| {
+        let why = format!("The value of {PROXY_SSL_SECRET} {error}");
+        Problem::closing(PROXY_SSL_SECRET, Reason::InvalidSecretName, why)
+    })?;
+    let held = name.and_then(|name| certificates.held(name));
+
+    let secret = match name.map(|name| (name, store.ca_secret(name))) {
         None => None,
-        Some(Err(error)) => {
-            let why = format!("The value of {PROXY_SSL_SECRET} {error}");
-            return Err(Problem::closing(
-                PROXY_SSL_SECRET,
-                Reason::InvalidSecretName,
-                why,
-            ));
+        Some((name, Some(secret))) => Some((name, &**secret)),
+        // The client certificate has a grace period, but trust in a CA ends with its Secret.
+        Some((_, None)) if held.is_some() && !stated.verify => None,
+        Some((name, None)) => {
+            let absence = store.absence_of(name);
+            let problem = unusable(name, absence.reason(), &store.absence_of_ca(name));
+            return Err(problem.with_repair(absence.repair()));
         }
-        Some(Ok(name)) => {
-            let secret = store.ca_secret(name).ok_or_else(|| {
-                let absence = store.absence_of(name);
-                unusable(name, absence.reason(), &store.absence_of_ca(name))
-                    .with_repair(absence.repair())
-            })?;
-            Some((name, &**secret))
-        }
+    };
+    let own = match held {
+        Some(held) => Some(&*held.kept.certificate.pair),
+        None => secret.map(own_certificate).transpose()?.flatten(),
     };
 
     let tls = ClientTls::to_backends(&client::BackendTlsOptions {
-        own: secret.map(own_certificate).transpose()?.flatten(),
+        own,
         accepted: backend_trust(store, stated, secret)?,
         versions: &stated.versions,
         ciphers: &stated.ciphers,

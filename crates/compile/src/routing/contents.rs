@@ -29,6 +29,7 @@ use crate::access::{api_keys, auth, claim_rules, external_auth, oidc, tokens};
 use crate::backends::backend_tls;
 use crate::backends::external_names::guarded_endpoint;
 use crate::problem::Problem;
+use crate::tls::certificates::backends::ClientCertificates;
 
 /// Checks one group of annotations, and adds the data that it refers to to the policy.
 type Step = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
@@ -47,7 +48,6 @@ const STEPS: &[Step] = &[
     add_oidc_login,
     check_rate_limits,
     check_shared_limits,
-    add_backend_tls,
     add_response_fields,
     add_mirror,
 ];
@@ -412,7 +412,7 @@ fn check_shared_limits(
 fn add_backend_tls(
     effects: &Effects,
     store: &Store,
-    _: &Settings,
+    for_backends: &ClientCertificates,
     policy: &mut RoutePolicy,
 ) -> Outcome {
     // A `proxy_pass` can use TLS although the backend of the route does not.
@@ -422,10 +422,18 @@ fn add_backend_tls(
     let Some(stated) = &effects.backend.tls else {
         return Ok(());
     };
-    policy.backend_tls = Some(backend_tls::resolve(stated, store)?);
+    policy.backend_tls = Some(backend_tls::resolve(stated, store, for_backends)?);
 
-    if let Some(Ok(name)) = &stated.secret
-        && let Some(pair) = store.secret(name).and_then(|secret| secret.key_pair())
+    let Some(Ok(name)) = &stated.secret else {
+        return Ok(());
+    };
+    if let Some(held) = for_backends.held(name) {
+        return Err(Problem {
+            annotation: "proxy-ssl-secret",
+            finding: held.finding.clone(),
+        });
+    }
+    if let Some(pair) = for_backends.pair(store, name)
         && let Some(message) = backend_tls::without_client_auth(name, pair)
     {
         return warn("proxy-ssl-secret", Reason::ClientAuthUsageMissing, message);
@@ -512,18 +520,31 @@ pub(crate) fn resolve(
     effects: &Effects,
     store: &Store,
     settings: &Settings,
+    for_backends: &ClientCertificates,
     policy: &mut RoutePolicy,
 ) -> Result<(), &'static str> {
     let mut resolved = policy.clone();
-    for step in STEPS {
-        if let Err(problem) = step(effects, store, settings, &mut resolved)
-            && problem.finding.effect.closes()
-        {
-            return Err(problem.annotation);
-        }
+    let mut problems = run_steps(effects, store, settings, for_backends, &mut resolved).into_iter();
+    if let Some(problem) = problems.find(|problem| problem.finding.effect.closes()) {
+        return Err(problem.annotation);
     }
     *policy = resolved;
     Ok(())
+}
+
+fn run_steps(
+    effects: &Effects,
+    store: &Store,
+    settings: &Settings,
+    for_backends: &ClientCertificates,
+    policy: &mut RoutePolicy,
+) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for step in STEPS {
+        problems.extend(step(effects, store, settings, policy).err());
+    }
+    problems.extend(add_backend_tls(effects, store, for_backends, policy).err());
+    problems
 }
 
 /// Resolves the external authentication of all routes. An error has the setting and its problem.
@@ -551,8 +572,13 @@ pub(crate) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagn
 }
 
 /// Reports problems with the objects that a route set refers to.
-pub(crate) fn diagnose(set: &RouteSet, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    diagnose_under(None, set, store, settings)
+pub(crate) fn diagnose(
+    set: &RouteSet,
+    store: &Store,
+    settings: &Settings,
+    for_backends: &ClientCertificates,
+) -> Vec<Diagnostic> {
+    diagnose_under(None, set, store, settings, for_backends)
 }
 
 /// Like [`diagnose`], for a route below the annotations of a Gateway.
@@ -561,6 +587,7 @@ pub(crate) fn diagnose_under(
     set: &RouteSet,
     store: &Store,
     settings: &Settings,
+    for_backends: &ClientCertificates,
 ) -> Vec<Diagnostic> {
     // The steps must see the effects as the compiled routes do.
     let secured =
@@ -574,11 +601,9 @@ pub(crate) fn diagnose_under(
 
     let mut discarded = RoutePolicy::new(settings);
     let mut found = Vec::new();
-    for step in STEPS {
-        if let Err(problem) = step(effects, store, settings, &mut discarded) {
-            let field = annotations::field_in(set, problem.annotation, settings);
-            found.push(problem.finding.at(set.object(), field));
-        }
+    for problem in run_steps(effects, store, settings, for_backends, &mut discarded) {
+        let field = annotations::field_in(set, problem.annotation, settings);
+        found.push(problem.finding.at(set.object(), field));
     }
     found
 }

@@ -47,9 +47,10 @@ mod weights;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use last_good::Inherited;
-pub use last_good::ListenerName;
 use listener_certificates::ListenerOffers;
+use listener_id::Inherited;
+pub use listener_id::ListenerName;
+use listeners::CheckedListener;
 use occupancy::Occupancy;
 #[cfg(test)]
 pub(crate) use parents::CHECKED;
@@ -69,6 +70,7 @@ use crate::rechecks::Rechecks;
 use crate::report::{Report, Subject};
 use crate::scope::Scope;
 use crate::tls::certificates::RenewalGate;
+use crate::tls::certificates::backends::ClientCertificates;
 use crate::tls::mounted;
 use crate::tls::staples::LeafChanges;
 
@@ -103,6 +105,7 @@ pub(crate) fn compile(
         snapshot: out.snapshot,
         report: out.report,
         rechecks: out.rechecks,
+        for_backends: input.for_backends,
     };
 
     let mut dirty = compiler.changed_by(changes, scope, now);
@@ -139,6 +142,7 @@ struct GatewayCompiler<'a> {
     snapshot: &'a mut Snapshot,
     report: &'a mut Report,
     rechecks: &'a mut Rechecks,
+    for_backends: &'a ClientCertificates,
 }
 
 impl GatewayCompiler<'_> {
@@ -305,7 +309,8 @@ impl GatewayCompiler<'_> {
                 continue;
             };
             let previous = parent.clone();
-            let served = ListenerOffers::new(gate, self.snapshot, &previous.listeners, &inherited);
+            let previous = previous.listeners.iter().map(CheckedListener::as_previous);
+            let served = ListenerOffers::new(gate, self.snapshot, previous, &inherited);
             for listener in &mut Arc::make_mut(parent).listeners {
                 listener.check_certificates(&served);
             }

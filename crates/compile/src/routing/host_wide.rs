@@ -31,6 +31,7 @@ use self::locations::Forwarding;
 use super::ownership::{CLOSES, GuestOutcome, Ownership};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
+use crate::tls::certificates::backends::ClientCertificates;
 use crate::tls::client_auth::ClientAuths;
 
 const SERVER_SNIPPET: &str = "server-snippet";
@@ -301,7 +302,7 @@ impl HostWide {
         &self,
         object: &ObjectName,
         effects: &Arc<Effects>,
-        store: &Store,
+        (store, for_backends): (&Store, &ClientCertificates),
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) -> Option<Cause> {
@@ -314,7 +315,7 @@ impl HostWide {
         let change = Change::BackendTls(Identity::of(of_host), Identity::of(effects));
         derived.change(policy, change, |policy| {
             let stated = of_host.inherited_by(effects.backend.tls.as_deref());
-            policy.backend_tls = backend_tls::resolve(&stated, store).ok();
+            policy.backend_tls = backend_tls::resolve(&stated, store, for_backends).ok();
         });
         policy
             .backend_tls

@@ -46,6 +46,7 @@ use super::host_wide::HostWide;
 use super::ownership::{GuestOutcome, Ownership};
 use crate::access::reserved_fields;
 use crate::derived::Identity;
+use crate::phase::Input;
 use crate::tls::client_auth::ClientAuths;
 
 /// Compiles the hosts of one store. Shared parts are compiled once.
@@ -82,15 +83,15 @@ struct AssignedPaths<'a> {
 
 impl<'a> Hosts<'a> {
     /// `tls` is the TLS policy of hosts without client certificates.
-    pub fn new(
-        store: &'a Store,
-        classes: &'a Classes<'a>,
-        settings: &'a Settings,
-        defaults: Arc<PolicyDefaults>,
-        tls: Arc<TlsPolicy>,
-        now: Timestamp,
-    ) -> Self {
-        let policies = RoutePolicies::new(store, settings, defaults);
+    pub fn new(input: Input<'a>, defaults: Arc<PolicyDefaults>, tls: Arc<TlsPolicy>) -> Self {
+        let Input {
+            store,
+            classes,
+            settings,
+            now,
+            ..
+        } = input;
+        let policies = RoutePolicies::new(store, settings, input.for_backends, defaults);
         Self {
             store,
             classes,

@@ -86,7 +86,7 @@ impl RoutingState {
 
         let defaults = self.ingress_defaults.clone();
         let tls = out.snapshot.tls.clone();
-        let mut hosts = Hosts::new(store, input.classes, settings, defaults, tls, input.now);
+        let mut hosts = Hosts::new(input, defaults, tls);
         for pattern in &scope.hosts {
             update_host(&mut hosts, pattern, out);
         }
@@ -139,7 +139,7 @@ fn diagnose_ingress(input: Input<'_>, name: &ObjectName) -> Vec<Diagnostic> {
     let mut found = set.diagnostics.to_vec();
     found.extend(store.refusal(&key).or_else(|| store.removed_guard(&key)));
     if !set.is_canary() {
-        found.extend(contents::diagnose(set, store, settings));
+        found.extend(contents::diagnose(set, store, settings, input.for_backends));
     }
 
     let is_passed_through =

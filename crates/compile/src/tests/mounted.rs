@@ -42,7 +42,7 @@ fn file(path: &str, names: &[&str]) -> Object {
 }
 
 fn stored(namespace: &str, name: &str, pair: KeyPair) -> Object {
-    let metadata = Metadata::named(ObjectName::new(namespace, name));
+    let metadata = Metadata::named(ObjectName::of_stored(namespace, name));
     let mut secret = Secret::from_pair(metadata, Ok(pair.into()));
     if !namespace.is_empty() {
         secret.origin = SecretOrigin::Object;
@@ -292,7 +292,7 @@ fn a_file_is_the_default_certificate_only_while_it_is_for_all_namespaces() {
         ("/shop=shop", NONE),
     ] {
         world.set(Settings {
-            default_ssl_certificate: Some(ObjectName::new("", FILE)),
+            default_ssl_certificate: Some(ObjectName::of_file(FILE)),
             ..settings(folders)
         });
         assert_eq!(source(&world, "other.test"), expected, "{folders}");

@@ -6,7 +6,8 @@
 //! | module | job |
 //! |---|---|
 //! | `offers` | what a source offers for a name |
-//! | `history` | what clients got for it, and until when that may stay |
+//! | `history` | what clients got for it |
+//! | `withdrawals` | until when that may stay |
 //! | `decision` | which of both is served |
 //! | `verdict` | whether one certificate may replace another |
 //! | `objections` | the diagnostics about offers that are not served |
@@ -16,6 +17,7 @@
 pub(crate) mod backends;
 mod consent;
 pub(crate) mod decision;
+pub(crate) mod departed;
 mod entries;
 pub mod gate;
 pub(crate) mod history;
@@ -32,6 +34,7 @@ mod validity;
 mod verdict;
 mod verification;
 mod waits;
+pub(crate) mod withdrawals;
 
 #[cfg(doc)]
 use decision::decide;
@@ -40,6 +43,6 @@ pub use gate::RenewalGate;
 #[cfg(doc)]
 use history::History;
 pub use offers::rank;
-pub use preview::preview;
+pub use preview::{Preview, preview};
 pub use repairs::can_be_file;
 pub(crate) use validity::{date, root_validity_at, validity_at};

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::Dated;
 use portcullis_snapshot::Snapshot;
@@ -42,7 +43,8 @@ pub(crate) struct ExpiryIndex {
 }
 
 impl ExpiryIndex {
-    /// Examines the sources whose recheck is due or whose users have changed.
+    /// Examines the sources whose recheck is due or whose users have changed. Returns whether a
+    /// client certificate is among them.
     pub fn compile(
         &mut self,
         input: Input<'_>,
@@ -50,7 +52,7 @@ impl ExpiryIndex {
         mesh: &MeshState,
         wanted: &mut CrlDownloadsByBundle,
         out: &mut Output<'_>,
-    ) {
+    ) -> bool {
         let Input { store, now, .. } = input;
         let mut touched = BTreeSet::new();
         for subject in out.rechecks.due(now) {
@@ -68,6 +70,7 @@ impl ExpiryIndex {
             self.set(None, of_settings(out.snapshot), &mut touched);
         }
 
+        let has_credential = touched.iter().any(|it| it.role == Role::BackendCredential);
         for source in touched {
             if self.counts.contains_key(&source) {
                 let mut examined = bundles::examine(store, out.snapshot, &source, wanted, now);
@@ -79,6 +82,16 @@ impl ExpiryIndex {
                 publish(source, Examined::default(), now, out);
             }
         }
+        has_credential
+    }
+
+    /// The Secrets whose certificates are presented to backends.
+    pub fn backend_credentials(&self) -> impl Iterator<Item = &ObjectName> {
+        let credentials = self
+            .counts
+            .keys()
+            .filter(|it| it.role == Role::BackendCredential);
+        credentials.map(|source| &source.object.id)
     }
 
     /// The objects that may refer to other sources than before.
@@ -235,7 +248,7 @@ fn read_dates(input: Input<'_>, mesh: &MeshState, source: &Source) -> Option<Vec
     let name = &source.object.id;
     Some(match source.role {
         Role::MeshIdentity => vec![of_chain(mesh.own_certificate.as_ref()?)?],
-        Role::BackendCredential => vec![of_chain(store.secret(name)?.key_pair()?)?],
+        Role::BackendCredential => vec![of_chain(input.for_backends.pair(store, name)?)?],
         Role::MeshRoot => {
             let bundle = trust::find_bundle(store, input.settings, kind, name)?;
             Dated::all_of(bundle.roots.as_bytes(), bundle.revocations.as_bytes())
@@ -267,7 +280,7 @@ fn of_annotations(set: &RouteSet) -> BTreeSet<Source> {
     }
 
     let backend = &set.effects.backend;
-    if backend_tls::applies(backend)
+    if (backend_tls::applies(backend) || !set.effects.passed.is_empty())
         && let Some(tls) = &backend.tls
         && let Some(Ok(name)) = &tls.secret
     {

@@ -17,7 +17,9 @@ use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::RouteSet;
 
-use super::certificates::history::{Departed, only, was_routed};
+use super::certificates::backends::ClientCertificates;
+use super::certificates::departed::Departed;
+use super::certificates::history::{only, was_routed};
 use super::certificates::hosts::{self, Host, Outcome, fallbacks_of};
 use super::certificates::{RenewalGate, TlsEntries};
 use super::cipher_suites;
@@ -65,6 +67,7 @@ pub(crate) struct CertificateState {
     pub generated: Arc<KeyPair>,
     pub inherited: InheritedCertificates,
     pub departed: Departed,
+    pub for_backends: ClientCertificates,
     pub leaves: Leaves,
     /// Hosts whose result depends on their fallback: the certificate of their wildcard, or else
     /// the default one.
@@ -79,6 +82,7 @@ impl CertificateState {
             generated,
             inherited: InheritedCertificates::default(),
             departed: Departed::default(),
+            for_backends: ClientCertificates::default(),
             leaves: Leaves::default(),
             hosts_using_fallback: OrdSet::new(),
             hosts_with_last_good: OrdSet::new(),
@@ -180,12 +184,18 @@ impl<'a> CertificateCompiler<'a> {
             self.state.hosts_using_fallback.remove(host);
         }
 
-        match (ingresses.oldest, out.snapshot.certificates.get(host)) {
-            (None, Some(last)) => self.state.departed.insert(gate, host, last),
-            (None, None) => {}
-            (Some(_), _) => self.state.departed.remove(host),
+        if ingresses.oldest.is_some() {
+            self.state.departed.remove(host);
+        } else if let Some(last) = self.last_of_deleted_host(host) {
+            self.state.departed.insert(gate, host, last.iter().cloned());
         }
         self.publish(host, outcome, leaves, out);
+    }
+
+    /// `None` unless the previous snapshot had routes for exactly this host.
+    fn last_of_deleted_host(&self, host: &HostPattern) -> Option<HostCertificates> {
+        self.gate.previous?.snapshot.hosts.get(host)?;
+        self.gate.presented(SiteKey::Https, host)
     }
 
     /// Decides among the offers of the host's owner. Guests are the last resort.
@@ -263,12 +273,11 @@ impl<'a> CertificateCompiler<'a> {
         if is_new && let Some(of_listener) = self.history_on_listener(previous, name) {
             return Some(of_listener.into());
         }
-        if let Some(own) = snapshot.certificates.get(name) {
-            return Some(own.clone());
-        }
 
-        let departed = gate.departed(name).filter(|_| is_new).cloned();
-        departed.or_else(|| Some(history_of_fallback(previous, ingresses)?.into()))
+        // Without its Ingress, the name may have got a file, which no client has used.
+        let departed = gate.departed(name).filter(|_| is_new);
+        let own = departed.or(snapshot.certificates.get(name)).cloned();
+        own.or_else(|| Some(history_of_fallback(previous, ingresses)?.into()))
     }
 
     fn history_on_listener(

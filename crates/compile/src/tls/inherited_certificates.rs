@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 
@@ -52,11 +52,27 @@ pub(crate) fn last_good_certificates(
         HostPattern::Any => Some(&snapshot.certificates.default),
         host => snapshot.certificates.get(host),
     };
-    let bindings = served.into_iter().flat_map(|served| served.iter());
+    let Some(served) = served else {
+        return Vec::new();
+    };
+
+    if served.iter().any(|binding| binding.hold.is_some()) {
+        return served.iter().map(as_held).collect();
+    }
+    let bindings = served.iter();
     bindings
         .filter(|binding| !is_provided(snapshot, store, host, binding))
         .cloned()
         .collect()
+}
+
+/// Only holds are stored for a new replica. But that needs the whole history of a name with a hold:
+/// otherwise it would take the other key types for new ones, and judge them against the held one.
+pub(crate) fn as_held(binding: &Binding) -> Binding {
+    match (binding.hold, binding.missing_since) {
+        (None, None) => binding.clone().held(Hold::Moving),
+        _ => binding.clone(),
+    }
 }
 
 /// Whether the Secret is still referred to, and still has this certificate.
@@ -76,8 +92,19 @@ fn is_provided(snapshot: &Snapshot, store: &Store, host: &HostPattern, binding: 
         // A PEM file applies through its own DNS names.
         (None, _) => true,
     };
+
+    // A new generation adds issued certificates after its first compile. If that would serve a
+    // fallback in their place, the fallback would become the history of the name.
+    let map = &snapshot.certificates;
+    let wildcard = host.wildcard().and_then(|wildcard| map.get(&wildcard));
+    let mut fallbacks = wildcard
+        .into_iter()
+        .chain([&map.default])
+        .flat_map(|all| all.iter());
+    if secret.is_issued() && fallbacks.any(|other| other.certificate.pair.covers(host)) {
+        return false;
+    }
+
     let pair = store.secret(secret).and_then(|secret| secret.key_pair());
-    binding.hold.is_none()
-        && is_named
-        && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
+    is_named && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
 }

@@ -12,7 +12,6 @@ use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
 
 use super::certificates::RenewalGate;
-use super::certificates::gate::is_issued;
 use super::certificates::offers::is_lasting;
 use super::certificates::renewal_warnings::RenewalWarnings;
 use super::host_certificates::Providers;
@@ -184,15 +183,30 @@ impl Compiled {
         // Only `decide` takes an issued certificate out of service, so it is renewed until then.
         let is_own = |binding: &Binding| {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
-            secret.as_ref().is_some_and(is_issued) && pair.hosts().any(|name| name == *host)
+            secret.as_ref().is_some_and(ObjectName::is_issued)
+                && pair.hosts().any(|name| name == *host)
         };
         if bindings.iter().any(is_own) {
             return Vec::new();
         }
 
         // During a hold, the other offers are the ones that were refused.
-        if bindings.iter().all(|binding| binding.hold.is_none()) {
-            let wildcard = host.wildcard().and_then(|wildcard| map.get(&wildcard));
+        let wildcard = host.wildcard().and_then(|wildcard| map.get(&wildcard));
+        let inherited = wildcard.filter(|_| bindings.is_empty());
+        bindings.extend(
+            inherited
+                .into_iter()
+                .flat_map(|entry| entry.iter())
+                .cloned(),
+        );
+        let is_held = |binding: &Binding| {
+            binding.hold.is_some()
+                && binding
+                    .ingress
+                    .as_ref()
+                    .is_none_or(|it| Some(&*it.namespace) == owner)
+        };
+        if !bindings.iter().any(is_held) {
             let fallbacks = wildcard.into_iter().chain([&map.default]);
             bindings.extend(fallbacks.flat_map(|entry| entry.iter()).cloned());
 
@@ -225,7 +239,11 @@ impl Compiled {
             // A guest must not replace the owner's Secret while that is valid.
             let is_guest = binding.ingress.is_some() && requester != owner;
             // A late renewal of the gateway's own wildcard must not order each host below it.
-            let is_issued = binding.certificate.secret.as_ref().is_some_and(is_issued);
+            let is_issued = binding
+                .certificate
+                .secret
+                .as_ref()
+                .is_some_and(ObjectName::is_issued);
             if is_guest || is_issued {
                 pair.accepted_from..pair.accepted_until + 1
             } else {

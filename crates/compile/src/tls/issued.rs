@@ -1,8 +1,6 @@
-//! The place of an issued certificate among the others: its name, and when it replaces them.
+//! When an issued certificate replaces another.
 
 use portcullis_base::clock::Timestamp;
-use portcullis_base::names::HostPattern;
-use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 
 /// In seconds. Many tools renew 30 days before the expiry, whatever the lifetime.
@@ -12,10 +10,4 @@ const MAX_OVERLAP: i64 = 15 * 24 * 3600;
 /// lifetime left, so a certificate with a quarter left has missed its renewal.
 pub(crate) fn handover_time(pair: &KeyPair) -> Timestamp {
     pair.accepted_until - ((pair.not_after - pair.not_before) / 4).clamp(0, MAX_OVERLAP)
-}
-
-/// Name of the Secret that represents an issued certificate. It has no namespace, so no object can
-/// refer to it.
-pub fn issued_secret(host: &HostPattern) -> ObjectName {
-    ObjectName::new("", format!("issued:{host}"))
 }

@@ -2,9 +2,9 @@
 //! else would undo what it has concluded from a wrong one.
 
 use portcullis_base::clock::{self, Timestamp};
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
-use portcullis_compile::tls::certificates::gate::is_issued;
 
 use super::Control;
 use super::wall_clock::{Reading, WrongClock};
@@ -75,7 +75,12 @@ impl Control {
         let mut is_confirmed = clock.now() < earlier && clock.known_time().is_none();
         for certificate in self.config.compiled.certificates_in_use() {
             // The local CA has the same clock.
-            if self.settings.local_ca && certificate.secret.as_ref().is_some_and(is_issued) {
+            if self.settings.local_ca
+                && certificate
+                    .secret
+                    .as_ref()
+                    .is_some_and(ObjectName::is_issued)
+            {
                 continue;
             }
 

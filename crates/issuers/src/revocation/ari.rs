@@ -92,13 +92,12 @@ impl Directories {
     pub fn watch(&self, certificate: &ServedCertificate, facts: &RevocationFacts) -> Option<Task> {
         let pair = certificate.pair.clone();
         let namespace = namespace(certificate);
-        // Besides mounted files, only the gateway's own certificates have no namespace. The ACME
-        // client requests their information, so their status is left as it is.
-        let is_file = certificate
+        // The ACME client requests the information of the gateway's own certificates.
+        let is_issued = certificate
             .secret
             .as_ref()
-            .is_some_and(|name| name.is_path());
-        if self.context.options.ari && namespace.is_empty() && !is_file {
+            .is_some_and(|name| name.is_issued());
+        if self.context.options.ari && is_issued {
             return None;
         }
 

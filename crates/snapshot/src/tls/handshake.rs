@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
+use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{self, Fallback, HostCertificates, ServedCertificate};
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use portcullis_tls::policy::TlsPolicy;
@@ -167,6 +168,11 @@ impl Snapshot {
 
         // A listener that names its Secrets presents only those, even if they have expired.
         if listener.uses_default_certificate {
+            if !keys.accepts(certificate.pair.algorithm)
+                && let Some(other) = sni.and_then(|sni| self.common_with_key(sni, keys))
+            {
+                certificate = other;
+            }
             certificate = self.certificates.valid_or_fallback(
                 certificate,
                 sni,
@@ -189,6 +195,19 @@ impl Snapshot {
             is_relayed,
             ..self.parameters(choice, sni, now)
         })
+    }
+
+    /// A file, an issued certificate or the default one that covers `sni`, with a key that the
+    /// client supports.
+    #[cold]
+    fn common_with_key(&self, sni: &str, keys: ClientKeys) -> Option<&Arc<ServedCertificate>> {
+        let all = &self.certificates;
+        let entries = map::find(&all.exact, &all.wildcard, sni).chain([&all.default]);
+        let common = entries
+            .flat_map(|entry| entry.iter())
+            .filter(|binding| binding.ingress.is_none() && binding.certificate.pair.matches(sni))
+            .map(|binding| &binding.certificate);
+        map::select(common, |certificate| &certificate.pair, keys)
     }
 
     /// The certificates for a handshake whose name has none of its own.

@@ -35,6 +35,11 @@ impl ListenerCertificates {
         }
     }
 
+    /// Whether there is an entry for exactly this pattern.
+    pub fn contains(&self, name: &HostPattern) -> bool {
+        self.entry(sort_key(name)).is_some()
+    }
+
     /// The certificates for names without an entry, and for clients without a server name.
     pub fn for_other_names(&self) -> Option<&Arc<HostCertificates>> {
         self.covering(&HostPattern::Any).or(self.iter().next())

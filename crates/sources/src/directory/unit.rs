@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_certs::keys::Part;
-use portcullis_settings::locations::object_of;
 use portcullis_store::TrustFile;
 pub use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
@@ -136,7 +135,7 @@ impl Unit {
     /// which no object can refer.
     pub fn secret_in(&self, namespace: &Arc<str>) -> ObjectName {
         if namespace.is_empty() {
-            return object_of(&self.path);
+            return ObjectName::of_file(&*self.path);
         }
         ObjectName::new(namespace.clone(), self.secret_name())
     }

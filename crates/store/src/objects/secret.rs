@@ -178,10 +178,8 @@ impl Entry {
 pub enum SecretOrigin {
     /// A Kubernetes object: used for the hosts of Ingresses that refer to it.
     Object,
-    /// A PEM file in a manifests folder: used for its own DNS names.
+    /// A PEM file or an issued certificate: used for its own DNS names.
     PemPair,
-    /// From ACME or the local CA: used for its own DNS name if no other certificate covers that.
-    Issued,
     /// Issued by `certs renew`, so it is used although another certificate covers the name.
     IssuedOnRequest,
 }
@@ -285,8 +283,7 @@ impl Secret {
 
     /// A file may hold both certificate and key. In a Secret, a key in `tls.crt` is a mistake.
     fn expects(&self, warning: &KeyPairWarning) -> bool {
-        // Files of the mesh have no namespace.
-        let is_file = self.is_file() || self.metadata.name.namespace.is_empty();
+        let is_file = self.is_file() || self.metadata.name.is_path();
         is_file && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
     }
 }

@@ -9,7 +9,6 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::Binding;
 use portcullis_compile::tls::issuance::ListedNames;
-use portcullis_compile::tls::issued::issued_secret;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{self, TlsVersion};
@@ -261,7 +260,7 @@ impl<'a> Process<'a> {
                 Source::File(_) if self.setup.in_cluster => {
                     self.mounted
                         .extend(certificate.map(|it| it.chain[0].clone()));
-                    ObjectName::new("", format!("/certs/{source}"))
+                    ObjectName::of_file(format!("/certs/{source}"))
                 }
                 _ => ObjectName::new("default", source.to_string()),
             };
@@ -272,7 +271,7 @@ impl<'a> Process<'a> {
             };
 
             let object = if let Source::File(_) = source {
-                file(name, certificate)
+                Object::Secret(file(name, certificate))
             } else {
                 let mut secret = secret(self.setup, source, certificate);
                 if self.setup.in_cluster {
@@ -321,12 +320,14 @@ impl<'a> Process<'a> {
                 .get(&Source::Issued(name))
                 .filter(|_| is_needed);
 
-            let secret = issued_secret(&host);
+            let secret = ObjectName::of_issued(&host);
             let stored = self.store.secret(&secret).and_then(|it| it.key_pair());
             if stored.map(|it| it.leaf()) != wanted.map(|it| &*it.chain[0]) {
                 has_changed = true;
                 self.store.apply(match wanted {
-                    Some(certificate) => StoreEvent::Apply(file(secret, certificate)),
+                    Some(certificate) => {
+                        StoreEvent::Apply(Object::Secret(file(secret, certificate)))
+                    }
                     None => StoreEvent::Delete(Kind::Secret, secret),
                 });
             }
@@ -343,16 +344,12 @@ fn pattern(name: &str) -> HostPattern {
     HostPattern::parse(name).unwrap()
 }
 
-fn file(name: ObjectName, certificate: &Certificate) -> Object {
+fn file(name: ObjectName, certificate: &Certificate) -> Secret {
     let (chain, key) = (
         certificate.pair.certificates_pem(),
         &certificate.pair.key_pem,
     );
-    Object::Secret(Secret::from_pem(
-        Metadata::named(name),
-        chain.as_bytes(),
-        key.as_bytes(),
-    ))
+    Secret::from_pem(Metadata::named(name), chain.as_bytes(), key.as_bytes())
 }
 
 fn decode(object: &Value) -> Object {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{Fallback, ServedCertificate};
 use portcullis_compile::report::Subject;
-use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
@@ -60,7 +60,7 @@ impl Checks<'_> {
         let mut order = self.order_status(name, listener);
         let served = tls.state == TlsState::Valid;
         let secret = certificate.as_ref().and_then(|found| found.secret.as_ref());
-        if served && !secret.is_some_and(is_issued) {
+        if served && !secret.is_some_and(ObjectName::is_issued) {
             order = self.successor_status(name, listener, order);
         }
 

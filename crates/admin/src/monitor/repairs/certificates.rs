@@ -7,7 +7,6 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::{is_for_development, is_private};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_store::manifest::has_manifest_extension;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
@@ -239,7 +238,7 @@ impl Repairs<'_> {
         let certificates = self.0.snapshot.certificates.find(&name);
         let secret = certificates.and_then(|all| all.iter().next()?.certificate.secret.as_ref());
         // Certificates of ACME and the local CA have no real Secret, and so no namespace.
-        let has_no_secret = secret.is_some_and(is_issued);
+        let has_no_secret = secret.is_some_and(ObjectName::is_issued);
         let is_of_local_ca =
             has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name));
         if is_of_local_ca {

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Finding, Reason};
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_certs::map::Binding;
 use portcullis_snapshot::tls::listener_certificates::ListenerCertificates;
 use portcullis_store::Store;
 use portcullis_store::grants::Absence;
@@ -24,7 +23,7 @@ const CA_KEY: &str = "ca.crt";
 /// The Gateway API allows this many `caCertificateRefs`.
 const MAX_BUNDLES: usize = 16;
 
-/// The certificates of a listener, or the client certificate of a Gateway.
+/// The certificates of a listener.
 #[derive(Clone, PartialEq)]
 pub(super) struct Certificates {
     pub served: ListenerCertificates,
@@ -46,53 +45,56 @@ impl Default for Certificates {
 }
 
 impl Certificates {
-    /// The certificate that a Gateway presents to backends.
-    pub fn for_backends(
-        gate: &RenewalGate<'_>,
-        gateway: &ObjectKey,
-        secret: &Referent,
-        previous: Option<&Arc<HostCertificates>>,
-    ) -> Self {
-        // Deleting a ReferenceGrant takes effect immediately.
-        let reason = Reason::InvalidClientCertificateRef;
-        if let Err(problem) = check_reference(gate.store, gateway, secret, Kind::Secret, reason) {
-            return Self {
-                resolved: Err(problem),
-                ..Self::default()
-            };
-        }
-
-        let objects = gate.store.gateways();
-        let is_permitted =
-            |old: &ObjectName| objects.permits(gateway, &Referent::secret(old.clone()));
-        let decided = gate.client_certificate(&secret.name, previous, is_permitted);
-        let resolved = match (decided.hold, &decided.presented) {
-            (Some(hold), Some(kept)) => Err(GatewayProblem::of_hold(
-                gate,
-                &secret.name,
-                kept.first(),
-                hold,
-                reason,
-            )),
-            (_, Some(_)) => Ok(()),
-            (_, None) => Err(GatewayProblem::of_secret(gate, &secret.name, reason)),
-        };
-
-        let entry = decided.presented.map(|entry| (HostPattern::Any, entry));
-        Self {
-            served: ListenerCertificates::new(entry.into_iter().collect()),
-            resolved,
-            diagnostics: Vec::new(),
-            recheck_at: decided.recheck_at,
-        }
-    }
-
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         self.served.iter().flat_map(|entry| entry.iter())
     }
+}
 
-    pub fn first(&self) -> Option<&KeyPair> {
-        Some(&self.bindings().next()?.certificate.pair)
+/// The certificate that a Gateway presents to backends.
+#[derive(Clone)]
+pub(super) struct ClientCertificate {
+    pair: Option<Arc<KeyPair>>,
+    pub resolved: ConditionResult,
+}
+
+impl ClientCertificate {
+    pub fn of(gate: &RenewalGate<'_>, gateway: &ObjectKey, secret: Option<&Referent>) -> Self {
+        let without = |resolved| Self {
+            pair: None,
+            resolved,
+        };
+        let Some(secret) = secret else {
+            return without(Ok(()));
+        };
+
+        // Deleting a ReferenceGrant takes effect immediately.
+        let reason = Reason::InvalidClientCertificateRef;
+        if let Err(problem) = check_reference(gate.store, gateway, secret, Kind::Secret, reason) {
+            return without(Err(problem));
+        }
+
+        let name = &secret.name;
+        let Some(pair) = gate.for_backends.pair(gate.store, name) else {
+            return without(Err(GatewayProblem::of_secret(gate, name, reason)));
+        };
+        let hold = gate.for_backends.held(name).map(|held| {
+            GatewayProblem::of_hold(gate, name, held.kept, held.finding.clone(), reason)
+        });
+        Self {
+            pair: Some(pair.clone()),
+            resolved: hold.map_or(Ok(()), Err),
+        }
+    }
+
+    pub fn pair(&self) -> Option<&KeyPair> {
+        self.pair.as_deref()
+    }
+}
+
+impl PartialEq for ClientCertificate {
+    fn eq(&self, other: &Self) -> bool {
+        let digest = |own: &Self| own.pair().map(|pair| pair.digest);
+        self.resolved == other.resolved && digest(self) == digest(other)
     }
 }
 

@@ -25,6 +25,7 @@ use super::parents::Parent;
 use super::services::GatewayService;
 use super::state::{Attachment, GatewayState};
 use crate::routing::contents;
+use crate::tls::certificates::backends::ClientCertificates;
 
 /// Limit for the hosts that the message of a listener names.
 const MAX_KEPT_HOSTS: usize = 3;
@@ -198,9 +199,10 @@ impl GatewayState {
         &self,
         store: &Store,
         settings: &Settings,
+        for_backends: &ClientCertificates,
         route: &Arc<GatewayRoute>,
     ) -> RouteAssessment {
-        let checks = RouteChecks::new(route, store, settings);
+        let checks = RouteChecks::new(route, store, settings, for_backends);
         let oversize = self.oversize(route);
 
         let mut parents = Vec::new();
@@ -348,7 +350,12 @@ struct RouteChecks {
 }
 
 impl RouteChecks {
-    fn new(route: &GatewayRoute, store: &Store, settings: &Settings) -> Self {
+    fn new(
+        route: &GatewayRoute,
+        store: &Store,
+        settings: &Settings,
+        for_backends: &ClientCertificates,
+    ) -> Self {
         let resolved = check_backends(route, store);
         let has_valid_rule = route.rules.iter().any(|rule| {
             let has_backend = rule.backends.is_empty()
@@ -363,7 +370,7 @@ impl RouteChecks {
             resolved,
             dropped_rule: first_dropped_rule(route),
             has_valid_rule,
-            closure: closure_of(route, store, settings),
+            closure: closure_of(route, store, settings, for_backends),
         }
     }
 }
@@ -431,13 +438,22 @@ fn first_dropped_rule(route: &GatewayRoute) -> Option<String> {
 }
 
 /// Why the route's own annotations close it, if they do.
-fn closure_of(route: &GatewayRoute, store: &Store, settings: &Settings) -> Option<Closure> {
+fn closure_of(
+    route: &GatewayRoute,
+    store: &Store,
+    settings: &Settings,
+    for_backends: &ClientCertificates,
+) -> Option<Closure> {
     let effects = &route.annotated.as_ref()?.effects;
     let cause = if let Some(cause) = effects.refusal {
         cause
-    } else if let Err(annotation) =
-        contents::resolve(effects, store, settings, &mut RoutePolicy::new(settings))
-    {
+    } else if let Err(annotation) = contents::resolve(
+        effects,
+        store,
+        settings,
+        for_backends,
+        &mut RoutePolicy::new(settings),
+    ) {
         Cause::Annotation(annotation)
     } else if !route.is_http() {
         Cause::RequiresHttp(route.http_restriction()?)

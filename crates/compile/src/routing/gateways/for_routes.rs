@@ -18,6 +18,7 @@ use portcullis_store::routes::effects::Effects;
 use portcullis_store::routes::gateway::GatewayRoute;
 
 use crate::routing::contents;
+use crate::tls::certificates::backends::ClientCertificates;
 
 /// The compiled annotations of a Gateway.
 pub(super) struct CheckedForRoutes {
@@ -30,7 +31,12 @@ pub(super) struct CheckedForRoutes {
 impl CheckedForRoutes {
     /// Compiles the guards of a Gateway into a catch-all route that never forwards. If one of them
     /// is unusable, that route refuses all requests.
-    pub fn new(stated: &ForRoutes, store: &Store, settings: &Settings) -> Self {
+    pub fn new(
+        stated: &ForRoutes,
+        store: &Store,
+        settings: &Settings,
+        for_backends: &ClientCertificates,
+    ) -> Self {
         let RouteSet { owner, effects, .. } = &*stated.annotated;
         let allowed = effects.sources.allowed.as_deref().unwrap_or_default();
         let denied = effects.sources.denied.as_deref().unwrap_or_default();
@@ -41,7 +47,8 @@ impl CheckedForRoutes {
             max_body: None,
             ..RoutePolicy::new(settings)
         };
-        let unresolved = contents::resolve(effects, store, settings, &mut policy).err();
+        let unresolved =
+            contents::resolve(effects, store, settings, for_backends, &mut policy).err();
         let refusal = effects.refusal.or(unresolved.map(Cause::Annotation));
 
         // The limit of a route can count by any claim.
@@ -60,7 +67,12 @@ impl CheckedForRoutes {
         let route = owner.catch_all(action, policy.into());
 
         let mut diagnostics = stated.annotated.diagnostics.to_vec();
-        diagnostics.extend(contents::diagnose(&stated.annotated, store, settings));
+        diagnostics.extend(contents::diagnose(
+            &stated.annotated,
+            store,
+            settings,
+            for_backends,
+        ));
         Self {
             stated: stated.clone(),
             route: route.into(),

@@ -47,7 +47,7 @@ impl GatewayCompiler<'_> {
     /// Compiles the dirty hosts. `added` replaces the attachments of the dirty routes.
     pub(super) fn update_hosts(&mut self, input: Input<'_>, mut added: ByHost, dirty: &mut Dirty) {
         let state = &mut *self.state;
-        let mut routes = RouteBuilder::new(input.store, self.snapshot);
+        let mut routes = RouteBuilder::new(input, self.snapshot);
         let mut reserved = Vec::new();
         let mut contested = Vec::new();
         let unattached = state.unattached.clone();
@@ -257,7 +257,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                     .extend(denial.map(|denial| denial.at(ownership.oldest.object(), HOSTNAMES)));
             }
 
-            let client_certificate = parent.gateway.client_certificate.first();
+            let client_certificate = parent.gateway.client_certificate.pair();
             let target = RuleTarget {
                 host,
                 listener,

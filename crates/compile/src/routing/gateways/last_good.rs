@@ -1,48 +1,16 @@
 //! Handover of the last good certificates of Gateways and ListenerSets to the next generation.
 
-use std::collections::BTreeMap;
-
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
-use portcullis_certs::map::Binding;
+use portcullis_certs::map::{Binding, HostCertificates};
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::GatewayCompiler;
+use super::listener_id::ListenerName;
 use super::state::GatewayState;
 use crate::rechecks::earliest;
 use crate::report::Subject;
-
-/// A name on a listener, as processes exchange it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ListenerName {
-    /// The ID of the listener.
-    pub listener: String,
-    /// `Any` stands for all names that have no entry of their own. Listeners with an exact hostname
-    /// and earlier releases use only that.
-    pub name: HostPattern,
-}
-
-impl ListenerName {
-    /// The place of the certificates for backends. The oldest releases have all others there too.
-    pub const NONE: Self = Self {
-        listener: String::new(),
-        name: HostPattern::Any,
-    };
-
-    /// `hostname` is that of the listener.
-    pub fn new(listener: &str, hostname: &HostPattern, name: &HostPattern) -> Self {
-        Self {
-            listener: listener.to_owned(),
-            name: match hostname {
-                HostPattern::Exact(_) => HostPattern::Any,
-                _ => name.clone(),
-            },
-        }
-    }
-}
-
-/// The certificates of another process.
-pub(super) type Inherited = BTreeMap<ListenerName, Vec<Binding>>;
+use crate::tls::inherited_certificates::as_held;
 
 impl GatewayState {
     /// Certificates in use that their Secrets no longer provide, each with its listener.
@@ -59,13 +27,6 @@ impl GatewayState {
             .iter()
             .filter(move |(_, all)| all.iter().any(|(_, binding)| matches(binding)))
             .map(|(key, _)| key)
-    }
-
-    /// Whether a Gateway presents the certificate of a deleted Secret to its backends.
-    pub(crate) fn has_deleted_client_certificate(&self) -> bool {
-        self.last_good_certificates().any(|(listener, binding)| {
-            *listener == ListenerName::NONE && binding.missing_since.is_some()
-        })
     }
 
     /// Makes certificates of another process the listener's previous ones in the next compile.
@@ -86,32 +47,37 @@ impl GatewayCompiler<'_> {
     /// Records the diagnostics, the recheck and the last good certificates of a parent.
     pub(super) fn track_certificates(&mut self, key: &ObjectKey) {
         let parent = self.state.parents.get(key);
-        let listeners = parent
-            .into_iter()
-            .flat_map(|parent| &parent.listeners)
-            .map(|listener| (Some(listener), &listener.certificates));
-        // The client certificate belongs to the Gateway itself, and has no listener.
-        let client = parent
-            .filter(|parent| key.1 == *parent.gateway_name())
-            .map(|parent| (None, &parent.gateway.client_certificate));
+        let listeners = parent.into_iter().flat_map(|parent| &parent.listeners);
 
         let mut last_good = Vec::new();
         let mut diagnostics = Vec::new();
         let mut recheck_at = None;
-        for (listener, certificates) in listeners.chain(client) {
+        for listener in listeners {
+            let certificates = &listener.certificates;
             for (name, entry) in certificates.served.entries() {
-                let is_settled = entry.awaited().is_empty()
-                    && entry
-                        .iter()
-                        .all(|it| it.hold.is_none() && it.missing_since.is_none());
-                if is_settled {
-                    continue;
-                }
+                // A name that is not stored would be taken to share the hold of a wider entry.
+                let wildcard = name
+                    .wildcard()
+                    .and_then(|it| certificates.served.covering(&it));
+                let wildcard =
+                    wildcard.filter(|_| !entry.first().certificate.pair.names.contains(name));
+                let others = certificates.served.covering(&HostPattern::Any);
+                let mut wider = wildcard.into_iter().chain(others).flat_map(|it| it.iter());
+                let is_exception =
+                    wider.any(|it| it.hold.is_some() && it.certificate.pair.covers(name));
+                let is_settled = certificates.resolved.is_ok()
+                    && entry.awaited().is_empty()
+                    && entry.iter().all(|it| it.missing_since.is_none());
 
-                let place = listener.map_or(ListenerName::NONE, |listener| {
-                    ListenerName::new(&listener.id.to_string(), &listener.spec.host, name)
-                });
-                last_good.extend(entry.iter().map(|binding| (place.clone(), binding.clone())));
+                let kept = if has_hold(entry) || is_exception {
+                    entry.iter().map(as_held).collect()
+                } else if is_settled {
+                    continue;
+                } else {
+                    Vec::from_iter(entry.iter().cloned())
+                };
+                let place = ListenerName::new(&listener.id.to_string(), &listener.spec.host, name);
+                last_good.extend(kept.into_iter().map(|binding| (place.clone(), binding)));
             }
             diagnostics.extend_from_slice(&certificates.diagnostics);
             recheck_at = earliest(recheck_at, certificates.recheck_at);
@@ -126,4 +92,8 @@ impl GatewayCompiler<'_> {
         self.report.set(subject.clone(), diagnostics);
         self.rechecks.set(subject, recheck_at);
     }
+}
+
+fn has_hold(entry: &HostCertificates) -> bool {
+    entry.iter().any(|binding| binding.hold.is_some())
 }

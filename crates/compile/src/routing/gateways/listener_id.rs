@@ -1,5 +1,10 @@
+//! How listeners and their names are identified.
+
+use std::collections::BTreeMap;
 use std::fmt;
 
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::Binding;
 use portcullis_store::routes::gateway::ObjectKey;
 
 /// A listener, by its Gateway or ListenerSet and its name there.
@@ -14,3 +19,35 @@ impl fmt::Display for ListenerId {
         write!(f, "{} {}/{}", self.parent.0, self.parent.1, self.name)
     }
 }
+
+/// A name on a listener, as processes exchange it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListenerName {
+    /// The ID of the listener.
+    pub listener: String,
+    /// `Any` stands for all names that have no entry of their own. Listeners with an exact hostname
+    /// and earlier releases use only that.
+    pub name: HostPattern,
+}
+
+impl ListenerName {
+    /// The place of the certificates for backends. The oldest releases have all others there too.
+    pub const NONE: Self = Self {
+        listener: String::new(),
+        name: HostPattern::Any,
+    };
+
+    /// `hostname` is that of the listener.
+    pub fn new(listener: &str, hostname: &HostPattern, name: &HostPattern) -> Self {
+        Self {
+            listener: listener.to_owned(),
+            name: match hostname {
+                HostPattern::Exact(_) => HostPattern::Any,
+                _ => name.clone(),
+            },
+        }
+    }
+}
+
+/// The certificates of another process.
+pub(super) type Inherited = BTreeMap<ListenerName, Vec<Binding>>;

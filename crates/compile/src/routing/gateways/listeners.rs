@@ -18,7 +18,7 @@ use super::addresses::Placement;
 use super::assessments::{ConditionResult, GatewayProblem};
 use super::certificates::{Certificates, authorities};
 use super::for_routes::CheckedForRoutes;
-use super::listener_certificates::ListenerOffers;
+use super::listener_certificates::{ListenerOffers, PreviousListener};
 pub(super) use super::listener_id::ListenerId;
 use super::protocol::{Protocol, protocol};
 
@@ -107,6 +107,13 @@ impl CheckedListener {
             contested_by: None,
             overlaps: false,
             opened: None,
+        }
+    }
+
+    pub fn as_previous(&self) -> PreviousListener<'_> {
+        PreviousListener {
+            spec: &self.spec,
+            certificates: &self.certificates,
         }
     }
 

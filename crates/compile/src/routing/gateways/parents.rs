@@ -12,7 +12,6 @@ use portcullis_base::few::Few;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::Algorithm;
-use portcullis_certs::map::HostCertificates;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ListenerSpec;
@@ -24,11 +23,11 @@ use super::addresses::{AddressPool, Placement};
 use super::assessments::{ConditionResult, GatewayProblem};
 use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
-use super::certificates::Certificates;
+use super::certificates::ClientCertificate;
 use super::conflicts;
 use super::for_routes::CheckedForRoutes;
-use super::last_good::{Inherited, ListenerName};
 use super::listener_certificates::ListenerOffers;
+use super::listener_id::Inherited;
 use super::listeners::{CheckedListener, Clients};
 use super::protocol::Protocol;
 use crate::tls::certificates::RenewalGate;
@@ -56,7 +55,7 @@ pub(super) struct CheckedGateway {
     pub spec: Arc<Gateway>,
     pub placement: Result<Placement, GatewayProblem>,
     /// Presented to backends with a BackendTLSPolicy.
-    pub client_certificate: Certificates,
+    pub client_certificate: ClientCertificate,
     pub for_routes: Option<Arc<CheckedForRoutes>>,
 }
 
@@ -257,23 +256,12 @@ impl Checker<'_> {
             ))
             .and(AddressPool::check_types(spec));
 
-        let client_certificate = spec.client_certificate.as_ref().map(|secret| {
-            let mut inherited = self
-                .inherited
-                .get(&ListenerName::NONE)
-                .into_iter()
-                .flatten();
-            let inherited = inherited
-                .find(|old| old.certificate.secret.as_ref() == Some(&secret.name))
-                .map(|old| Arc::new(HostCertificates::new(old.clone(), [])));
-            let own = self.previous_gateway(spec);
-            let own = own.and_then(|own| own.client_certificate.served.for_other_names());
-            Certificates::for_backends(self.gate, &key, secret, inherited.as_ref().or(own))
-        });
+        let client_certificate =
+            ClientCertificate::of(self.gate, &key, spec.client_certificate.as_ref());
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
-            client_certificate: client_certificate.unwrap_or_default(),
+            client_certificate,
             for_routes: self.for_routes(spec),
         });
 
@@ -303,6 +291,7 @@ impl Checker<'_> {
             gateway.for_routes.as_ref()?,
             self.store,
             &self.snapshot.settings,
+            &self.gate.for_backends,
         );
         let previous = self
             .previous_gateway(gateway)
@@ -374,6 +363,7 @@ impl Checker<'_> {
 
         let previous = self.previous.get(&key);
         let previous = previous.map_or(&[][..], |parent| &parent.listeners);
+        let previous = previous.iter().map(CheckedListener::as_previous);
         let served = ListenerOffers::new(self.gate, self.snapshot, previous, self.inherited)
             .rearranged_to(listeners);
         let listeners = listeners
@@ -420,7 +410,7 @@ impl Checker<'_> {
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
             let tls = &mut *self.tls.borrow_mut();
-            let client_certificate = gateway.client_certificate.first();
+            let client_certificate = gateway.client_certificate.pair();
             let mut services = AuthServices {
                 store,
                 snapshot,

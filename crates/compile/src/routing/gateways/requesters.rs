@@ -74,6 +74,14 @@ impl GatewayState {
                 .parents
                 .extend(self.last_good.keys().filter(has_entries).cloned());
         }
+
+        // The Secret of an Ingress may now hide the file of a listener.
+        for name in recertified {
+            let listeners = self.requesting_listeners(name);
+            dirty
+                .parents
+                .extend(listeners.map(|(_, listener)| listener.id.parent.clone()));
+        }
     }
 
     /// Whether the route serves its host on a wider listener without `certificateRefs`.

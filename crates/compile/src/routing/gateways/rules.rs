@@ -28,6 +28,7 @@ use super::service_stats::ServiceStats;
 use super::state::MatchKey;
 use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
+use crate::phase::Input;
 use crate::routing::host_wide::HostWide;
 use crate::routing::hosts::policies::{PolicyDefaults, RoutePolicies, RulePath};
 use crate::routing::hosts::routes::reads_groups;
@@ -99,11 +100,12 @@ pub(super) struct RouteBuilder<'a> {
 }
 
 impl<'a> RouteBuilder<'a> {
-    pub fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
+    pub fn new(input: Input<'a>, snapshot: &'a Snapshot) -> Self {
+        let store = input.store;
         let settings = &snapshot.settings;
         let defaults =
             PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
-        let policies = RoutePolicies::new(store, settings, defaults);
+        let policies = RoutePolicies::new(store, settings, input.for_backends, defaults);
         Self {
             store,
             snapshot,

@@ -16,7 +16,7 @@ use portcullis_telemetry::route_stats::RouteStats;
 
 use super::assessments::Assessments;
 use super::fan_out::FanOut;
-use super::last_good::{Inherited, ListenerName};
+use super::listener_id::{Inherited, ListenerName};
 use super::listeners::{CheckedListener, ListenerId};
 use super::occupancy::Occupancy;
 use super::parents::{Parent, Parents};

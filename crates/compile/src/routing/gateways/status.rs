@@ -166,7 +166,7 @@ impl GatewayCompiler<'_> {
         let object = ObjectRef::new(key.0, &key.1);
         let assessment = route.map(|route| {
             self.state
-                .route_assessment(store, &self.snapshot.settings, route)
+                .route_assessment(store, &self.snapshot.settings, self.for_backends, route)
         });
 
         let mut diagnostics = Vec::new();
@@ -336,7 +336,13 @@ impl GatewayCompiler<'_> {
         }
         let mut about_contents = Vec::new();
         for defaults in gateways {
-            for found in contents::diagnose_under(defaults, set, store, &self.snapshot.settings) {
+            for found in contents::diagnose_under(
+                defaults,
+                set,
+                store,
+                &self.snapshot.settings,
+                self.for_backends,
+            ) {
                 if !about_contents.contains(&found) {
                     about_contents.push(found);
                 }
@@ -456,7 +462,7 @@ fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> O
 
 fn about_client_certificate(object: &ObjectRef, gateway: &CheckedGateway) -> Option<Diagnostic> {
     let secret = &gateway.spec.client_certificate.as_ref()?.name;
-    let message = without_client_auth(secret, gateway.client_certificate.first()?)?;
+    let message = without_client_auth(secret, gateway.client_certificate.pair()?)?;
     let field = "spec.tls.backend.clientCertificateRef";
     Some(Diagnostic::new(
         Severity::Warning,

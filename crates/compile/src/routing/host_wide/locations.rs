@@ -119,7 +119,7 @@ impl HostWide {
         let tls = forwarding
             .tls
             .as_ref()
-            .map(|tls| backend_tls::resolve(tls, store))
+            .map(|tls| backend_tls::resolve(tls, store, policies.for_backends))
             .transpose();
 
         // The route is closed with the host, with the settings, with any set that forwards, or if

@@ -20,6 +20,7 @@ use portcullis_store::routes::effects::{Effects, RouteDefaults};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
 use crate::routing::{contents, header_fields};
+use crate::tls::certificates::backends::ClientCertificates;
 
 /// The setting that closes routes if it is invalid.
 const GLOBAL_AUTH: Cause = Cause::Setting("global-auth-url");
@@ -69,6 +70,7 @@ impl PolicyDefaults {
 pub(crate) struct RoutePolicies<'a> {
     store: &'a Store,
     settings: &'a Settings,
+    pub for_backends: &'a ClientCertificates,
     defaults: Arc<PolicyDefaults>,
     /// The external authentication of all routes that do not refuse it; an error closes them.
     global_auth: Option<Result<Arc<ExternalAuth>, ()>>,
@@ -80,11 +82,17 @@ pub(crate) struct RoutePolicies<'a> {
 }
 
 impl<'a> RoutePolicies<'a> {
-    pub fn new(store: &'a Store, settings: &'a Settings, defaults: Arc<PolicyDefaults>) -> Self {
+    pub fn new(
+        store: &'a Store,
+        settings: &'a Settings,
+        for_backends: &'a ClientCertificates,
+        defaults: Arc<PolicyDefaults>,
+    ) -> Self {
         let global_auth = contents::global_auth(store, settings).map(|auth| auth.map_err(drop));
         Self {
             store,
             settings,
+            for_backends,
             defaults,
             global_auth,
             resolved: HashMap::default(),
@@ -212,7 +220,14 @@ impl<'a> RoutePolicies<'a> {
         } else {
             effects.to_policy(defaults)
         };
-        let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
+        let missing = contents::resolve(
+            effects,
+            self.store,
+            self.settings,
+            self.for_backends,
+            &mut policy,
+        )
+        .err();
         let mut refusal = effects.refusal.or(missing.map(Cause::Annotation));
 
         // Only the route's own annotations count here, so this precedes the global authentication.

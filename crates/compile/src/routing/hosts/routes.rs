@@ -161,7 +161,7 @@ impl<'a> Hosts<'a> {
         let tls_cause = options.inherit_backend_tls(
             claim.set.name(),
             effects,
-            self.store,
+            (self.store, self.policies.for_backends),
             &mut policy,
             derived,
         );

@@ -1,46 +1,81 @@
-//! The client certificates that the gateway presents to backends. Each Secret has one history.
+//! The client certificates that the gateway presents to backends. Each Secret has one history,
+//! whichever routes and Gateways refer to it.
+
+mod updates;
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Finding;
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::map::HostCertificates;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_store::Store;
 
-use super::decision::decide;
-use super::gate::RenewalGate;
-use super::history::{History, known};
-use super::offers::{Provider, Source};
-
-/// What the gateway presents for one reference to a Secret.
+/// The decisions about the Secrets in use. Clones share structure.
 #[derive(Clone, Default)]
-pub(crate) struct ClientCertificate {
-    pub presented: Option<Arc<HostCertificates>>,
-    /// Why that is a previous certificate.
-    pub hold: Option<Finding>,
-    pub recheck_at: Option<Timestamp>,
+pub(crate) struct ClientCertificates {
+    by_secret: OrdMap<ObjectName, Decided>,
+    /// Holds of another process were added since the last compile.
+    has_inherited: bool,
 }
 
-impl RenewalGate<'_> {
-    pub(crate) fn client_certificate(
-        &self,
-        secret: &ObjectName,
-        previous: Option<&Arc<HostCertificates>>,
-        may_keep: impl Fn(&ObjectName) -> bool,
-    ) -> ClientCertificate {
-        let history = History::new(self, previous.map(Arc::as_ref), |old| {
-            old.certificate.secret.iter().any(&may_keep)
-        });
-        let offer = self.offer(Some(secret), previous.into_iter().flat_map(|it| known(it)));
-        let sources = [Source::new(Provider::ForBackends, vec![offer])];
-        let decision = decide(self, &history, &sources, |_| None);
+#[derive(Clone, Default)]
+struct Decided {
+    presented: Option<Arc<HostCertificates>>,
+    /// Why that is a previous certificate.
+    hold: Option<Finding>,
+    recheck_at: Option<Timestamp>,
+}
 
-        let held = decision.objections.iter().find(|it| !it.kept.is_empty());
-        ClientCertificate {
-            presented: decision.entry(None, previous),
-            hold: held.and_then(|held| self.explain(&HostPattern::Any, held, &decision)),
-            recheck_at: decision.recheck_at,
+/// A previous certificate that is presented in place of that of its Secret.
+pub(crate) struct Held<'a> {
+    pub kept: &'a Binding,
+    pub finding: &'a Finding,
+}
+
+impl ClientCertificates {
+    pub fn held(&self, secret: &ObjectName) -> Option<Held<'_>> {
+        let decided = self.by_secret.get(secret)?;
+        Some(Held {
+            kept: decided.presented.as_ref()?.first(),
+            finding: decided.hold.as_ref()?,
+        })
+    }
+
+    /// The certificate to present for a reference to `secret`.
+    pub fn pair<'a>(&'a self, store: &'a Store, secret: &ObjectName) -> Option<&'a Arc<KeyPair>> {
+        match self.held(secret) {
+            Some(held) => Some(&held.kept.certificate.pair),
+            None => store.secret(secret)?.key_pair(),
+        }
+    }
+
+    /// The certificates that another process could not read from the Secrets.
+    pub fn last_good(&self) -> impl Iterator<Item = &Binding> {
+        self.by_secret.values().filter_map(|decided| {
+            let binding = decided.presented.as_ref()?.first();
+            (decided.hold.is_some() || binding.hold.is_some()).then_some(binding)
+        })
+    }
+
+    pub fn recheck_at(&self) -> Option<Timestamp> {
+        self.by_secret.values().filter_map(|it| it.recheck_at).min()
+    }
+
+    /// Makes certificates of another process the previous ones of their Secrets.
+    pub fn inherit(&mut self, bindings: &[Binding]) {
+        // The best comes first, so it is inserted last.
+        for binding in bindings.iter().rev() {
+            if let Some(secret) = &binding.certificate.secret {
+                let decided = Decided {
+                    presented: Some(HostCertificates::new(binding.clone(), []).into()),
+                    ..Decided::default()
+                };
+                self.by_secret.insert(secret.clone(), decided);
+                self.has_inherited = true;
+            }
         }
     }
 }

@@ -1,17 +1,21 @@
 //! The one place that decides which certificates a name serves. Start reading at [`decide`].
 
+mod key_types;
+mod stand_ins;
+
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{Algorithm, Origin};
-use portcullis_certs::map::{Awaited, Binding, Hold, HostCertificates};
+use portcullis_certs::map::{Awaited, Binding, HostCertificates};
 use portcullis_tls::path::Purpose;
 
-use super::gate::{RECHECK, RenewalGate, is_issued};
+use self::stand_ins::Previous;
+use super::gate::{RECHECK, RenewalGate};
 use super::history::History;
 use super::offers::{Offer, Provider, Source, Unusable};
-use super::verdict::{Change, KeyType, Verdict};
+use super::verdict::{Change, KeyType, Standing, Verdict};
 use crate::rechecks::earliest;
 use crate::tls::issued::handover_time;
 
@@ -48,17 +52,6 @@ pub(crate) enum Ground {
     Waiting(Timestamp),
     /// A later offer is better, whatever the history is.
     Outranked(Standing),
-}
-
-/// How useful a certificate is in itself. Greater is better.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
-    OutOfDate,
-    /// All clients reject it, for example because it is from a staging CA.
-    Rejected,
-    /// It works, but it is time for the handover to an issued certificate.
-    Ending,
-    Works,
 }
 
 /// Decides what one name serves.
@@ -111,15 +104,6 @@ impl Selection<'_> {
     }
 }
 
-/// A certificate of the history that the name may keep.
-struct Previous {
-    binding: Binding,
-    /// No source offers its Secret any more.
-    is_dropped: bool,
-    /// Its form if it stays without an offer to stand in for.
-    as_leftover: Option<Binding>,
-}
-
 /// An offer that may replace the history.
 struct Admitted<'a> {
     source: &'a Source<'a>,
@@ -146,31 +130,14 @@ impl<'a, 'g> Decider<'a, 'g> {
         sources: &'a [Source<'a>],
         still_needed: impl Fn(&Binding) -> Option<Binding>,
     ) -> Self {
-        let mut previous = Vec::new();
-        for old in history.iter() {
-            let is_offered = sources.iter().any(|source| source.still_offers(old));
-            let as_leftover = if is_offered { None } else { still_needed(old) };
-            let candidate = Previous {
-                binding: old.clone(),
-                is_dropped: !is_offered,
-                as_leftover,
-            };
-
-            // What the name could not keep must not hold back anything.
-            let may_stay = |source: &Source<'_>| {
-                let mut offers = source.offers.iter();
-                offers.any(|offer| candidate.stands_in_for(source, offer))
-            };
-            if is_offered || candidate.as_leftover.is_some() || sources.iter().any(may_stay) {
-                previous.push(candidate);
-            }
-        }
-
+        let previous = history
+            .iter()
+            .filter_map(|old| Previous::new(old, sources, &still_needed));
         Self {
             gate,
             history,
             sources,
-            previous,
+            previous: previous.collect(),
             admitted: Vec::new(),
             warnings: Vec::new(),
             decision: Decision::default(),
@@ -187,12 +154,27 @@ impl<'a, 'g> Decider<'a, 'g> {
             if offer.is_supplement && least_preferred.is_some() && algorithm <= least_preferred {
                 continue;
             }
-            let mut working = certificates.iter().filter(|it| self.works(it));
-            if offer.certificate.is_ok() && working.any(|it| Some(algorithm_of(it)) == algorithm) {
+
+            // The first offer of each key type is served. It replaces a certificate that has only
+            // stood in for another offer.
+            let is_rival = |it: &Binding| Some(algorithm_of(it)) == algorithm;
+            let is_offered =
+                |it: &Binding| source.offers.iter().any(|offer| offer.is_source_of(it));
+            let is_taken = certificates
+                .iter()
+                .any(|it| is_rival(it) && is_offered(it) && self.works(it));
+            if offer.certificate.is_ok() && is_taken {
                 continue;
             }
 
-            certificates.extend(self.result_of(source, offer));
+            let result = self.result_of(source, offer);
+            if result
+                .iter()
+                .any(|it| is_rival(it) && is_offered(it) && self.works(it))
+            {
+                certificates.retain(|it| !is_rival(it) || is_offered(it));
+            }
+            certificates.extend(result);
             if !offer.is_supplement {
                 let working = certificates.iter().filter(|it| self.works(it));
                 least_preferred = working.map(algorithm_of).max();
@@ -255,8 +237,15 @@ impl<'a, 'g> Decider<'a, 'g> {
             self.recheck(pair.accepted_from);
         }
 
-        if let Some(previous) = self.displaced_by(source, offer, next).cloned() {
-            let key_type = if self.keeps_key_type(source, &previous) {
+        // If the flaw is evident and the predecessor is still offered, that wins without a hold.
+        let is_evident = !pair.is_accepted_at(self.gate.now) || self.gate.is_rejected(next);
+        let mut displaced = self.displaced_by(source, offer, next);
+        displaced.retain(|old| !is_evident || !self.wins_anyway(old));
+
+        for previous in displaced {
+            let is_kept =
+                source.successor_of(&previous).is_some() || self.has_fallback_like(&previous);
+            let key_type = if is_kept {
                 KeyType::Kept
             } else {
                 KeyType::Lost
@@ -287,73 +276,12 @@ impl<'a, 'g> Decider<'a, 'g> {
         Ok(())
     }
 
-    /// The previous certificates that can hold back the offers of `source`. A hold never crosses
-    /// owners.
-    fn predecessors(&self, source: &Source<'_>) -> impl Iterator<Item = &Binding> + Clone {
-        let all = self.previous.iter().map(|previous| &previous.binding);
-        all.filter(|old| self.gate.is_good(old) && source.shares_owner_with(old))
-    }
-
-    /// The working certificate whose clients would get `next`. `None` if that is served already, or
-    /// only reaches clients that had none.
-    fn displaced_by(&self, source: &Source<'_>, offer: &Offer, next: &Binding) -> Option<&Binding> {
-        let digest = next.certificate.pair.digest;
-        let mut all = self.history.iter();
-        if all.any(|old| old.certificate.pair.digest == digest) {
-            return None;
-        }
-
-        let predecessors = self.predecessors(source);
-        let find = |test: &dyn Fn(&Binding) -> bool| predecessors.clone().find(|old| test(old));
-        find(&|old| algorithm_of(old) == algorithm_of(next))
-            .or_else(|| find(&|old| source.successor_of(old).is_none()))
-            .or_else(|| find(&|old| source.prefers(offer, old)))
-    }
-
-    /// Whether clients with only the key type of `old` still get a certificate.
-    fn keeps_key_type(&self, source: &Source<'_>, old: &Binding) -> bool {
-        // A handshake turns to the fallback if the client supports no key of an Ingress or file.
-        let is_fallback = |other: &&Source<'_>| matches!(other.provider, Provider::Fallback);
-        let mut all = self.sources.iter().filter(is_fallback).chain([source]);
-        all.any(|source| source.successor_of(old).is_some())
-    }
-
-    /// The previous certificates that stay because `offer` fails.
-    fn keep_in_place_of(&self, source: &Source<'_>, offer: &Offer, ground: Ground) -> Vec<Binding> {
-        let gate = self.gate;
-
-        // By accepting the new certificate, the operator confirms that it drops this name.
-        let is_accepted = |secret| gate.accepts_current(secret);
-        if ground == Ground::Unusable(Unusable::OtherName) && offer.secret.iter().any(is_accepted) {
-            return Vec::new();
-        }
-
-        let mut kept = Vec::new();
-        for previous in &self.previous {
-            let is_of_use =
-                gate.is_good(&previous.binding) || matches!(ground, Ground::Unusable(_));
-            if !is_of_use || !previous.stands_in_for(source, offer) {
-                continue;
-            }
-
-            let mut old = gate.pass_to_successor(&previous.binding, offer);
-            source.adopt(&mut old, offer);
-            if gate.is_withdrawn(&old) {
-                continue;
-            }
-
-            old.hold = match ground {
-                Ground::Waiting(_) => old.hold,
-                // A deleted Secret has no replacement to hold back. Its grace period applies.
-                Ground::Unusable(Unusable::Missing) if offer.is_source_of(&old) => old
-                    .hold
-                    .filter(|_| old.missing_since.is_none() && gate.is_unread(&old)),
-                _ if !gate.is_good(&old) => None,
-                _ => gate.reason_of(offer, ground).map(Hold::Replacement),
-            };
-            kept.push(old);
-        }
-        kept
+    /// Whether a new process would prefer `old` to a certificate that all clients reject.
+    fn wins_anyway(&self, old: &Binding) -> bool {
+        let mut offered = self.sources.iter().flat_map(Source::certificates);
+        self.works(old)
+            && !is_self_signed(old)
+            && offered.any(|it| it.certificate.pair.digest == old.certificate.pair.digest)
     }
 
     /// Leaves one certificate of each key type, in the order in which clients get them.
@@ -380,60 +308,18 @@ impl<'a, 'g> Decider<'a, 'g> {
             true
         });
 
-        if !source.keeps_order() {
-            certificates.sort_by_key(algorithm_of);
-        }
-    }
-
-    /// Judges the previous key types that `certificates` lack. Their clients get another
-    /// certificate, or none.
-    fn check_lost_key_types(&mut self, source: &'a Source<'a>, certificates: &mut Vec<Binding>) {
-        let Some(successor) = certificates.first().cloned() else {
-            return;
-        };
-        let Some(offer) = source.offers.iter().find(|it| it.is_source_of(&successor)) else {
-            return;
-        };
-
-        let is_lost = |old: &&Binding| {
-            !self.gate.is_withdrawn(old)
-                && !self.keeps_key_type(source, old)
-                && certificates
-                    .iter()
-                    .all(|it| algorithm_of(it) != algorithm_of(old))
-        };
-        let lost: Vec<_> = self.predecessors(source).filter(is_lost).cloned().collect();
-
-        for old in lost {
-            // Clients that support all key types got the first certificate.
-            let was_preferred = self
+        if source.keeps_order() {
+            // A held certificate keeps its clients, wherever its successor is listed.
+            let first = self
                 .history
                 .iter()
                 .next()
-                .is_some_and(|it| it.is_same(&old));
-            let verdict = if was_preferred {
-                self.gate.judge(Change {
-                    previous: &old,
-                    next: &successor,
-                    purpose: source.purpose(),
-                    key_type: KeyType::Lost,
-                    waiting_since: None,
-                })
-            } else {
-                self.gate.judge_lost_key_type(&successor)
-            };
-
-            match verdict {
-                Verdict::Serve | Verdict::Wait(_) => {}
-                Verdict::Warn(flaw) => self.warnings.push((flaw, old, successor.clone())),
-                Verdict::Hold(flaw) => {
-                    let mut old = old.held(Hold::Replacement(flaw.reason()));
-                    source.adopt(&mut old, offer);
-                    let position = if was_preferred { 0 } else { certificates.len() };
-                    certificates.insert(position, old.clone());
-                    self.object(source, offer, Ground::Held(flaw), vec![old]);
-                }
-            }
+                .map(|old| old.certificate.pair.digest);
+            let was_first =
+                |it: &Binding| it.hold.is_some() && Some(it.certificate.pair.digest) == first;
+            certificates.sort_by_key(|binding| !was_first(binding));
+        } else {
+            certificates.sort_by_key(algorithm_of);
         }
     }
 
@@ -450,18 +336,6 @@ impl<'a, 'g> Decider<'a, 'g> {
             self.recheck(at);
         }
         at <= self.gate.now
-    }
-
-    fn leftovers(&mut self) -> Vec<Binding> {
-        let all = self.previous.iter().flat_map(|it| &it.as_leftover);
-        let may_stay = |old: &&Binding| self.gate.is_good(old) && !self.gate.is_withdrawn(old);
-        let kept: Vec<_> = all.filter(may_stay).cloned().collect();
-
-        // Routes decide whether a name is still needed, and their changes cause no event here.
-        if kept.iter().any(Binding::is_leftover) {
-            self.recheck(self.gate.now + RECHECK);
-        }
-        kept
     }
 
     fn object(
@@ -597,125 +471,22 @@ impl<'a, 'g> Decider<'a, 'g> {
     }
 }
 
-impl Previous {
-    /// Whether it stays if `offer` fails.
-    fn stands_in_for(&self, source: &Source<'_>, offer: &Offer) -> bool {
-        let old = &self.binding;
-        if !source.shares_owner_with(old) {
-            return false;
-        }
-        if !self.is_dropped || offer.is_source_of(old) {
-            return offer.is_source_of(old);
-        }
-
-        match source.provider {
-            // The operator's certificates stay only as long as the operator provides them.
-            Provider::Ingress(_) => old.ingress.is_some() || self.as_leftover.is_some(),
-            Provider::References | Provider::ForBackends => true,
-            // A new file takes the place of a deleted one.
-            Provider::Files => {
-                offer.certificate.is_ok() && old.ingress.is_none() && old.missing_since.is_some()
-            }
-            Provider::Fallback => false,
-        }
-    }
-}
-
 impl Source<'_> {
-    /// A deleted file is only among the offers for the sake of its grace period.
-    fn still_offers(&self, old: &Binding) -> bool {
-        let is_file = matches!(self.provider, Provider::Files);
-        let mut offers = self.offers.iter();
-        self.shares_owner_with(old)
-            && offers.any(|offer| {
-                offer.is_source_of(old) && !(is_file && offer.problem() == Some(Unusable::Missing))
-            })
-    }
-
-    fn shares_owner_with(&self, old: &Binding) -> bool {
-        match (self.provider, &old.ingress) {
-            (Provider::Ingress(set), Some(ingress)) => set.name().namespace == ingress.namespace,
-            _ => true,
-        }
-    }
-
-    /// The offer that provides the key type of `old`, or that keeps `old` itself.
-    fn successor_of(&self, old: &Binding) -> Option<&Offer> {
-        self.offers.iter().find(|offer| match offer.pair() {
-            Some(pair) => pair.algorithm == algorithm_of(old),
-            None => offer.is_source_of(old) && old.missing_since.is_none(),
-        })
-    }
-
     fn purpose(&self) -> Purpose {
         match self.provider {
             Provider::ForBackends => Purpose::Client,
             _ => Purpose::Server,
         }
     }
-
-    /// Listeners present their certificates in the order of the references.
-    fn keeps_order(&self) -> bool {
-        matches!(self.provider, Provider::References)
-    }
-
-    /// Whether a client that supports both key types gets `offer` instead of `old`.
-    fn prefers(&self, offer: &Offer, old: &Binding) -> bool {
-        if self.keeps_order() {
-            let other = self.successor_of(old);
-            other.is_some_and(|other| offer.position < other.position)
-        } else {
-            offer
-                .pair()
-                .is_some_and(|pair| pair.algorithm < algorithm_of(old))
-        }
-    }
-
-    /// Makes a previous certificate one of this source.
-    fn adopt(&self, old: &mut Binding, offer: &Offer) {
-        old.was_listed |= offer.is_listed;
-
-        // An issued certificate is for this name alone, and its end of request withdraws nothing.
-        let is_issued = old.certificate.secret.as_ref().is_some_and(is_issued);
-        if let Provider::Ingress(set) = self.provider
-            && (old.ingress.is_some() || is_issued)
-        {
-            old.ingress = Some(set.name().clone());
-            if is_issued {
-                old.missing_since = None;
-            }
-        }
-    }
-}
-
-impl Objection<'_> {
-    /// Finds the certificates of a later offer that stand in for this one.
-    ///
-    /// A new process has no history, and would prefer this offer. So unless it could see the flaw
-    /// itself, they count as held, and are stored for it.
-    fn find_substitute(&mut self, served: &mut [Binding]) {
-        let (flaw, pair) = match (self.ground, self.offer.pair()) {
-            (Ground::Held(flaw), Some(pair)) => (flaw, pair),
-            (Ground::Waiting(_), _) => return self.kept.extend_from_slice(served),
-            _ => return,
-        };
-
-        let is_evident = matches!(flaw, Flaw::Expired | Flaw::NotYetValid)
-            || (Flaw::inherent(pair).is_some() && !served.iter().all(is_self_signed));
-        let has_key_type = served.iter().any(|it| algorithm_of(it) == pair.algorithm);
-        for binding in served {
-            if has_key_type && algorithm_of(binding) != pair.algorithm {
-                continue;
-            }
-            if !is_evident && binding.hold.is_none() {
-                binding.hold = Some(Hold::Replacement(flaw.reason()));
-            }
-            self.kept.push(binding.clone());
-        }
-    }
 }
 
 impl Decision<'_> {
+    /// Whether the served certificates work, and no offer fails.
+    pub(super) fn is_settled(&self, gate: &RenewalGate<'_>) -> bool {
+        let mut served = self.served.iter();
+        self.objections.is_empty() && served.all(|it| gate.standing(it) == Standing::Works)
+    }
+
     /// The entry for the name. `None` if it needs none, because it has no certificate, or a
     /// handshake would find the same ones in `wider`. If `known` is the same, that is returned.
     pub fn entry(
@@ -730,7 +501,8 @@ impl Decision<'_> {
         let is_fallback = self
             .source
             .is_some_and(|source| matches!(source.provider, Provider::Fallback));
-        if is_fallback && self.awaited.is_empty() && wider.is_some_and(is_in) {
+        let has_hold = self.objections.iter().any(|it| !it.kept.is_empty());
+        if is_fallback && !has_hold && self.awaited.is_empty() && wider.is_some_and(is_in) {
             return None;
         }
 

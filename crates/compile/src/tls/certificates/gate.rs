@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
-use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::object::{ObjectName, Origin};
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, CertificateMap, Hold};
+use portcullis_certs::map::{Binding, CertificateMap, Hold, ServedCertificate};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 
-use super::decision::{Decision, Standing};
+use super::backends::ClientCertificates;
 use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::verification::Verified;
 use crate::Compiled;
@@ -35,6 +35,8 @@ pub struct RenewalGate<'a> {
     /// The certificates that hold back a replacement, by their Secret. Also listed on demand.
     held: OnceCell<BTreeMap<ObjectName, Vec<Binding>>>,
     pub(super) verified: Verified,
+    /// The client certificates, which are decided before any route.
+    pub(crate) for_backends: ClientCertificates,
 }
 
 impl<'a> RenewalGate<'a> {
@@ -55,6 +57,7 @@ impl<'a> RenewalGate<'a> {
             routed: OnceCell::new(),
             held: OnceCell::new(),
             verified: Verified::default(),
+            for_backends: ClientCertificates::default(),
         }
     }
 
@@ -76,16 +79,10 @@ impl<'a> RenewalGate<'a> {
             && !self.is_of_earlier_namespace(binding)
     }
 
-    /// Whether the served certificates work, and no offer fails.
-    pub(super) fn is_settled(&self, decision: &Decision<'_>) -> bool {
-        let mut served = decision.served.iter();
-        decision.objections.is_empty() && served.all(|it| self.standing(it) == Standing::Works)
-    }
-
     /// Whether the certificate is the operator's, and so belongs to no namespace: a file, an issued
     /// one or the default one.
     pub(crate) fn is_common(&self, secret: &ObjectName) -> bool {
-        secret.namespace.is_empty()
+        secret.origin != Origin::Object
             || self.settings.default_ssl_certificate.as_ref() == Some(secret)
             || self
                 .store
@@ -93,13 +90,23 @@ impl<'a> RenewalGate<'a> {
                 .is_some_and(|stored| stored.is_file())
     }
 
-    /// Whether the file of a previous certificate is now deleted or invalid, and so in no index.
-    pub(crate) fn is_broken_file(&self, secret: &ObjectName) -> bool {
-        if is_issued(secret) || self.settings.default_ssl_certificate.as_ref() == Some(secret) {
-            return false;
-        }
-        let stored = self.store.secret(secret);
-        stored.is_none_or(|stored| stored.is_file() && stored.key_pair().is_none())
+    /// The file that `old` was offered from for `name`, if it is now deleted or invalid, and so in
+    /// no index. Only a mounted wildcard is offered to other names than its own.
+    pub(crate) fn broken_file<'b>(
+        &self,
+        old: &'b Binding,
+        name: &HostPattern,
+    ) -> Option<&'b ObjectName> {
+        let ServedCertificate { pair, secret, .. } = &*old.certificate;
+        let file = secret.as_ref()?;
+        let was_offered = old.ingress.is_none()
+            && !file.is_issued()
+            && self.settings.default_ssl_certificate.as_ref() != Some(file)
+            && (file.is_path() || pair.hosts().any(|host| host == *name));
+
+        let stored = self.store.secret(file);
+        let is_broken = stored.is_none_or(|stored| stored.is_file() && stored.key_pair().is_none());
+        (was_offered && is_broken).then_some(file)
     }
 
     /// What the operator provides now in place of a previous file or default certificate. `None`
@@ -194,9 +201,4 @@ impl<'a> RenewalGate<'a> {
             HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
         }
     }
-}
-
-/// The Secrets that stand for issued certificates have no namespace.
-pub fn is_issued(secret: &ObjectName) -> bool {
-    secret.namespace.is_empty() && !secret.is_path()
 }

@@ -19,7 +19,7 @@ use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
 
 use super::decision::{Decision, decide};
 use super::entries::TlsEntries;
-use super::gate::{RenewalGate, is_issued};
+use super::gate::RenewalGate;
 use super::history::{History, known};
 use super::offers::{Offer, Provider, Source, Unusable};
 use super::validity::validity_at;
@@ -55,6 +55,11 @@ pub(crate) struct Host<'a> {
 impl<'a> Host<'a> {
     pub fn compile(&self, entries: &mut TlsEntries) -> Outcome {
         let Self { gate, name, .. } = *self;
+        // Rules without a host always use the default certificate.
+        if *name == HostPattern::Any {
+            return Outcome::default();
+        }
+
         let access = FileAccess::of(gate.store, gate.settings, name);
         let mut history = History::new(gate, self.previous.map(Arc::as_ref), |old| {
             let has_set = |ingress: &ObjectName| self.sets_of(&ingress.namespace).next().is_some();
@@ -102,7 +107,7 @@ impl<'a> Host<'a> {
         let mut outcome = Outcome {
             certificates,
             is_covered: decision.source.is_some(),
-            follows_fallback: !is_own || may_hand_over || !gate.is_settled(&decision),
+            follows_fallback: !is_own || may_hand_over || !decision.is_settled(gate),
             diagnostics: Vec::new(),
             recheck_at: decision.recheck_at,
         };
@@ -156,6 +161,7 @@ impl<'a> Host<'a> {
             position: entry.index,
             is_listed,
             is_supplement: !is_listed,
+            is_successor: is_listed || entry.implies(self.name),
             ..self.offer(entry.secret.name())
         };
 
@@ -211,14 +217,11 @@ impl<'a> Host<'a> {
     fn files(&self, access: &FileAccess<'_>, history: &History) -> Vec<Offer> {
         let gate = self.gate;
         let mut names: BTreeSet<_> = access.files().map(|file| &file.metadata.name).collect();
-        for old in history.iter().filter(|old| old.ingress.is_none()) {
-            names.extend(
-                old.certificate
-                    .secret
-                    .iter()
-                    .filter(|it| gate.is_broken_file(it)),
-            );
-        }
+        names.extend(
+            history
+                .iter()
+                .filter_map(|old| gate.broken_file(old, self.name)),
+        );
         names
             .into_iter()
             .map(|file| self.offer(Some(file)))
@@ -259,16 +262,25 @@ impl<'a> Host<'a> {
         if let Some(ingress) = &old.ingress {
             return self.requester_in(&ingress.namespace).map(|_| moving());
         }
-        if is_issued(secret) {
-            return match self.requester() {
-                Some(_) => Some(moving()),
-                None => gate.after_deletion(&Binding {
-                    hold: None,
-                    ..old.clone()
-                }),
-            };
+        if secret.is_issued() {
+            // The hosts below a wildcard need it until they have certificates of their own.
+            let is_wildcard = matches!(self.name, HostPattern::Wildcard(_));
+            if self.requester().is_some() || (is_wildcard && gate.is_needed(self.name, self.map)) {
+                return Some(moving());
+            }
+            return gate.after_deletion(&Binding {
+                hold: None,
+                ..old.clone()
+            });
         }
 
+        // A deleted file or default certificate has its grace period.
+        if old.missing_since.is_some() {
+            return Some(Binding {
+                hold: None,
+                ..old.clone()
+            });
+        }
         match gate.successor_of_common(secret) {
             Some(successor) if gate.accepts_current(successor) => None,
             Some(_) if gate.is_needed(self.name, self.map) => {

@@ -10,10 +10,11 @@ use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
 
-use super::decision::{Decision, Ground, Objection, Standing};
+use super::decision::{Decision, Ground, Objection};
 use super::gate::RenewalGate;
 use super::offers::{Offer, Provider, Unusable};
 use super::validity::{date, limiting_certificate, validity_at};
+use super::verdict::Standing;
 
 /// Limit for the DNS names of a certificate in one message.
 const MAX_SHOWN_NAMES: usize = 5;

@@ -12,7 +12,7 @@ use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
 use portcullis_store::objects::SecretOrigin;
 use portcullis_store::routes::RouteSet;
 
-use super::gate::{RenewalGate, is_issued};
+use super::gate::RenewalGate;
 use super::history::History;
 
 /// Offers that a name can use together, one for each key type. Earlier ones are preferred.
@@ -50,6 +50,8 @@ pub(crate) struct Offer {
     pub is_listed: bool,
     /// It does not name the host. If an earlier offer works, it only adds a less preferred key type.
     pub is_supplement: bool,
+    /// It was made for this name, so it succeeds a Secret that is deleted.
+    pub is_successor: bool,
 }
 
 /// Why an offer has no certificate for the name.
@@ -88,7 +90,7 @@ impl<'a> Source<'a> {
 
     pub fn has_issued(&self) -> bool {
         let mut secrets = self.offers.iter().flat_map(|offer| &offer.secret);
-        secrets.any(is_issued)
+        secrets.any(ObjectName::is_issued)
     }
 }
 
@@ -100,6 +102,7 @@ impl Offer {
             position: 0,
             is_listed: false,
             is_supplement: false,
+            is_successor: true,
         }
     }
 
@@ -189,7 +192,9 @@ impl RenewalGate<'_> {
     ) {
         let (issued, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
             let secret = offer.secret.as_ref().and_then(|it| self.store.secret(it));
-            secret.is_some_and(|secret| secret.origin == SecretOrigin::Issued)
+            secret.is_some_and(|secret| {
+                secret.metadata.name.is_issued() && secret.origin != SecretOrigin::IssuedOnRequest
+            })
         });
         let first_common = sources.len();
         sources.extend(self.file_sources(name, history, files));
@@ -233,7 +238,10 @@ impl RenewalGate<'_> {
             let all = previous.chain(&offer.certificate);
             all.cloned().collect::<Vec<_>>()
         };
-        files.sort_by_key(|offer| versions(offer).iter().map(|it| rank(it, self.now)).min());
+        files.sort_by_key(|offer| {
+            let ranks = versions(offer).into_iter().map(|it| rank(&it, self.now));
+            (offer.problem() == Some(Unusable::Missing), ranks.min())
+        });
 
         let (exact, wider): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
             let is_exact = |pair: &KeyPair| pair.hosts().any(|host| host == *name);

@@ -6,6 +6,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_certs::gate::Flaw;
 use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
 use portcullis_store::objects::Kind;
 use portcullis_store::{Changes, Store};
 
@@ -21,7 +22,14 @@ const REASONS: [Reason; 4] = [
     Reason::SecretNotFound,
 ];
 
-/// The new problems of certificates after `changes`, once the usual waits are over. That for a CRL
+/// The result of a change that is not applied.
+pub struct Preview {
+    pub snapshot: Snapshot,
+    /// The new problems of certificates.
+    pub problems: Vec<Diagnostic>,
+}
+
+/// The certificates after `changes`, once the usual waits are over. That for a CRL
 /// is the longest.
 pub fn preview(
     store: &Store,
@@ -29,7 +37,7 @@ pub fn preview(
     settings: &Arc<Settings>,
     previous: &Compiled,
     now: Timestamp,
-) -> Vec<Diagnostic> {
+) -> Preview {
     let mut next = compile(store, changes, settings, previous, now);
     if next.recheck_at().is_some_and(|at| at <= now + CRL_DOWNLOAD) {
         next = compile(
@@ -57,7 +65,10 @@ pub fn preview(
         .collect();
     found.sort();
     found.dedup();
-    found
+    Preview {
+        snapshot: next.snapshot,
+        problems: found,
+    }
 }
 
 fn is_certificate_problem(diagnostic: &Diagnostic, reasons: &[Reason]) -> bool {

@@ -10,7 +10,7 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_store::grants::Absence;
 
-use super::gate::{RenewalGate, is_issued};
+use super::gate::RenewalGate;
 
 impl RenewalGate<'_> {
     /// How to get another certificate into `name`, or the first one.
@@ -20,7 +20,7 @@ impl RenewalGate<'_> {
         alternative: Option<Alternative>,
     ) -> Repair {
         let secret = self.store.secret(name);
-        if secret.is_none() && !is_issued(name) {
+        if secret.is_none() && !name.is_issued() {
             return self.addition(name);
         }
 

@@ -8,7 +8,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 
-use super::gate::{RenewalGate, is_issued};
+use super::gate::RenewalGate;
 use super::renewal_warnings::RenewalWarning;
 use super::validity::date;
 
@@ -36,7 +36,7 @@ impl RenewalGate<'_> {
 
         // Serving such a certificate must be as loud as holding it back. A staging directory in the
         // gateway's own settings is the operator's choice.
-        let is_chosen = flaw == Flaw::Staging && is_issued(secret);
+        let is_chosen = flaw == Flaw::Staging && secret.is_issued();
         if Flaw::inherent(pair).is_some() && !is_chosen {
             return Some(
                 Finding::error(flaw.reason(), message)

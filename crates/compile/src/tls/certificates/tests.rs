@@ -456,7 +456,8 @@ fn conflicts_about_the_default_certificate_are_reported() {
     world.expect(&["01"], &["HostConflict"]);
     let conflict = world.compile().diagnostics.remove(0);
     assert_eq!(conflict.object, Some(ingress_ref("young")));
-    // In the opposite order, the certificate is not served.
+    // In the opposite order, the certificate is not served, unless the host would lose it.
+    world.served = None;
     world
         .ingress("old", 3, named)
         .expect(&[], &["HostConflict"]);
@@ -497,7 +498,11 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
         .secret("t", &pair(2, hosts))
         .ingress("i", 1, &[(hosts, "t")])
         .expect(&["02"], &[]);
-    world.ingress("i", 1, &[(hosts, "")]).expect(&[], &[]);
+    world
+        .ingress("i", 1, &[(hosts, "")])
+        .expect(&["02"], &["AwaitingCertificate"]);
+    world.delete(Kind::Secret, "t").outcome();
+    world.after(GRACE).expect(&[], &[]);
 }
 
 #[test]

@@ -7,8 +7,7 @@ use portcullis_certs::keys::{KeyPair, Origin};
 use portcullis_certs::map::Binding;
 use portcullis_tls::path::{Purpose, own_chain};
 
-use super::decision::Standing;
-use super::gate::{RenewalGate, is_issued};
+use super::gate::RenewalGate;
 
 /// What the clients of one certificate would get in its place.
 pub(super) struct Change<'a> {
@@ -35,6 +34,17 @@ pub(super) enum Verdict {
     Warn(Flaw),
     Wait(Timestamp),
     Hold(Flaw),
+}
+
+/// How useful a certificate is in itself. Greater is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    OutOfDate,
+    /// All clients reject it, for example because it is from a staging CA.
+    Rejected,
+    /// It works, but it is time for the handover to an issued certificate.
+    Ending,
+    Works,
 }
 
 impl RenewalGate<'_> {
@@ -84,7 +94,9 @@ impl RenewalGate<'_> {
         match difference {
             None => Verdict::Serve,
             Some(_) if self.is_rollback(previous, next) => Verdict::Serve,
-            Some(flaw) if self.settings.strict_renewals => Verdict::Hold(flaw),
+            Some(flaw) if self.settings.strict_renewals && self.verifies(secret, previous) => {
+                Verdict::Hold(flaw)
+            }
             Some(_) if self.is_for_cdn(next) => Verdict::Serve,
             Some(flaw) => Verdict::Warn(flaw),
         }
@@ -147,7 +159,9 @@ impl RenewalGate<'_> {
     pub(crate) fn is_rejected(&self, binding: &Binding) -> bool {
         let pair = &binding.certificate.pair;
         match (Flaw::inherent(pair), &binding.certificate.secret) {
-            (Some(flaw), Some(secret)) => !is_issued(secret) && !self.tolerates(flaw, secret, pair),
+            (Some(flaw), Some(secret)) => {
+                !secret.is_issued() && !self.tolerates(flaw, secret, pair)
+            }
             _ => false,
         }
     }

@@ -11,7 +11,6 @@ use portcullis_base::pem;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{KeyPair, Origin};
 use portcullis_tls::path::{ChainRefusal, Purpose, own_chain};
-
 use rustls_pki_types::CertificateDer;
 
 use super::RenewalGate;
@@ -45,8 +44,8 @@ impl RenewalGate<'_> {
         let is_placeholder = Flaw::inherent(previous).is_some()
             || previous.lineage.origin == Origin::SelfSigned
                 && next.lineage.origin != Origin::SelfSigned;
-        let works = || self.is_public(previous) || self.defect(secret, previous).is_none();
-        if self.defect(secret, next).is_some() && !is_placeholder && works() {
+        if self.defect(secret, next).is_some() && !is_placeholder && self.verifies(secret, previous)
+        {
             return Some(Flaw::InvalidChain);
         }
 
@@ -60,6 +59,11 @@ impl RenewalGate<'_> {
             return None;
         };
         (!self.is_for_cdn(next)).then_some(flaw)
+    }
+
+    /// Whether clients that trust its root accept the chain.
+    pub(super) fn verifies(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
+        self.is_public(pair) || self.defect(secret, pair).is_none()
     }
 
     /// What is wrong with a chain, other than that its root is unknown.

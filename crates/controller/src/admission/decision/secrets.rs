@@ -46,7 +46,7 @@ pub(super) fn review(
     let submitted_length = chain_length(&secret);
     let mut found = secret.diagnostics();
     let served_length = store.with_secret(secret, |store, changes| {
-        found.extend(preview(store, changes, settings, compiled, now));
+        found.extend(preview(store, changes, settings, compiled, now).problems);
         store.secret(&name).map_or(0, |secret| chain_length(secret))
     });
 

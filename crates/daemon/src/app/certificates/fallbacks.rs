@@ -23,7 +23,6 @@ use portcullis_admin::view::{FallbackKind, FallbacksInUse};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::object::ObjectName;
 use portcullis_compile::ListenerName;
-use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_kube::Api;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
@@ -108,7 +107,7 @@ impl Fallbacks {
         {
             names.extend(cluster.held_secrets());
         }
-        names.retain(|name| is_api_name(name) && !is_issued(name));
+        names.retain(|name| is_api_name(name) && !name.is_issued());
 
         if **self.held_secrets.borrow() != names {
             self.held_secrets.send_replace(names.into());

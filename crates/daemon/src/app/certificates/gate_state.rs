@@ -187,7 +187,7 @@ impl GateState {
             }
             self.of_gateways = compiled
                 .last_good_listener_certificates()
-                .cloned()
+                .map(|(place, binding)| (place.clone(), binding.clone()))
                 .collect();
             has_changed = true;
         }
@@ -381,7 +381,7 @@ impl GateState {
     /// Puts a saved certificate back on its host or listener. An entry without a usable one is
     /// ignored. `restored` lets the entries of one file share their certificates.
     pub fn restore(&mut self, saved: SavedBinding, restored: &mut Restored) {
-        let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
+        let name = |(namespace, name): &(String, String)| ObjectName::of_stored(namespace, name);
 
         // An entry without PEM text has the key pair of the entry before it.
         if !saved.pem.is_empty() {

@@ -15,13 +15,13 @@ use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::is_for_development;
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::pod::PodIdentity;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::{ListedNames, Requester};
-use portcullis_compile::tls::issued::issued_secret;
 use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
 use portcullis_issuers::revocation::Update;
@@ -525,14 +525,14 @@ impl Issuers {
                 .map(|request| self.progress(request));
             self.status.set(&host, progress);
 
-            let name = issued_secret(&host);
+            let name = ObjectName::of_issued(&host);
             let stored = store
                 .secret(&name)
                 .and_then(|secret| Some((secret.key_pair()?.digest, secret.origin)));
             let pair = self.pair_of(&host);
             let origin = match self.requests.get(&host) {
                 Some(request) if self.is_forced(request) => SecretOrigin::IssuedOnRequest,
-                _ => SecretOrigin::Issued,
+                _ => SecretOrigin::PemPair,
             };
             if pair.as_ref().map(|pair| (pair.digest, origin)) == stored {
                 continue;

@@ -179,7 +179,7 @@ fn read(file: &StateFile) -> Loaded<(ListKey, Arc<RevocationList>)> {
 fn decode(saved: SavedList) -> Option<(ListKey, Arc<RevocationList>)> {
     let kinds = [Kind::Secret, Kind::ConfigMap, Kind::ClusterTrustBundle];
     let kind = kinds.into_iter().find(|kind| kind.as_str() == saved.kind)?;
-    let object = (kind, ObjectName::new(saved.namespace, saved.name));
+    let object = (kind, ObjectName::of_stored(&saved.namespace, &saved.name));
 
     let der = BASE64.decode(saved.der.as_bytes()).ok()?;
     let list = RevocationList::parse(&der)?;

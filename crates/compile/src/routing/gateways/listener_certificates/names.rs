@@ -66,7 +66,7 @@ impl ListenerNames<'_> {
         }
 
         let is_unusable = |old: &Binding| match mounted::file_of(old) {
-            Some(file) => gate.is_broken_file(file),
+            Some(_) => gate.broken_file(old, host).is_some(),
             None => (self.references.iter()).any(|it| it.is_source_of(old) && it.pair().is_none()),
         };
         for (name, entry) in self.previous_entries() {
@@ -164,6 +164,15 @@ impl ListenerNames<'_> {
     pub(super) fn is_served_elsewhere(&self, name: &HostPattern) -> bool {
         *name != self.spec.host
             && (self.has_sibling_for(name) || self.parent.snapshot.hosts.get(name).is_some())
+    }
+
+    /// Whether `name` had a listener of its own, which is gone.
+    pub(super) fn takes_over_from_sibling(&self, name: &HostPattern) -> bool {
+        let mut before = self.parent.previous.values();
+        self.parent.is_rearranged
+            && *name != self.spec.host
+            && before.any(|it| it.spec.host == *name && it.spec.protocol != "HTTP")
+            && !self.has_sibling_for(name)
     }
 
     fn has_sibling_for(&self, name: &HostPattern) -> bool {

@@ -8,7 +8,6 @@ use portcullis_store::routes::RouteSet;
 
 use super::{Host, wants_default, wants_issued};
 use crate::tls::certificates::decision::{Decision, Ground, Objection};
-use crate::tls::certificates::gate::is_issued;
 use crate::tls::certificates::offers::{Offer, Provider, Source};
 use crate::tls::certificates::validity::date;
 use crate::tls::issued::handover_time;
@@ -94,7 +93,7 @@ impl Host<'_> {
             .served
             .first()
             .and_then(|it| it.certificate.secret.as_ref());
-        if let Some(successor) = used.filter(|used| is_issued(used))
+        if let Some(successor) = used.filter(|used| used.is_issued())
             && loser.hands_over
             && has_unused
         {
@@ -189,7 +188,7 @@ impl Host<'_> {
         }
 
         let offers = sources.iter().flat_map(|source| &source.offers);
-        let successor = offers.flat_map(|it| &it.secret).find(|it| is_issued(it))?;
+        let successor = offers.flat_map(|it| &it.secret).find(|it| it.is_issued())?;
         let times = decision
             .served
             .iter()

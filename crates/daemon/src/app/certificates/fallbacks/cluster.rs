@@ -115,7 +115,7 @@ impl ClusterStorage {
             for entry in shard.state.borrow().stored.keys() {
                 if let Entry::Held(held) = entry {
                     let (namespace, name) = &held.secret;
-                    names.insert(ObjectName::new(&**namespace, &**name));
+                    names.insert(ObjectName::of_stored(namespace, name));
                 }
             }
         }

@@ -8,7 +8,6 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::revocation::{Check, CrlAnswer, Revocation, RevocationStatus};
-use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 
@@ -106,7 +105,7 @@ pub(super) fn to_binding(
     held: &Held,
     pair: Arc<KeyPair>,
 ) -> Option<(Place, Binding)> {
-    let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
+    let name = |(namespace, name): &(String, String)| ObjectName::of_stored(namespace, name);
     let secret = name(&held.secret);
     let ingress = held.ingress.as_ref().map(name);
     if owner(store, &secret, ingress.as_ref()) != Some(held.owner) {
@@ -140,7 +139,7 @@ fn owner(store: &Store, secret: &ObjectName, ingress: Option<&ObjectName>) -> Op
     let namespace_created =
         |object: &ObjectName| store.namespace(&object.namespace)?.metadata.created;
 
-    let secret_created = if is_issued(secret) {
+    let secret_created = if secret.is_issued() {
         None
     } else {
         Some(store.secret(secret)?.metadata.created?)

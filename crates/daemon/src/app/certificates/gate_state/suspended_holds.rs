@@ -16,7 +16,6 @@ use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold};
 use portcullis_compile::ListenerName;
-use portcullis_compile::tls::certificates::gate::is_issued;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 
@@ -200,7 +199,7 @@ fn renewal_of<'a>(binding: &Binding, store: &'a Store) -> Option<&'a KeyPair> {
     let pair = secret.key_pair()?;
 
     let (workload_ca_label, _) = portcullis_ca::hosts::LABEL;
-    let is_own = is_issued(name) || secret.metadata.labels.contains_key(workload_ca_label);
+    let is_own = name.is_issued() || secret.metadata.labels.contains_key(workload_ca_label);
     if is_own || pair.digest == binding.certificate.pair.digest {
         return None;
     }

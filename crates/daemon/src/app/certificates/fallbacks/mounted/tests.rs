@@ -11,7 +11,7 @@ const FILE: &str = "/certs/shop/tls.crt";
 fn own(files: &[(&str, &PemPair)]) -> OwnFiles {
     let mut all = OwnFiles::default();
     for (path, pair) in files {
-        let (name, pair) = (ObjectName::new("", *path), Arc::new(pair.parse()));
+        let (name, pair) = (ObjectName::of_file(path), Arc::new(pair.parse()));
         all.add(&name, &pair, &mut OwnFiles::default(), &Store::new(), now());
     }
     all

@@ -1,0 +1,167 @@
+//! The offers of a listener without `certificateRefs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::{self, Binding, Hold};
+
+use super::ListenerNames;
+use crate::rechecks::earliest;
+use crate::tls::certificates::decision::{Decision, decide};
+use crate::tls::certificates::history::{History, known};
+use crate::tls::certificates::offers::Offer;
+use crate::tls::certificates::withdrawals::folder_of;
+use crate::tls::mounted;
+
+impl<'a> ListenerNames<'a> {
+    /// A listener without references uses the SNI map. It has entries of its own only for its
+    /// mounted files, for files that the Secret of an Ingress hides there, and for holds.
+    pub(super) fn decide_among_files(&mut self, name: &HostPattern, mut history: History) {
+        let gate = self.gate;
+        let snapshot = self.parent.snapshot;
+        let files = self.files_for(name, &history);
+        history.join_holds(gate, name, &files);
+
+        let sni = name.to_string();
+        let map = &snapshot.certificates;
+        let is_common = |binding: &Binding| {
+            binding.ingress.is_none()
+                && mounted::file_of(binding).is_none_or(|file| self.is_listed_for(file))
+        };
+        let fallbacks = map::find(&map.exact, &map.wildcard, &sni)
+            .filter(|entry| entry.iter().all(is_common))
+            .chain([&map.default]);
+
+        let mut sources = Vec::new();
+        gate.add_common_sources(
+            &mut sources,
+            (name, None),
+            &history,
+            files.clone(),
+            fallbacks,
+        );
+        let decision = decide(gate, &history, &sources, |old| self.still_needed(old));
+
+        for objection in &decision.objections {
+            self.result
+                .diagnostics
+                .extend(gate.report(name, objection, &decision));
+        }
+        for old in decision.served.iter().filter(|_| decision.source.is_none()) {
+            let requester = Some((self.object(), "spec.listeners"));
+            self.result
+                .diagnostics
+                .extend(gate.report_leftover(name, old, requester));
+        }
+        let inherited = snapshot.common_certificates(&sni).unwrap_or(&map.default);
+        self.add(name, &decision, Some(inherited));
+        self.decide_other_folders(name, &decision, files);
+    }
+
+    /// The files for `name`, and its previous files that are now deleted or invalid.
+    pub(super) fn files_for(&mut self, name: &HostPattern, history: &History) -> Vec<Offer> {
+        let gate = self.gate;
+        let present =
+            mounted::files_for(gate.store, gate.settings, name).map(|it| &it.metadata.name);
+
+        // A deleted file looks like a deleted Secret, so only the past distinguishes them.
+        let had_files = self
+            .previous
+            .is_none_or(|it| it.spec.uses_default_certificate());
+        let previous = history.iter().filter(|old| {
+            mounted::file_of(old).is_some() || (had_files && old.hold != Some(Hold::Moving))
+        });
+
+        let in_map = self.parent.snapshot.certificates.get(name);
+        let is_hidden = in_map.is_some_and(|entry| entry.iter().any(|it| it.ingress.is_some()));
+        let needs_own = *name == self.spec.host && is_hidden;
+
+        let mut names: Vec<_> = present
+            .chain(previous.filter_map(|old| gate.broken_file(old, name)))
+            .filter(|file| {
+                if file.is_path() {
+                    self.is_listed_for(file)
+                } else {
+                    needs_own
+                }
+            })
+            .collect();
+        names.sort();
+        names.dedup();
+
+        let mut offers = Vec::new();
+        for file in names {
+            let entry = self.previous_entry(name);
+            let known = entry.into_iter().flat_map(|entry| known(entry));
+            let offer = self.files.entry(file.clone());
+            offers.push(
+                offer
+                    .or_insert_with(|| gate.offer(Some(file), known))
+                    .clone(),
+            );
+        }
+        offers
+    }
+
+    pub(super) fn still_needed(&self, old: &Binding) -> Option<Binding> {
+        let gate = self.gate;
+        let secret = old.certificate.secret.as_ref()?;
+        if secret.is_issued() || !gate.is_common(secret) {
+            return Some(old.clone().held(Hold::Moving));
+        }
+
+        if old.missing_since.is_some() {
+            return Some(Binding {
+                hold: None,
+                ..old.clone()
+            });
+        }
+        let successor = gate.successor_of_common(secret)?;
+        (!gate.accepts_current(successor)).then(|| old.clone().held(Hold::NameLost))
+    }
+
+    /// A route gets only the files of folders that list its namespace. So each further folder with
+    /// a certificate for `name` has an entry of its own.
+    pub(super) fn decide_other_folders(
+        &mut self,
+        name: &HostPattern,
+        first: &Decision<'_>,
+        files: Vec<Offer>,
+    ) {
+        let gate = self.gate;
+        let folder = |binding| mounted::file_of(binding).and_then(folder_of);
+        let Some(used) = first.served.first().and_then(folder) else {
+            return;
+        };
+
+        let mut by_folder = BTreeMap::<_, Vec<_>>::new();
+        for offer in &files {
+            if let Some(other) = offer.secret.as_ref().and_then(folder_of)
+                && other != used
+            {
+                by_folder.entry(other).or_default().push(offer.clone());
+            }
+        }
+
+        for (other, files) in by_folder {
+            let mut entries = self.previous_entries().iter();
+            let previous = entries
+                .find(|(known, entry)| known == name && folder(entry.first()) == Some(other))
+                .map(|(_, entry)| entry);
+            let history = History::new(gate, previous.map(Arc::as_ref), |old| self.may_keep(old));
+            let sources: Vec<_> = gate.file_sources(name, &history, files).collect();
+            let decision = decide(gate, &history, &sources, |_| None);
+
+            for objection in &decision.objections {
+                self.result
+                    .diagnostics
+                    .extend(gate.report(name, objection, &decision));
+            }
+            self.result.recheck_at = earliest(self.result.recheck_at, decision.recheck_at);
+            let entry = decision.entry(None, previous);
+            self.of_other_folders
+                .extend(entry.map(|entry| (name.clone(), entry)));
+        }
+    }
+}

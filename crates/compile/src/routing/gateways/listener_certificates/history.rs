@@ -1,0 +1,134 @@
+//! What the clients of a name got before: on this listener, on another, or in another process.
+
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
+use portcullis_store::objects::reference_grant::Referent;
+
+use super::ListenerNames;
+use crate::routing::gateways::listener_id::ListenerName;
+use crate::tls::certificates::history::{History, known};
+
+impl<'a> ListenerNames<'a> {
+    pub(super) fn previous_entries(&self) -> &'a [(HostPattern, Arc<HostCertificates>)] {
+        self.previous
+            .map_or(&[], |it| it.certificates.served.entries())
+    }
+
+    pub(super) fn known(&self) -> impl Iterator<Item = &'a Arc<ServedCertificate>> + use<'a> {
+        self.previous_entries()
+            .iter()
+            .flat_map(|(_, entry)| known(entry))
+    }
+
+    /// The previous entry that a handshake for `name` found.
+    pub(super) fn previous_entry(&self, name: &HostPattern) -> Option<&'a Arc<HostCertificates>> {
+        let previous = self.previous?;
+        let served = &previous.certificates.served;
+        match &previous.spec.host {
+            // Its certificate need not cover its name, for example behind a CDN.
+            host @ HostPattern::Exact(_)
+                if *host == self.spec.host && !self.spec.uses_default_certificate() =>
+            {
+                served.iter().next()
+            }
+            _ => served.covering(name),
+        }
+    }
+
+    /// The certificates that clients have got for `name` so far: from another process, from this
+    /// listener, or from the object that had the name before.
+    pub(super) fn history(&self, name: &HostPattern) -> History {
+        let gate = self.gate;
+        let new =
+            |entry: Option<&HostCertificates>| History::new(gate, entry, |it| self.may_keep(it));
+
+        if let Some(inherited) = self.inherited_for(name) {
+            return new(Some(&inherited));
+        }
+        if self.parent.is_rearranged
+            && let Some(departed) = gate.departed(name)
+            && !self.sites.iter().any(|site| gate.was_served(*site, name))
+        {
+            return new(Some(&without_ingress(departed)));
+        }
+        if let Some(own) = self.previous_entry(name)
+            && !self.takes_over_from_sibling(name)
+        {
+            return new(Some(own));
+        }
+        if *name == HostPattern::Any || self.is_served_elsewhere(name) {
+            return History::default();
+        }
+
+        let presented = self
+            .sites
+            .iter()
+            .find_map(|site| gate.presented(*site, name));
+        new(presented.as_ref().map(without_ingress).as_ref())
+    }
+
+    pub(super) fn inherited_for(&self, name: &HostPattern) -> Option<HostCertificates> {
+        let wildcard = name.wildcard().filter(|_| !self.has_own_reference(name));
+        let named = self
+            .inherited
+            .get(name)
+            .or_else(|| self.inherited.get(&wildcard?));
+
+        let mut bindings = match named {
+            Some(named) => named.to_vec(),
+            None => self.inherited_without_name(name),
+        }
+        .into_iter();
+        Some(HostCertificates::in_order(bindings.next()?, bindings))
+    }
+
+    /// Earlier releases store the certificates of a listener without their names, and the oldest
+    /// ones also without the listener.
+    pub(super) fn inherited_without_name(&self, name: &HostPattern) -> Vec<Binding> {
+        let is_exact = matches!(self.spec.host, HostPattern::Exact(_));
+        let of_any = self
+            .parent
+            .inherited
+            .get(&ListenerName::NONE)
+            .into_iter()
+            .flatten();
+        let of_listener = self
+            .inherited
+            .get(&HostPattern::Any)
+            .filter(|_| self.inherited.len() == 1);
+
+        let all = of_listener.into_iter().copied().flatten();
+        all.chain(of_any.filter(|old| self.previous.is_none() && self.is_referenced(old)))
+            .filter(|old| is_exact || old.certificate.pair.covers(name))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the listener may still use a previous certificate. Deleting a ReferenceGrant takes
+    /// effect immediately.
+    pub(super) fn may_keep(&self, old: &Binding) -> bool {
+        let Some(secret) = &old.certificate.secret else {
+            return false;
+        };
+        if secret.is_path() {
+            return self.is_listed_for(secret);
+        }
+
+        let objects = self.gate.store.gateways();
+        let is_named = self.spec.certificates().iter().any(|it| it.name == *secret);
+        objects.permits(&self.id.parent, &Referent::secret(secret.clone()))
+            || (self.gate.is_common(secret) && !is_named)
+    }
+}
+
+/// A listener owns its certificates through its references, and not through an Ingress.
+fn without_ingress(entry: &HostCertificates) -> HostCertificates {
+    let unbound = |old: &Binding| Binding {
+        ingress: None,
+        was_listed: false,
+        ..old.clone()
+    };
+    HostCertificates::in_order(unbound(entry.first()), entry.iter().skip(1).map(unbound))
+}

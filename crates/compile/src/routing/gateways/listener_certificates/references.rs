@@ -1,0 +1,226 @@
+//! The offers of a listener with `certificateRefs`.
+
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::Binding;
+
+use super::ListenerNames;
+use crate::routing::gateways::assessments::GatewayProblem;
+use crate::routing::gateways::certificates::check_reference;
+use crate::tls::certificates::decision::decide;
+use crate::tls::certificates::history::History;
+use crate::tls::certificates::offers::{Offer, Provider, Source};
+
+impl<'a> ListenerNames<'a> {
+    pub(super) fn read_references(&mut self) {
+        let reason = Reason::InvalidCertificateRef;
+        if self.spec.certificates().is_empty() && !self.spec.uses_default_certificate() {
+            let message = "The listener needs tls.certificateRefs.";
+            self.result.resolved = Err(GatewayProblem::new(reason, message));
+        }
+
+        let store = self.gate.store;
+        for (position, secret) in self.spec.certificates().iter().enumerate() {
+            // A reference that is not allowed gets no previous certificate either.
+            if let Err(problem) =
+                check_reference(store, &self.id.parent, secret, Kind::Secret, reason)
+            {
+                self.result.resolved = Err(problem);
+                continue;
+            }
+
+            let offer = self.gate.offer(Some(&secret.name), self.known());
+            if offer.problem().is_some() {
+                self.result.resolved =
+                    Err(GatewayProblem::of_secret(self.gate, &secret.name, reason));
+            }
+            self.references.push(Offer { position, ..offer });
+        }
+    }
+
+    /// The references that cover `name`, and those that should because they did before.
+    pub(super) fn references_for(&self, name: &HostPattern, history: &History) -> Vec<Offer> {
+        let is_covered = self
+            .references
+            .iter()
+            .filter_map(Offer::pair)
+            .any(|it| it.covers(name));
+        let is_served = |offer: &Offer| {
+            let mut held = offer.secret.iter().flat_map(|it| self.gate.held_for(it));
+            history.iter().any(|old| offer.is_source_of(old))
+                || (!is_covered && held.any(|old| old.certificate.pair.covers(name)))
+        };
+        let mut offers: Vec<_> = (self.references.iter())
+            .filter(|offer| offer.pair().is_some_and(|pair| pair.covers(name)) || is_served(offer))
+            .map(|offer| offer.clone().for_name(name))
+            .collect();
+
+        if history.iter().any(|old| !self.is_referenced(old)) {
+            let successor = self.successor_of_dropped(&offers);
+            offers.extend(successor.map(|offer| offer.for_name(name)));
+        }
+        offers
+    }
+
+    /// The reference that has taken the place of a dropped one, unless that is among `offers`.
+    pub(super) fn successor_of_dropped(&self, offers: &[Offer]) -> Option<Offer> {
+        let is_other = |offer: &&Offer| offers.iter().all(|it| it.position != offer.position);
+        let mut others = self.references.iter().filter(is_other);
+
+        let has_served = |offer: &Offer| self.known().any(|known| known.secret == offer.secret);
+        let pending = others
+            .clone()
+            .find(|it| it.problem().is_some() && !has_served(it));
+        if pending.is_some() || !offers.is_empty() {
+            return pending.cloned();
+        }
+
+        // Nothing covers the name. Without a new reference, any other one takes the blame, but the
+        // deletion of the old Secret still withdraws its key.
+        let new = others.clone().find(|offer| self.is_new(offer));
+        Some(Offer {
+            is_successor: new.is_some() || matches!(self.spec.host, HostPattern::Exact(_)),
+            ..new.or(others.next())?.clone()
+        })
+    }
+
+    pub(super) fn is_referenced(&self, binding: &Binding) -> bool {
+        self.references
+            .iter()
+            .any(|offer| offer.is_source_of(binding))
+    }
+
+    /// Such a name stores its own hold for other processes, and does not share that of its wildcard.
+    pub(super) fn has_own_reference(&self, name: &HostPattern) -> bool {
+        let mut pairs = self.references.iter().filter_map(Offer::pair);
+        pairs.any(|pair| pair.names.contains(name))
+    }
+
+    pub(super) fn is_new(&self, reference: &Offer) -> bool {
+        let before = self.previous.map_or(&[][..], |it| it.spec.certificates());
+        before
+            .iter()
+            .all(|old| Some(&old.name) != reference.secret.as_ref())
+    }
+
+    pub(super) fn decide_among_references(
+        &mut self,
+        name: &HostPattern,
+        mut history: History,
+        offers: Vec<Offer>,
+    ) {
+        let gate = self.gate;
+        history.join_holds(gate, name, &offers);
+        let sources = [Source::new(Provider::References, offers)];
+        let decision = decide(gate, &history, &sources, |_| None);
+
+        let reason = Reason::InvalidCertificateRef;
+        for objection in &decision.objections {
+            let Some(finding) = gate.explain(name, objection, &decision) else {
+                continue;
+            };
+            if let (Some(secret), Some(kept)) = (&objection.offer.secret, objection.kept.first())
+                && finding.severity == Severity::Error
+            {
+                self.result.resolved =
+                    Err(GatewayProblem::of_hold(gate, secret, kept, finding, reason));
+            } else if objection.offer.certificate.is_ok() && finding.severity > Severity::Info {
+                self.result
+                    .diagnostics
+                    .extend(gate.report(name, objection, &decision));
+            }
+        }
+        self.add(name, &decision, None);
+    }
+
+    /// Names that no reference covers, and clients without a server name, get the first reference.
+    pub(super) fn decide_other_names(&mut self) {
+        let is_exact = matches!(self.spec.host, HostPattern::Exact(_));
+        let Some(first) = self.references.first() else {
+            return;
+        };
+        if is_exact && !self.entries.is_empty() {
+            return;
+        }
+
+        let mut entries = self.entries.values();
+        if let Some(entry) = entries.find(|entry| first.is_source_of(entry.first())) {
+            self.entries.insert(HostPattern::Any, entry.clone());
+            return;
+        }
+
+        // Only a client that connects to an address can verify a certificate without its name.
+        let mut history = self.history(&HostPattern::Any);
+        history.retain(|old| {
+            first.is_source_of(old)
+                || is_exact
+                || !self.is_referenced(old)
+                || !old.certificate.pair.addresses.is_empty()
+        });
+        self.decide_among_references(&HostPattern::Any, history, self.references.clone());
+    }
+
+    /// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
+    /// condition.
+    pub(super) fn report_other_name(&self) -> Option<Diagnostic> {
+        let host @ HostPattern::Exact(_) = &self.spec.host else {
+            return None;
+        };
+
+        let first = self.entries.get(&HostPattern::Any)?.first();
+        let secret = first.certificate.secret.as_ref()?;
+        let message = format!(
+            "the certificate of {} does not cover {host}, the hostname of listener {}",
+            self.gate.store.source_of(secret),
+            self.id.name
+        );
+        let finding = Finding::warning(Reason::HostMismatch, message)
+            .with_repair(self.gate.replacement(secret, None))
+            .with_effect(Effect::UntrustedCertificate);
+        Some(
+            finding
+                .at(self.object(), "spec.listeners")
+                .with_hosts([host]),
+        )
+    }
+
+    /// Warns of a certificate for an exact name that comes after a wildcard, and so is never served.
+    pub(super) fn report_unused_references(&self) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        for offer in self.references.iter().skip(1) {
+            let (Some(secret), Some(pair)) = (&offer.secret, offer.pair()) else {
+                continue;
+            };
+
+            let shadowed = pair.names.iter().find_map(|name| {
+                let entry =
+                    (self.entries.get(name)).or_else(|| self.entries.get(&name.wildcard()?))?;
+                let used = entry
+                    .iter()
+                    .find(|it| it.certificate.pair.algorithm == pair.algorithm)?;
+                let earlier = self.references.iter().find(|it| it.is_source_of(used))?;
+                let is_wider = !used.certificate.pair.names.contains(name);
+                (is_wider && earlier.position < offer.position)
+                    .then_some((name, earlier.secret.as_ref()?))
+            });
+            if let Some((name, used)) = shadowed {
+                let message = format!(
+                    "listener {} serves {name} with the wildcard of {}: list {} before it in \
+                     certificateRefs",
+                    self.id.name,
+                    self.gate.store.source_of(used),
+                    self.gate.store.source_of(secret)
+                );
+                let finding =
+                    Finding::warning(Reason::HostConflict, message).with_effect(Effect::Ignored);
+                found.push(
+                    finding
+                        .at(self.object(), "spec.listeners")
+                        .with_hosts([name]),
+                );
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,77 @@
+//! Decides the client certificates again after a change.
+
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::HostCertificates;
+use portcullis_store::Changes;
+
+use super::{ClientCertificates, Decided};
+use crate::same;
+use crate::tls::certificates::decision::decide;
+use crate::tls::certificates::gate::RenewalGate;
+use crate::tls::certificates::history::{History, known};
+use crate::tls::certificates::offers::{Provider, Source};
+
+impl ClientCertificates {
+    /// Decides again what may have changed. Returns whether a decision has changed although its
+    /// Secret has not: then the store cannot name the routes to compile again.
+    pub fn update(&mut self, gate: &RenewalGate<'_>, changes: &Changes) -> bool {
+        let has_inherited = std::mem::take(&mut self.has_inherited);
+        let mut has_silent_change = has_inherited;
+
+        for (secret, before) in &self.by_secret.clone() {
+            let has_changed = changes.secrets.contains(secret);
+            // Time, a setting or a namespace can end a hold.
+            if !has_changed && !has_inherited && before.hold.is_none() {
+                continue;
+            }
+
+            let after = gate.decide_for_backends(secret, before.presented.as_ref());
+            has_silent_change |= !has_changed && !same(&before.presented, &after.presented);
+            self.by_secret.insert(secret.clone(), after);
+        }
+        has_silent_change
+    }
+
+    /// Starts the history of each Secret that has come into use, and forgets the others.
+    pub fn follow_use<'s>(
+        &mut self,
+        gate: &RenewalGate<'_>,
+        in_use: impl Iterator<Item = &'s ObjectName>,
+    ) {
+        let decided = in_use.map(|secret| {
+            let known = self.by_secret.get(secret).cloned();
+            let decided = known.unwrap_or_else(|| gate.decide_for_backends(secret, None));
+            (secret.clone(), decided)
+        });
+        self.by_secret = decided.collect();
+    }
+}
+
+impl RenewalGate<'_> {
+    fn decide_for_backends(
+        &self,
+        secret: &ObjectName,
+        previous: Option<&Arc<HostCertificates>>,
+    ) -> Decided {
+        // A Secret with only a `ca.crt` says that backends need no client certificate.
+        let stored = self.store.secret(secret);
+        if stored.is_some_and(|stored| stored.pair.is_none() && stored.client_ca.is_some()) {
+            return Decided::default();
+        }
+
+        let history = History::new(self, previous.map(Arc::as_ref), |_| true);
+        let offer = self.offer(Some(secret), previous.into_iter().flat_map(|it| known(it)));
+        let sources = [Source::new(Provider::ForBackends, vec![offer])];
+        let decision = decide(self, &history, &sources, |_| None);
+
+        let held = decision.objections.iter().find(|it| !it.kept.is_empty());
+        Decided {
+            presented: decision.entry(None, previous),
+            hold: held.and_then(|held| self.explain(&HostPattern::Any, held, &decision)),
+            recheck_at: held.and(decision.recheck_at),
+        }
+    }
+}

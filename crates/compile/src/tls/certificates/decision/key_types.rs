@@ -1,0 +1,183 @@
+//! Which clients get which certificate. A name has one for each key type, and a client gets the
+//! first that it supports. So a change for one key type can reach the clients of another.
+
+use portcullis_certs::map::{Binding, Hold};
+use portcullis_tls::path::Purpose;
+
+use super::{Decider, Ground, algorithm_of};
+use crate::tls::certificates::offers::{Offer, Provider, Source};
+use crate::tls::certificates::verdict::{Change, KeyType, Verdict};
+
+impl<'a> Decider<'a, '_> {
+    /// The previous certificates that can hold back the offers of `source`. A hold never crosses
+    /// owners.
+    pub(super) fn predecessors(
+        &self,
+        source: &Source<'_>,
+    ) -> impl Iterator<Item = &Binding> + Clone {
+        let all = self.previous.iter().map(|previous| &previous.binding);
+        all.filter(|old| self.gate.is_good(old) && source.shares_owner_with(old))
+    }
+
+    /// The working certificates whose clients would get `next`. There are none if that is served
+    /// already, or only reaches clients that had none.
+    pub(super) fn displaced_by(
+        &self,
+        source: &Source<'_>,
+        offer: &Offer,
+        next: &Binding,
+    ) -> Vec<Binding> {
+        let digest = next.certificate.pair.digest;
+        if self
+            .history
+            .iter()
+            .any(|old| old.certificate.pair.digest == digest)
+        {
+            return Vec::new();
+        }
+
+        // A supplement does not keep its place against an offer that names the host.
+        let loses_clients = |old: &&Binding| match source.successor_of(old) {
+            Some(successor) => {
+                successor.is_supplement && !offer.is_supplement || source.prefers(offer, old)
+            }
+            None => true,
+        };
+
+        // Clients with only this key type got one of the same, and all others got the first.
+        let predecessors = self.predecessors(source);
+        let of_same_type = predecessors
+            .clone()
+            .find(|old| algorithm_of(old) == algorithm_of(next));
+        let first = predecessors
+            .take(1)
+            .find(|old| algorithm_of(old) != algorithm_of(next));
+        of_same_type
+            .into_iter()
+            .chain(first.filter(loses_clients))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether the clients of `old` still work if they support no other key type. A handshake then
+    /// turns to the fallback.
+    pub(super) fn has_fallback_like(&self, old: &Binding) -> bool {
+        let fallbacks = self
+            .sources
+            .iter()
+            .filter(|it| matches!(it.provider, Provider::Fallback));
+        let mut offered = fallbacks.flat_map(Source::certificates);
+        let Some(next) = offered.find(|it| algorithm_of(it) == algorithm_of(old)) else {
+            return false;
+        };
+
+        let verdict = self.gate.judge(Change {
+            previous: old,
+            next,
+            purpose: Purpose::Server,
+            key_type: KeyType::Kept,
+            waiting_since: None,
+        });
+        !matches!(verdict, Verdict::Hold(_))
+    }
+
+    /// Judges the previous key types that `certificates` lack. Their clients get another
+    /// certificate, or none.
+    pub(super) fn check_lost_key_types(
+        &mut self,
+        source: &'a Source<'a>,
+        certificates: &mut Vec<Binding>,
+    ) {
+        let Some(successor) = certificates.first().cloned() else {
+            return;
+        };
+        let own = source.offers.iter().find(|it| it.is_source_of(&successor));
+        let Some(offer) = own.or(source.offers.first()) else {
+            return;
+        };
+
+        let is_lost = |old: &&Binding| {
+            !self.gate.is_withdrawn(old)
+                && !self.has_fallback_like(old)
+                && certificates
+                    .iter()
+                    .all(|it| algorithm_of(it) != algorithm_of(old))
+        };
+        let lost: Vec<_> = self.predecessors(source).filter(is_lost).cloned().collect();
+
+        for old in lost {
+            // Clients that support all key types got the first certificate.
+            let was_preferred = self
+                .history
+                .iter()
+                .next()
+                .is_some_and(|it| it.is_same(&old));
+            let position = if was_preferred { 0 } else { certificates.len() };
+
+            // The key type is not given up if its renewal has only failed.
+            let mut objections = self.decision.objections.iter_mut();
+            let has_key_type = |it: &Offer| {
+                it.pair()
+                    .is_some_and(|it| it.algorithm == algorithm_of(&old))
+            };
+            if let Some(failed) = objections.find(|it| has_key_type(it.offer))
+                && let Ground::Held(flaw) = failed.ground
+            {
+                let old = old.held(Hold::Replacement(flaw.reason()));
+                failed.kept.push(old.clone());
+                certificates.insert(position, old);
+                continue;
+            }
+
+            let verdict = if was_preferred {
+                self.gate.judge(Change {
+                    previous: &old,
+                    next: &successor,
+                    purpose: source.purpose(),
+                    key_type: KeyType::Lost,
+                    waiting_since: None,
+                })
+            } else {
+                self.gate.judge_lost_key_type(&successor)
+            };
+
+            match verdict {
+                Verdict::Serve | Verdict::Wait(_) => {}
+                Verdict::Warn(flaw) => self.warnings.push((flaw, old, successor.clone())),
+                Verdict::Hold(flaw) => {
+                    let mut old = old.held(Hold::Replacement(flaw.reason()));
+                    source.adopt(&mut old, offer);
+                    certificates.insert(position, old.clone());
+                    self.object(source, offer, Ground::Held(flaw), vec![old]);
+                }
+            }
+        }
+    }
+}
+
+impl Source<'_> {
+    /// The offer that provides the key type of `old`, or that keeps `old` itself.
+    pub(super) fn successor_of(&self, old: &Binding) -> Option<&Offer> {
+        self.offers.iter().find(|offer| match offer.pair() {
+            Some(pair) => pair.algorithm == algorithm_of(old),
+            None => offer.is_source_of(old) && old.missing_since.is_none(),
+        })
+    }
+
+    /// Listeners present their certificates in the order of the references.
+    pub(super) fn keeps_order(&self) -> bool {
+        matches!(self.provider, Provider::References)
+    }
+
+    /// Whether a client that supports both key types gets `offer` instead of `old`.
+    pub(super) fn prefers(&self, offer: &Offer, old: &Binding) -> bool {
+        if self.keeps_order() {
+            let other = self.successor_of(old);
+            other.is_some_and(|other| offer.position < other.position)
+        } else {
+            offer
+                .pair()
+                .is_some_and(|pair| pair.algorithm < algorithm_of(old))
+        }
+    }
+}

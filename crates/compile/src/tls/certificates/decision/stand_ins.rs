@@ -1,0 +1,186 @@
+//! The previous certificates that stay where an offer fails, or where none is left.
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::{Binding, Hold};
+
+use super::{Decider, Ground, Objection, algorithm_of};
+use crate::tls::certificates::gate::RECHECK;
+use crate::tls::certificates::offers::{Offer, Provider, Source, Unusable};
+
+/// A certificate of the history that the name may keep.
+pub(super) struct Previous {
+    pub binding: Binding,
+    /// No source offers its Secret any more.
+    is_dropped: bool,
+    /// Its form if it stays without an offer to stand in for.
+    as_leftover: Option<Binding>,
+}
+
+impl Previous {
+    /// `None` if the name could not keep `old`, which then must not hold back anything.
+    pub fn new(
+        old: &Binding,
+        sources: &[Source<'_>],
+        still_needed: impl Fn(&Binding) -> Option<Binding>,
+    ) -> Option<Self> {
+        let is_dropped = !sources.iter().any(|source| source.still_offers(old));
+        let previous = Self {
+            binding: old.clone(),
+            is_dropped,
+            as_leftover: if is_dropped { still_needed(old) } else { None },
+        };
+
+        let can_stand_in = |source: &Source<'_>| {
+            let mut offers = source.offers.iter();
+            offers.any(|offer| previous.stands_in_for(source, offer))
+        };
+        let may_stay =
+            !is_dropped || previous.as_leftover.is_some() || sources.iter().any(can_stand_in);
+        may_stay.then_some(previous)
+    }
+
+    /// Whether it stays if `offer` fails.
+    fn stands_in_for(&self, source: &Source<'_>, offer: &Offer) -> bool {
+        let old = &self.binding;
+        if !source.shares_owner_with(old) {
+            return false;
+        }
+        if !self.is_dropped || offer.is_source_of(old) {
+            return offer.is_source_of(old);
+        }
+
+        match source.provider {
+            // The operator's certificates stay only as long as the operator provides them.
+            Provider::Ingress(_) => old.ingress.is_some() || self.as_leftover.is_some(),
+            Provider::References | Provider::ForBackends => true,
+            // A new file takes the place of a deleted one.
+            Provider::Files => {
+                offer.certificate.is_ok() && old.ingress.is_none() && old.missing_since.is_some()
+            }
+            Provider::Fallback => false,
+        }
+    }
+}
+
+impl Decider<'_, '_> {
+    /// The previous certificates that stay because `offer` fails.
+    pub(super) fn keep_in_place_of(
+        &self,
+        source: &Source<'_>,
+        offer: &Offer,
+        ground: Ground,
+    ) -> Vec<Binding> {
+        let gate = self.gate;
+
+        // By accepting the new certificate, the operator confirms that it drops this name.
+        let is_accepted = |secret| gate.accepts_current(secret);
+        if ground == Ground::Unusable(Unusable::OtherName) && offer.secret.iter().any(is_accepted) {
+            return Vec::new();
+        }
+
+        let mut kept = Vec::new();
+        for previous in &self.previous {
+            let is_of_use =
+                gate.is_good(&previous.binding) || matches!(ground, Ground::Unusable(_));
+            if !is_of_use || !previous.stands_in_for(source, offer) {
+                continue;
+            }
+
+            let mut old = gate.pass_to_successor(&previous.binding, offer);
+            source.adopt(&mut old, offer);
+            if gate.is_withdrawn(&old) {
+                continue;
+            }
+
+            old.hold = match ground {
+                Ground::Waiting(_) => old.hold,
+                // A deleted Secret has no replacement to hold back. Its grace period applies.
+                Ground::Unusable(Unusable::Missing) if offer.is_source_of(&old) => old
+                    .hold
+                    .filter(|_| old.missing_since.is_none() && gate.is_unread(&old)),
+                _ if !gate.is_good(&old) => None,
+                _ => gate.reason_of(offer, ground).map(Hold::Replacement),
+            };
+            kept.push(old);
+        }
+        kept
+    }
+
+    pub(super) fn leftovers(&mut self) -> Vec<Binding> {
+        let all = self.previous.iter().flat_map(|it| &it.as_leftover);
+        let may_stay = |old: &&Binding| self.gate.is_good(old) && !self.gate.is_withdrawn(old);
+        let kept: Vec<_> = all.filter(may_stay).cloned().collect();
+
+        // Routes decide whether a name is still needed, and their changes cause no event here.
+        if kept.iter().any(Binding::is_leftover) {
+            self.recheck(self.gate.now + RECHECK);
+        }
+        kept
+    }
+}
+
+impl Source<'_> {
+    /// A deleted file or fallback is only among the offers for the sake of its grace period.
+    pub(super) fn still_offers(&self, old: &Binding) -> bool {
+        let is_deleted = |offer: &Offer| match &offer.certificate {
+            Ok(binding) => binding.missing_since.is_some(),
+            Err(problem) => {
+                *problem == Unusable::Missing && matches!(self.provider, Provider::Files)
+            }
+        };
+        let mut offers = self.offers.iter();
+        self.shares_owner_with(old) && offers.any(|it| it.is_source_of(old) && !is_deleted(it))
+    }
+
+    pub(super) fn shares_owner_with(&self, old: &Binding) -> bool {
+        match (self.provider, &old.ingress) {
+            (Provider::Ingress(set), Some(ingress)) => set.name().namespace == ingress.namespace,
+            _ => true,
+        }
+    }
+
+    /// Makes a previous certificate one of this source.
+    pub(super) fn adopt(&self, old: &mut Binding, offer: &Offer) {
+        old.was_listed |= offer.is_listed;
+
+        // An issued certificate is for this name alone, and its end of request withdraws nothing.
+        let is_issued = old
+            .certificate
+            .secret
+            .as_ref()
+            .is_some_and(ObjectName::is_issued);
+        if let Provider::Ingress(set) = self.provider
+            && (old.ingress.is_some() || is_issued)
+        {
+            old.ingress = Some(set.name().clone());
+            if is_issued {
+                old.missing_since = None;
+            }
+        }
+    }
+}
+
+impl Objection<'_> {
+    /// Finds the certificates of a later offer that stand in for this one.
+    ///
+    /// A new process has no history, and would prefer this offer. So they count as held, and
+    /// are stored for it.
+    pub(super) fn find_substitute(&mut self, served: &mut [Binding]) {
+        let (flaw, pair) = match (self.ground, self.offer.pair()) {
+            (Ground::Held(flaw), Some(pair)) => (flaw, pair),
+            (Ground::Waiting(_), _) => return self.kept.extend_from_slice(served),
+            _ => return,
+        };
+
+        let has_key_type = served.iter().any(|it| algorithm_of(it) == pair.algorithm);
+        for binding in served {
+            if has_key_type && algorithm_of(binding) != pair.algorithm {
+                continue;
+            }
+            if binding.hold.is_none() {
+                binding.hold = Some(Hold::Replacement(flaw.reason()));
+            }
+            self.kept.push(binding.clone());
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The histories of names whose object was just deleted.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
+
+use super::gate::RenewalGate;
+
+/// The histories of names whose Ingress or listener was just deleted. They are not served, and last
+/// for the grace period, because tools replace an object by deleting and creating it.
+#[derive(Clone, Default)]
+pub(crate) struct Departed {
+    by_name: OrdMap<HostPattern, Departure>,
+    count: u64,
+    /// The earliest end among them.
+    pub next_end: Option<Timestamp>,
+}
+
+#[derive(Clone)]
+struct Departure {
+    last: Arc<HostCertificates>,
+    end: Timestamp,
+    /// Of a name and its wildcard, the one that left later has the history.
+    number: u64,
+}
+
+impl Departed {
+    pub fn get(&self, name: &HostPattern) -> Option<&Arc<HostCertificates>> {
+        let wildcard = name
+            .wildcard()
+            .and_then(|wildcard| self.by_name.get(&wildcard));
+        let all = self.by_name.get(name).into_iter().chain(wildcard);
+        Some(&all.max_by_key(|departure| departure.number)?.last)
+    }
+
+    pub fn insert(
+        &mut self,
+        gate: &RenewalGate<'_>,
+        name: &HostPattern,
+        last: impl Iterator<Item = Binding>,
+    ) {
+        // If a Secret is deleted meanwhile, its grace period must not start later than this one.
+        let mut bindings = last.map(|mut old| {
+            if !old
+                .certificate
+                .secret
+                .as_ref()
+                .is_some_and(ObjectName::is_issued)
+            {
+                old.missing_since.get_or_insert(gate.now);
+            }
+            old
+        });
+        let Some(first) = bindings.next().filter(|_| gate.grace() > 0) else {
+            return;
+        };
+
+        let end = gate.now + gate.grace();
+        self.count += 1;
+        let departure = Departure {
+            last: HostCertificates::in_order(first, bindings).into(),
+            end,
+            number: self.count,
+        };
+        self.by_name.insert(name.clone(), departure);
+        self.next_end = Some(self.next_end.map_or(end, |next| next.min(end)));
+    }
+
+    /// Records the names that the `replaced` listeners no longer have in `snapshot`.
+    pub fn follow_listeners(
+        &mut self,
+        gate: &RenewalGate<'_>,
+        replaced: &[(SiteKey, HostPattern)],
+        snapshot: &Snapshot,
+    ) {
+        let Some(previous) = gate.previous else {
+            return;
+        };
+
+        for (site, host) in replaced {
+            let [before, after] = [&previous.snapshot, snapshot]
+                .map(|snapshot| snapshot.gateways.site(*site)?.listeners.get(host));
+            for (name, _) in after.iter().flat_map(|it| it.certificates.entries()) {
+                self.remove(name);
+            }
+
+            let Some(before) = before else { continue };
+
+            // Wildcards come first, because the exact names must override them.
+            let names = before
+                .certificates
+                .entries()
+                .iter()
+                .rev()
+                .map(|(name, _)| name);
+            for name in [host]
+                .into_iter()
+                .chain(names)
+                .filter(|name| **name != HostPattern::Any)
+            {
+                if after.is_none_or(|after| has_left(after, name))
+                    && let Some(last) = gate.presented(*site, name)
+                {
+                    let owned = last
+                        .iter()
+                        .map(|old| gate.with_owner(old).unwrap_or_else(|| old.clone()));
+                    self.insert(gate, name, owned);
+                }
+            }
+        }
+    }
+
+    pub fn remove(&mut self, name: &HostPattern) {
+        if self.by_name.contains_key(name) {
+            self.by_name.remove(name);
+        }
+    }
+
+    pub fn expire(&mut self, now: Timestamp) {
+        if self.next_end.is_some_and(|end| end <= now) {
+            let all = std::mem::take(&mut self.by_name).into_iter();
+            self.by_name = all.filter(|(_, departure)| now < departure.end).collect();
+            self.next_end = self.by_name.values().map(|departure| departure.end).min();
+        }
+    }
+}
+
+/// A listener without references also gives up an entry when the SNI map has a successor.
+fn has_left(listener: &Listener, name: &HostPattern) -> bool {
+    let is_routed = || listener.serving(Some(&name.to_string())).next().is_some();
+    !listener.certificates.contains(name) && (!listener.uses_default_certificate || !is_routed())
+}

@@ -1,0 +1,194 @@
+//! The end of a certificate whose Secret or namespace was deleted.
+//!
+//! Deleting a Secret without a successor is how an operator withdraws a key, for example after a
+//! leak. So the same grace period applies wherever that key is served, and no hold extends it.
+
+use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::{Binding, Hold, ServedCertificate};
+use portcullis_store::Changes;
+
+use super::gate::RenewalGate;
+use super::offers::Offer;
+use crate::Compiled;
+use crate::report::Subject;
+
+impl RenewalGate<'_> {
+    /// How many seconds the certificate of a deleted Secret stays in use.
+    pub(super) fn grace(&self) -> i64 {
+        i64::try_from(self.settings.secret_grace_period.as_secs()).unwrap_or(i64::MAX)
+    }
+
+    /// When the certificate of a deleted Secret leaves service. `None` while the Secret exists.
+    pub(crate) fn end_of_grace(&self, binding: &Binding) -> Option<Timestamp> {
+        let since = binding.missing_since?;
+
+        // A new generation adds the issued certificates after its first compile.
+        let secret = binding.certificate.secret.as_ref()?;
+        let least = i64::from(secret.is_issued());
+        Some(since + self.grace().max(least))
+    }
+
+    /// The last second in which `binding` can stay in place of another certificate.
+    pub(crate) fn last_second_of(&self, binding: &Binding) -> Timestamp {
+        let expiry = binding.certificate.pair.accepted_until;
+        self.end_of_grace(binding)
+            .map_or(expiry, |end| end.min(expiry))
+    }
+
+    /// Starts or continues the grace period of `binding`. Returns `None` after its end.
+    pub(crate) fn after_deletion(&self, binding: &Binding) -> Option<Binding> {
+        // A start in the future is from a wrong clock, and would keep the key in service until then.
+        let since = binding.missing_since.unwrap_or(self.now);
+        let binding = Binding {
+            missing_since: Some(since.min(self.now)),
+            ..binding.clone()
+        };
+
+        let end = self.end_of_grace(&binding)?;
+        (self.now < end).then_some(binding)
+    }
+
+    /// Returns `binding` with the state of its Secret, unless its key must leave service.
+    pub(crate) fn unless_withdrawn(&self, binding: &Binding) -> Option<Binding> {
+        // Unlike an expired key, a revoked one may be in other hands.
+        let secret = binding.certificate.secret.as_ref()?;
+        if self.store.is_revoked(&binding.certificate.pair.fingerprint)
+            || self.is_of_earlier_namespace(binding)
+        {
+            return None;
+        }
+
+        if self.store.secret(secret).is_some() || self.is_unread(binding) {
+            return Some(Binding {
+                missing_since: None,
+                ..binding.clone()
+            });
+        }
+
+        // An issued certificate leaves the store when no host asks for it, which withdraws nothing.
+        if secret.is_issued() {
+            return Some(binding.clone());
+        }
+
+        // Without a grace period, a successor still gets this one compile to take it over.
+        let is_new = binding.missing_since.is_none();
+        self.after_deletion(binding).or_else(|| {
+            is_new.then(|| Binding {
+                missing_since: Some(self.now),
+                ..binding.clone()
+            })
+        })
+    }
+
+    /// Whether the grace period of `binding` is over.
+    pub(super) fn is_withdrawn(&self, binding: &Binding) -> bool {
+        self.end_of_grace(binding)
+            .is_some_and(|end| end <= self.now)
+    }
+
+    /// Whether the Secret of a previous certificate only seems to be missing, because it may be in a
+    /// file that this generation has never read.
+    pub(super) fn is_unread(&self, binding: &Binding) -> bool {
+        let (Some(Hold::Unreadable), Some(secret)) = (binding.hold, &binding.certificate.secret)
+        else {
+            return false;
+        };
+
+        let unreadable = self.store.unreadable();
+        self.store.secret(secret).is_none()
+            && (unreadable.has_manifests || unreadable.secrets.contains(secret))
+    }
+
+    /// If the Secret of `old` was deleted in favor of that of `offer`, `old` becomes the previous
+    /// certificate of the new Secret. Tools that put a hash into the name delete one at each renewal.
+    pub(super) fn pass_to_successor(&self, old: &Binding, offer: &Offer) -> Binding {
+        let (Some(deleted), Some(successor)) = (&old.certificate.secret, &offer.secret) else {
+            return old.clone();
+        };
+
+        // The folder of a mounted file determines its owners, and the default certificate is the
+        // operator's even in the same namespace.
+        let has_same_owner = deleted.namespace == successor.namespace
+            && folder_of(deleted) == folder_of(successor)
+            && !deleted.is_issued()
+            && !successor.is_issued()
+            && self.settings.default_ssl_certificate.as_ref() != Some(deleted);
+        let is_replaced = offer.is_successor && self.store.secret(successor).is_some();
+        if old.missing_since.is_none() || !has_same_owner || !is_replaced {
+            return old.clone();
+        }
+
+        let certificate = ServedCertificate {
+            pair: old.certificate.pair.clone(),
+            secret: Some(successor.clone()),
+            handshakes: old.certificate.handshakes.clone(),
+            secret_created: self.creation_of(successor),
+        };
+        Binding {
+            certificate: certificate.into(),
+            missing_since: None,
+            ..old.clone()
+        }
+    }
+
+    /// Whether the certificate is from a namespace that was deleted and created again. Its key
+    /// belongs to the previous owner.
+    ///
+    /// A replica that lags can see the old objects change into the new ones, without a deletion.
+    pub(crate) fn is_of_earlier_namespace(&self, binding: &Binding) -> bool {
+        let certificate = &binding.certificate;
+        let (Some(name), Some(created)) = (&certificate.secret, certificate.secret_created) else {
+            return false;
+        };
+        if self.creation_of(name) == Some(created) {
+            return false;
+        }
+
+        let namespace = self.store.namespace(&name.namespace);
+        namespace.is_some_and(|namespace| namespace.metadata.created > Some(created))
+    }
+
+    pub(crate) fn creation_of(&self, secret: &ObjectName) -> Option<Timestamp> {
+        self.store.secret(secret)?.metadata.created
+    }
+}
+
+/// `None` unless it is a mounted file.
+pub(crate) fn folder_of(file: &ObjectName) -> Option<&str> {
+    Some(file.name.rsplit_once('/')?.0)
+}
+
+/// The places that serve a previous certificate whose Secret or Namespace has changed. No object has to refer to
+/// the Secret of a previous certificate, so the store cannot name them.
+pub(crate) fn affected_places(changes: &Changes, previous: &Compiled) -> Vec<Subject> {
+    if changes.secrets.is_empty() && changes.namespaces.is_empty() {
+        return Vec::new();
+    }
+
+    let is_affected = |binding: &Binding| {
+        binding.certificate.secret.as_ref().is_some_and(|secret| {
+            changes.secrets.contains(secret) || changes.namespaces.contains(&secret.namespace)
+        })
+    };
+
+    let mut affected = Vec::new();
+    let map = &previous.snapshot.certificates;
+    for host in &previous.certificates.hosts_with_last_good {
+        if map.get(host).is_some_and(|all| all.iter().any(is_affected)) {
+            affected.push(Subject::Certificates(host.clone()));
+        }
+    }
+    if map.default.iter().any(is_affected) {
+        affected.push(Subject::DefaultCertificate);
+    }
+    for (kind, name) in previous
+        .routing
+        .gateways
+        .parents_with_last_good(is_affected)
+    {
+        affected.push(Subject::Listeners(ObjectRef::new(*kind, name)));
+    }
+    affected
+}
