@@ -34,6 +34,7 @@ mod snippets;
 mod staples;
 mod ticket_keys;
 mod trust_bundles;
+mod verifications;
 mod waypoints;
 mod workloads;
 

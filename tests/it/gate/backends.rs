@@ -87,7 +87,8 @@ fn a_deleted_secret_has_the_grace_period() {
     let gateway = start(&backend, &["shop"], &pair);
     gateway.apply("secret-grace-period: 1h");
 
-    gateway.until_applied(|| gateway.write("shop.yaml", ""));
+    let file = gateway.folder.path("manifests").join("shop.yaml");
+    gateway.until_applied(|| std::fs::remove_file(file).unwrap());
     gateway.restart();
     assert_eq!(status(&gateway, "shop"), 200);
 

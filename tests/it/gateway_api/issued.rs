@@ -186,6 +186,7 @@ fn the_local_ca_does_not_take_over_a_name_that_a_renewal_has_lost() {
             assert_eq!(*presented, *good.parse().leaf(), "{manifest}");
         };
         let gateway = setup()
+            .setting("secret-grace-period: 1s")
             .manifest(&manifest)
             .named("own.pem", &(good.certificates_pem() + &good.key_pem))
             .start();

@@ -6,6 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `offers` | what a source offers for a name |
+//! | `precedence` | the order of files, fallbacks and issuers |
 //! | `history` | what clients got for it |
 //! | `withdrawals` | until when that may stay |
 //! | `decision` | which of both is served |
@@ -24,6 +25,7 @@ pub(crate) mod history;
 pub(crate) mod hosts;
 mod objections;
 pub(crate) mod offers;
+pub(crate) mod precedence;
 mod preview;
 pub mod renewal_warnings;
 mod repairs;
@@ -42,7 +44,9 @@ pub use entries::TlsEntries;
 pub use gate::RenewalGate;
 #[cfg(doc)]
 use history::History;
-pub use offers::rank;
+pub use precedence::rank;
 pub use preview::{Preview, preview};
 pub use repairs::can_be_file;
 pub(crate) use validity::{date, root_validity_at, validity_at};
+#[cfg(test)]
+pub(crate) use verification::VERIFICATIONS;

@@ -12,7 +12,7 @@ use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
 
 use super::certificates::RenewalGate;
-use super::certificates::offers::is_lasting;
+use super::certificates::precedence::is_lasting;
 use super::certificates::renewal_warnings::RenewalWarnings;
 use super::host_certificates::Providers;
 use super::issued::handover_time;

@@ -1,19 +1,14 @@
 //! The certificates that sources offer for a name. An offer knows nothing of earlier ones.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
-use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, Hold, HostCertificates, ServedCertificate};
-use portcullis_store::objects::SecretOrigin;
 use portcullis_store::routes::RouteSet;
 
 use super::gate::RenewalGate;
-use super::history::History;
 
 /// Offers that a name can use together, one for each key type. Earlier ones are preferred.
 pub(crate) struct Source<'a> {
@@ -177,106 +172,4 @@ impl RenewalGate<'_> {
             secret_created: self.creation_of(secret),
         }))
     }
-
-    /// Puts the sources that belong to no Ingress or listener in their order, after `sources`.
-    ///
-    /// `files` are for `name` or its wildcard, and include its issued certificate. `fallbacks` are
-    /// in the order of a handshake. `owner` is the namespace of the name.
-    pub(crate) fn add_common_sources<'a>(
-        &self,
-        sources: &mut Vec<Source<'a>>,
-        (name, owner): (&HostPattern, Option<&str>),
-        history: &History,
-        files: Vec<Offer>,
-        fallbacks: impl Iterator<Item = &'a Arc<HostCertificates>>,
-    ) {
-        let (issued, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
-            let secret = offer.secret.as_ref().and_then(|it| self.store.secret(it));
-            secret.is_some_and(|secret| {
-                secret.metadata.name.is_issued() && secret.origin != SecretOrigin::IssuedOnRequest
-            })
-        });
-        let first_common = sources.len();
-        sources.extend(self.file_sources(name, history, files));
-
-        // An issued certificate is the last resort. Only a fallback that is about to end, or that
-        // another namespace controls, comes after it.
-        let mut after_issued = Vec::new();
-        for served in fallbacks {
-            let source = Source::fallback(served, name);
-            if source.offers.is_empty() {
-                continue;
-            }
-            if issued.is_empty() || source.certificates().any(|it| is_lasting(it, owner)) {
-                sources.push(source);
-            } else {
-                after_issued.push(source);
-            }
-        }
-        if !issued.is_empty() {
-            sources.push(Source::new(Provider::Files, issued));
-        }
-        sources.append(&mut after_issued);
-
-        let has_successor = sources.iter().any(Source::has_issued);
-        for source in &mut sources[first_common..] {
-            source.hands_over = has_successor && !source.has_issued();
-        }
-    }
-
-    /// As in a handshake, the files for the exact name precede those for its wildcard.
-    pub(crate) fn file_sources<'a>(
-        &self,
-        name: &HostPattern,
-        history: &History,
-        mut files: Vec<Offer>,
-    ) -> impl Iterator<Item = Source<'a>> + use<'a> {
-        // Some ACME clients write each renewal to a new file, so the newest is preferred. A file
-        // keeps the place of its previous certificate, whatever has replaced that.
-        let versions = |offer: &'_ Offer| {
-            let previous = history.iter().filter(|old| offer.is_source_of(old));
-            let all = previous.chain(&offer.certificate);
-            all.cloned().collect::<Vec<_>>()
-        };
-        files.sort_by_key(|offer| {
-            let ranks = versions(offer).into_iter().map(|it| rank(&it, self.now));
-            (offer.problem() == Some(Unusable::Missing), ranks.min())
-        });
-
-        let (exact, wider): (Vec<_>, Vec<_>) = files.into_iter().partition(|offer| {
-            let is_exact = |pair: &KeyPair| pair.hosts().any(|host| host == *name);
-            match offer.pair() {
-                Some(pair) => is_exact(pair),
-                None => versions(offer)
-                    .iter()
-                    .any(|old| is_exact(&old.certificate.pair)),
-            }
-        });
-        [exact, wider]
-            .into_iter()
-            .filter(|offers| !offers.is_empty())
-            .map(|offers| Source::new(Provider::Files, offers))
-    }
-}
-
-/// Whether a name of `owner` can rely on a certificate, and so needs no issued one. The Secret of
-/// another namespace does not count, or any tenant could displace an issued certificate.
-pub(crate) fn is_lasting(binding: &Binding, owner: Option<&str>) -> bool {
-    let ingress = binding.ingress.as_ref();
-    ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner)
-        && binding.missing_since.is_none()
-        && !binding.is_leftover()
-}
-
-/// The sort key of certificates that compete for one name. The best comes first: the newest of
-/// those that clients accept.
-pub fn rank(binding: &Binding, now: Timestamp) -> impl Ord + use<> {
-    let pair = &binding.certificate.pair;
-    (
-        !pair.is_accepted_at(now),
-        Flaw::inherent(pair).is_some(),
-        binding.missing_since.is_some(),
-        Flaw::suspected(pair).is_some(),
-        Reverse(pair.not_before),
-    )
 }

@@ -114,7 +114,18 @@ impl RenewalGate<'_> {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// How many results were not in a cache.
+    pub(crate) static VERIFICATIONS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 fn cached<K: Eq + Hash, V: Clone>(cache: &Cache<K, V>, key: K, compute: impl FnOnce() -> V) -> V {
+    #[cfg(test)]
+    if !cache.borrow().contains_key(&key) {
+        VERIFICATIONS.set(VERIFICATIONS.get() + 1);
+    }
+
     cache
         .borrow_mut()
         .entry(key)

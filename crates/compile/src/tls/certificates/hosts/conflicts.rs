@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Repair};
 use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::Binding;
 use portcullis_store::routes::RouteSet;
 
 use super::{Host, wants_default, wants_issued};
@@ -189,10 +190,10 @@ impl Host<'_> {
 
         let offers = sources.iter().flat_map(|source| &source.offers);
         let successor = offers.flat_map(|it| &it.secret).find(|it| it.is_issued())?;
-        let times = decision
-            .served
-            .iter()
-            .map(|it| handover_time(&it.certificate.pair));
+        // A deleted certificate leaves at the end of its grace period.
+        let end_of =
+            |it: &Binding| handover_time(&it.certificate.pair).min(self.gate.last_second_of(it));
+        let times = decision.served.iter().map(end_of);
         let at = times.max().filter(|at| self.gate.now < *at)?;
         let message = format!(
             "unless its certificate is renewed, {} switches to {successor} on {}",
