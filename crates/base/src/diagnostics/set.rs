@@ -135,6 +135,18 @@ mod tests {
         all
     }
 
+    /// The comparison skips what two sets share, and must resume exactly after that.
+    #[test]
+    fn a_single_change_is_found_at_every_position() {
+        let before: DiagnosticSet = (0..300).map(diagnostic).collect();
+        for number in 0..300 {
+            let mut after = before.clone();
+            after.remove(diagnostic(number).into());
+            let (new, resolved) = after.changes_since(&before);
+            assert_eq!((new, resolved), (vec![], vec![&diagnostic(number)]));
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]

@@ -292,7 +292,7 @@ fn services_are_indexed_by_cluster_ip() {
             .snapshot
             .workloads
             .services
-            .get(&address.parse().unwrap());
+            .get(&address.parse::<std::net::IpAddr>().unwrap());
         at.map(|namespaces| {
             namespaces
                 .iter()
