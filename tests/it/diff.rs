@@ -424,6 +424,23 @@ fn shows_the_certificates_that_the_gate_would_hold() {
 }
 
 #[test]
+fn a_held_successor_of_a_deleted_secret_serves_no_name() {
+    let site = |secret, ca: &str| {
+        let ingress = Ingress::new("shop", "shop.example").path("Prefix", "/", "web");
+        let pair = Authority::new(ca).leaf(&["shop.example"]).issue();
+        ingress.tls(secret).yaml() + &manifests::secret(secret, &pair)
+    };
+    let answer = Versions::new()
+        .old("site.yaml", &site("first", "root"))
+        .new_version("site.yaml", &site("second", "(STAGING) root"))
+        .diff_folders();
+
+    let text = String::from_utf8_lossy(&answer.0.stdout);
+    assert!(text.contains(": serves no name"), "{text}");
+    assert!(!text.contains(": serves shop.example"), "{text}");
+}
+
+#[test]
 fn unchanged_certificate_files_have_no_new_problems() {
     let authority = Authority::new("root");
     let pair = authority.leaf(&["other.example"]).issue();

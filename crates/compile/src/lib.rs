@@ -314,6 +314,7 @@ pub fn compile(
         Scope::new(store, changes, settings, previous, now)
     };
     gate.for_backends = for_backends;
+    gate.vacated = (previous.routing.gateways).vacated_names(&gate, changes, &scope.hosts);
 
     let gate = &gate;
     let classes = &Classes::new(store, settings);

@@ -17,6 +17,7 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::changes::Changes;
 use super::index::Index;
+use super::objects::gateway::ListenerSpec;
 use super::objects::reference_grant::{Referent, Referrer};
 use super::objects::{
     BackendTlsPolicy, Gateway, GatewayClass, Kind, ListenerSet, Object, ObjectName, PortProtocol,
@@ -314,6 +315,15 @@ impl GatewayObjects {
 
     pub fn listener_set(&self, name: &ObjectName) -> Option<&Arc<ListenerSet>> {
         self.sets.get(name)
+    }
+
+    /// The listeners of a Gateway or ListenerSet. Empty if it does not exist.
+    pub fn listeners_of(&self, (kind, name): &ObjectKey) -> &[Arc<ListenerSpec>] {
+        let listeners = match kind {
+            Kind::Gateway => self.gateway(name).map(|it| &it.listeners),
+            _ => self.listener_set(name).map(|it| &it.listeners),
+        };
+        listeners.map_or(&[], |listeners| listeners)
     }
 
     pub fn tls_policy(&self, name: &ObjectName) -> Option<&Arc<BackendTlsPolicy>> {

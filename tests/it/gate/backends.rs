@@ -50,15 +50,21 @@ fn a_renewal_that_backends_would_reject_is_held() {
         ("key", other_key),
         ("good", good().issue()),
     ];
+    let only_ca = format!(
+        "{{apiVersion: v1, kind: Secret, metadata: {{name: only-ca}}, stringData: {{ca.crt: {:?}}}}}",
+        root.pem()
+    );
 
-    let names = renewals.each_ref().map(|(name, _)| *name);
+    let mut names = Vec::from(renewals.each_ref().map(|(name, _)| *name));
+    names.push("only-ca");
     let gateway = start(&backend, &names, &good().issue());
     for (name, pair) in &renewals {
         gateway.until_applied(|| gateway.write(&format!("{name}.yaml"), &secret(name, pair)));
     }
+    gateway.until_applied(|| gateway.write("only-ca.yaml", &only_ca));
 
     let gateway = through_interruptions(gateway, |gateway, when| {
-        for name in names {
+        for name in &names {
             assert_eq!(status(gateway, name), 200, "{name} {when}");
         }
         let reasons = gateway.reasons();

@@ -10,7 +10,8 @@ use super::sites::{
 };
 use super::{DAY, has_keys};
 use crate::acme::scripted_ca::ScriptedCa;
-use crate::manifests::secret;
+use crate::gateway::Gateway;
+use crate::manifests::{Ingress, secret};
 
 const HOSTS: [&str; 2] = ["ingress.example", "listener.example"];
 
@@ -87,6 +88,70 @@ fn places() -> [(&'static str, Place); 5] {
                 + &listener_set(&listener(HOST, secret))
         }),
     ]
+}
+
+#[test]
+fn a_wide_listener_continues_the_history_of_a_host_that_falls_to_it_later() {
+    const HOST: &str = "a.shop.example";
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let old = pki.first.leaf(&[HOST]).issue();
+    let route = format!(
+        "{API} HTTPRoute\nmetadata: {{name: named}}\nspec: {{parentRefs: [{{name: edge}}], \
+         hostnames: [{HOST}], rules: [{{backendRefs: [{{name: web, port: 80}}]}}]}}\n"
+    );
+
+    let of_ingress = ingress(HOST, Some("old"));
+    let preferring = Ingress::new("a-shop-example", HOST)
+        .path("Prefix", "/", "web")
+        .tls("old")
+        .own_annotation("prefer-gateway-api", "true")
+        .yaml();
+    let of_set = listener_set(&listener(HOST, Some("old")));
+    let nothing = "{apiVersion: v1, kind: Namespace, metadata: {name: other}}\n";
+    let moves = [
+        (&of_ingress, nothing, "staging"),
+        (&of_ingress, nothing, "missing"),
+        (&of_ingress, &preferring, "staging"),
+        (&of_set, nothing, "staging"),
+    ];
+
+    for (before, after, next) in moves {
+        let wide = edge(&[listener("*.shop.example", Some(next))]);
+        let gateway = setup("")
+            .secret("old", &old)
+            .secret("staging", &staging.leaf(&["*.shop.example"]).issue())
+            .manifest(wide + &route)
+            .named("first.yaml", before)
+            .start();
+        let assert_kept = |gateway: &Gateway, when: &str| {
+            let leaf = verified(gateway, &pki.root.pem(), HOST);
+            assert_eq!(leaf, Ok(leaf_of(&old)), "{before}{after}{next} {when}");
+        };
+        assert_kept(&gateway, "before");
+
+        gateway.until_applied(|| gateway.write("first.yaml", after));
+        assert_kept(&gateway, "after");
+        assert_kept(&gateway.stop_and_start(), "in a new process");
+    }
+}
+
+#[test]
+fn a_reference_that_is_not_allowed_is_held_like_a_misspelled_one() {
+    let (pki, host) = (Pki::new(), "shop.example");
+    let old = pki.first.leaf(&[host]).issue();
+    let site = |reference| edge(&[listener(host, Some(reference))]);
+    let mut gateway = setup("")
+        .secret("tls", &old)
+        .named("site.yaml", &site("tls"))
+        .start();
+
+    for typo in ["tls, namespace: defualt", "tls, kind: secret"] {
+        gateway.until_applied(|| gateway.write("site.yaml", &site(typo)));
+        gateway = through_interruptions(gateway, |gateway, when| {
+            let leaf = verified(gateway, &pki.root.pem(), host);
+            assert_eq!(leaf, Ok(leaf_of(&old)), "{typo} {when}");
+        });
+    }
 }
 
 #[test]

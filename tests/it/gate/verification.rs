@@ -6,6 +6,7 @@ use std::process::Command;
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
 use portcullis_certs::keys::Algorithm;
+use rcgen::{CertificateParams, KeyPair, KeyUsagePurpose};
 use serde_json::json;
 use time::{Duration, OffsetDateTime};
 
@@ -118,6 +119,34 @@ fn renewals_are_verified_against_their_ca_crt() {
 #[test]
 fn renewals_are_verified_in_themselves() {
     assert_agrees_with_openssl(Root::Unknown);
+}
+
+/// RFC 8446, section 4.4.2.2. GnuTLS enforces it.
+#[test]
+fn a_key_that_may_not_sign_is_held() {
+    let (root, host) = (damage::root("root"), "shop.example");
+    let usages = [
+        KeyUsagePurpose::DigitalSignature,
+        KeyUsagePurpose::KeyAgreement,
+    ];
+    let [old, new] = usages.map(|usage| {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+        params.key_usages = vec![usage];
+        PemPair {
+            leaf_pem: params.signed_by(&key, &root).unwrap().pem(),
+            chain_pem: String::new(),
+            key_pem: key.serialize_pem(),
+        }
+    });
+    let gateway = setup("")
+        .manifest(ingress(host, Some("tls")))
+        .named("tls.yaml", &secret("tls", &old, None))
+        .start();
+
+    gateway.until_applied(|| gateway.write("tls.yaml", &secret("tls", &new, None)));
+    assert!(serves(&gateway, host, &old));
+    assert_eq!(gateway.reasons(), ["InvalidChain"]);
 }
 
 #[test]

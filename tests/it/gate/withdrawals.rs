@@ -75,6 +75,32 @@ fn so_does_one_that_only_a_hold_still_uses() {
     eventually("the key is deleted", || !has_keys(&gateway));
 }
 
+#[test]
+fn a_key_that_only_a_hold_still_uses_leaves_when_its_secret_is_renewed() {
+    let (pki, staging) = (Pki::new(), Authority::new("(STAGING) root"));
+    let [leaked, new] = [(); 2].map(|()| pki.first.leaf(&HOSTS).issue());
+    let gateway = setup("")
+        .named("old.yaml", &secret("old", &leaked))
+        .named("routes.yaml", &routes("old"))
+        .start();
+    gateway.until_applied(|| gateway.write("routes.yaml", &routes("missing")));
+
+    let bad = staging.leaf(&HOSTS).issue();
+    for (renewal, served) in [(&bad, &leaked), (&new, &new)] {
+        gateway.until_applied(|| gateway.write("old.yaml", &secret("old", renewal)));
+        for host in HOSTS {
+            let leaf = verified(&gateway, &pki.root.pem(), host);
+            assert_eq!(leaf, Ok(leaf_of(served)), "{host}");
+        }
+    }
+    through_interruptions(gateway, |gateway, when| {
+        for host in HOSTS {
+            let leaf = verified(gateway, &pki.root.pem(), host);
+            assert_eq!(leaf, Ok(leaf_of(&new)), "{host} {when}");
+        }
+    });
+}
+
 /// Tools that put a hash into the name of a Secret delete the old one at each renewal.
 #[test]
 fn a_secret_that_is_deleted_for_a_bad_successor_stays_as_long_as_that() {

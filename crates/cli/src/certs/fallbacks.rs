@@ -20,7 +20,7 @@ pub(super) fn table(answer: &Value, colors: Colors) -> Option<Text> {
         let fallback = &certificate["fallback"];
         let cause = match (string(fallback, "kind"), certificate["held"].as_str()) {
             ("held", Some(reason)) => format!("renewal held ({reason})"),
-            ("held", None) => "waits for its issuer".to_owned(),
+            ("held", None) => "waits for a successor".to_owned(),
             ("completed", _) => "chain completed".to_owned(),
             ("deleted", _) => "deleted".to_owned(),
             (other, _) => other.to_owned(),

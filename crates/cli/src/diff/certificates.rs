@@ -133,7 +133,13 @@ fn newly_served(
     let (before, after) = (by_key(before), by_key(after));
 
     let mut found = Vec::new();
-    for (key @ (secret, _), row) in &after {
+    for (key @ (secret, fingerprint), row) in &after {
+        // A held certificate passes to the Secret that has replaced its own, but is not from there.
+        let current = store.secret(secret).and_then(|secret| secret.key_pair());
+        if current.is_none_or(|pair| pair.fingerprint != *fingerprint) {
+            continue;
+        }
+
         let old = before.get(key);
         let is_new =
             |host: &&HostPattern| old.is_none_or(|old| old.hosts.binary_search(host).is_err());

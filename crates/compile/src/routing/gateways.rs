@@ -42,6 +42,7 @@ pub(crate) mod solvers;
 mod state;
 mod status;
 mod unattached;
+mod vacated;
 mod weights;
 
 use std::collections::BTreeSet;
@@ -110,6 +111,7 @@ pub(crate) fn compile(
 
     let mut dirty = compiler.changed_by(changes, scope, now);
     compiler.state.follow_sni_map(recertified, &mut dirty);
+    compiler.state.follow_vacated(&gate.vacated, &mut dirty);
     if !affects_all_listeners(input)
         && changes.listener_sets.is_empty()
         && dirty == Dirty::default()
@@ -204,7 +206,7 @@ impl GatewayCompiler<'_> {
         let shared = scope
             .hosts
             .iter()
-            .filter(|host| self.state.hosts.contains_key(host));
+            .filter(|host| self.state.hosts.contains_key(*host));
         dirty.hosts.extend(shared.chain(due).cloned());
         self.state
             .track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);

@@ -120,10 +120,16 @@ impl Bench {
         self.send(Update::Options(Options::new(settings, ocsp).into()));
     }
 
+    /// One without a namespace is issued by the gateway.
     fn add(&self, namespace: &str, leaf: Builder<'_>) -> Arc<ServedCertificate> {
+        let name = if namespace.is_empty() {
+            "issued:tls"
+        } else {
+            "tls"
+        };
         let (pair, secret) = (
             Arc::new(leaf.issue().parse()),
-            Some(ObjectName::new(namespace, "tls")),
+            Some(ObjectName::of_stored(namespace, name)),
         );
         let certificate = Arc::new(ServedCertificate {
             pair,

@@ -160,6 +160,11 @@ impl PathCertificate {
                 .is_none_or(|bits| bits & netscape_type != 0)
     }
 
+    /// Whether the key may sign a handshake (RFC 8446, section 4.4.2.2).
+    pub(super) fn may_sign_handshakes(&self) -> bool {
+        self.allows(DIGITAL_SIGNATURE)
+    }
+
     fn allows(&self, any_of: u8) -> bool {
         self.extensions
             .key_usage

@@ -108,7 +108,8 @@ fn check_leaf(pair: &KeyPair, purpose: Purpose) -> Result<(), ChainRefusal> {
     if !leaf.has_extended_usage(purpose) {
         return refuse(ChainError::Purpose);
     }
-    if !leaf.has_key_usage(purpose) {
+    // OpenSSL also takes a key that only enciphers, but GnuTLS does not: the gateway always signs.
+    if !leaf.has_key_usage(purpose) || !leaf.may_sign_handshakes() {
         return refuse(ChainError::KeyUsage);
     }
 

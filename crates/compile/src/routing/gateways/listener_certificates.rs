@@ -5,7 +5,7 @@ mod history;
 mod names;
 mod references;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -89,12 +89,14 @@ impl<'a> ListenerOffers<'a> {
             sites,
             previous: self.previous.get(&*id.name).copied(),
             inherited: self.inherited_by(id),
+            taken_over: BTreeSet::new(),
             references: Vec::new(),
             files: BTreeMap::new(),
             entries: BTreeMap::new(),
             of_other_folders: Vec::new(),
             result: Certificates::default(),
         };
+        listener.taken_over = listener.vacated_names();
         listener.read_references();
 
         // Wildcards come first, because an exact name needs no entry if it gets the same as theirs.
@@ -132,7 +134,9 @@ struct ListenerNames<'a> {
     previous: Option<PreviousListener<'a>>,
     /// What another process has served, by name.
     inherited: BTreeMap<&'a HostPattern, &'a [Binding]>,
-    /// The permitted `certificateRefs`.
+    /// The names of its routes that another object has served so far.
+    taken_over: BTreeSet<HostPattern>,
+    /// One for each of the `certificateRefs`.
     references: Vec<Offer>,
     /// The files that were offered so far. All their names share one certificate.
     files: BTreeMap<ObjectName, Offer>,

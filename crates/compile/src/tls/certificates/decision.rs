@@ -6,6 +6,7 @@ mod stand_ins;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
+use portcullis_base::names::HostPattern;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{Algorithm, Origin};
 use portcullis_certs::map::{Awaited, Binding, HostCertificates};
@@ -62,10 +63,12 @@ pub(crate) enum Ground {
 /// `still_needed` returns a previous certificate that no source offers, if the name may keep it.
 pub(crate) fn decide<'a>(
     gate: &RenewalGate<'_>,
+    name: &HostPattern,
     history: &History,
     sources: &'a [Source<'a>],
     still_needed: impl Fn(&Binding) -> Option<Binding>,
 ) -> Decision<'a> {
+    let history = &history.map(|old| stand_ins::renewed(gate, name, old, sources));
     let mut decider = Decider::new(gate, history, sources, still_needed);
 
     let mut best = Selection::default();

@@ -37,6 +37,8 @@ pub struct RenewalGate<'a> {
     pub(super) verified: Verified,
     /// The client certificates, which are decided before any route.
     pub(crate) for_backends: ClientCertificates,
+    /// The names that their Ingress or listener may leave to a wider listener in this compile.
+    pub(crate) vacated: BTreeSet<HostPattern>,
 }
 
 impl<'a> RenewalGate<'a> {
@@ -58,6 +60,7 @@ impl<'a> RenewalGate<'a> {
             held: OnceCell::new(),
             verified: Verified::default(),
             for_backends: ClientCertificates::default(),
+            vacated: BTreeSet::new(),
         }
     }
 

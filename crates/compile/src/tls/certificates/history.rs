@@ -77,6 +77,14 @@ impl History {
         self.served.retain(is_relevant);
     }
 
+    #[must_use]
+    pub fn map(&self, change: impl Fn(&Binding) -> Binding) -> Self {
+        Self {
+            served: self.served.iter().map(change).collect(),
+            awaited: self.awaited.clone(),
+        }
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Binding> + Clone {
         self.served.iter()
     }

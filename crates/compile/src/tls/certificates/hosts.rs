@@ -96,7 +96,7 @@ impl<'a> Host<'a> {
         );
         self.allow_handover(&mut sources);
 
-        let decision = decide(gate, &history, &sources, |old| self.still_needed(old));
+        let decision = decide(gate, name, &history, &sources, |old| self.still_needed(old));
         let certificates = decision.entry(fallbacks.clone().next(), self.previous);
 
         let is_own = decision.source.is_some_and(|source| {
@@ -318,7 +318,7 @@ pub(crate) fn compile_default(
     }
 
     let sources = [Source::new(Provider::References, offers)];
-    let decision = decide(gate, &history, &sources, |_| None);
+    let decision = decide(gate, &HostPattern::Any, &history, &sources, |_| None);
     let mut outcome = Outcome {
         certificates: decision.entry(None, previous),
         recheck_at: decision.recheck_at,

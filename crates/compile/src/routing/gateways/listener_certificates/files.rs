@@ -41,7 +41,7 @@ impl<'a> ListenerNames<'a> {
             files.clone(),
             fallbacks,
         );
-        let decision = decide(gate, &history, &sources, |old| self.still_needed(old));
+        let decision = decide(gate, name, &history, &sources, |old| self.still_needed(old));
 
         for objection in &decision.objections {
             self.result
@@ -151,7 +151,7 @@ impl<'a> ListenerNames<'a> {
                 .map(|(_, entry)| entry);
             let history = History::new(gate, previous.map(Arc::as_ref), |old| self.may_keep(old));
             let sources: Vec<_> = gate.file_sources(name, &history, files).collect();
-            let decision = decide(gate, &history, &sources, |_| None);
+            let decision = decide(gate, name, &history, &sources, |_| None);
 
             for objection in &decision.objections {
                 self.result

@@ -47,18 +47,20 @@ impl<'a> ListenerNames<'a> {
         if let Some(inherited) = self.inherited_for(name) {
             return new(Some(&inherited));
         }
-        if self.parent.is_rearranged
+
+        let is_taken_over = self.taken_over.contains(name);
+        if (self.parent.is_rearranged || is_taken_over)
             && let Some(departed) = gate.departed(name)
             && !self.sites.iter().any(|site| gate.was_served(*site, name))
         {
             return new(Some(&without_ingress(departed)));
         }
         if let Some(own) = self.previous_entry(name)
-            && !self.takes_over_from_sibling(name)
+            && !is_taken_over
         {
             return new(Some(own));
         }
-        if *name == HostPattern::Any || self.is_served_elsewhere(name) {
+        if *name == HostPattern::Any || (!is_taken_over && self.is_served_elsewhere(name)) {
             return History::default();
         }
 

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::names::HostPattern;
-use portcullis_base::names::kind::Kind;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Binding;
 
@@ -25,6 +24,8 @@ impl ListenerNames<'_> {
             }
             return names;
         }
+
+        names.extend(self.taken_over.iter().cloned());
 
         // A name that no certificate offers any more matters only as far as routes need it.
         let lost: Vec<_> = remembered.difference(&names).cloned().collect();
@@ -166,24 +167,21 @@ impl ListenerNames<'_> {
             && (self.has_sibling_for(name) || self.parent.snapshot.hosts.get(name).is_some())
     }
 
-    /// Whether `name` had a listener of its own, which is gone.
-    pub(super) fn takes_over_from_sibling(&self, name: &HostPattern) -> bool {
-        let mut before = self.parent.previous.values();
-        self.parent.is_rearranged
-            && *name != self.spec.host
-            && before.any(|it| it.spec.host == *name && it.spec.protocol != "HTTP")
-            && !self.has_sibling_for(name)
+    /// The names of its routes that an Ingress or a more specific listener has left.
+    pub(super) fn vacated_names(&self) -> BTreeSet<HostPattern> {
+        let vacated = &self.gate.vacated;
+        if vacated.is_empty() || matches!(self.spec.host, HostPattern::Exact(_)) {
+            return BTreeSet::new();
+        }
+
+        let mut names = self.routed_names();
+        names.retain(|name| vacated.contains(name) && *name != self.spec.host);
+        names
     }
 
     fn has_sibling_for(&self, name: &HostPattern) -> bool {
         let objects = self.gate.store.gateways();
-        let (kind, parent) = &self.id.parent;
-        let siblings = match kind {
-            Kind::Gateway => objects.gateway(parent).map(|it| &it.listeners),
-            _ => objects.listener_set(parent).map(|it| &it.listeners),
-        };
-
-        let mut siblings = siblings.into_iter().flatten();
+        let mut siblings = objects.listeners_of(&self.id.parent).iter();
         *name != self.spec.host && siblings.any(|it| it.host == *name && it.protocol != "HTTP")
     }
 }

@@ -10,7 +10,7 @@ use crate::routing::gateways::assessments::GatewayProblem;
 use crate::routing::gateways::certificates::check_reference;
 use crate::tls::certificates::decision::decide;
 use crate::tls::certificates::history::History;
-use crate::tls::certificates::offers::{Offer, Provider, Source};
+use crate::tls::certificates::offers::{Offer, Provider, Source, Unusable};
 
 impl<'a> ListenerNames<'a> {
     pub(super) fn read_references(&mut self) {
@@ -22,10 +22,13 @@ impl<'a> ListenerNames<'a> {
 
         let store = self.gate.store;
         for (position, secret) in self.spec.certificates().iter().enumerate() {
-            // A reference that is not allowed gets no previous certificate either.
             if let Err(problem) =
                 check_reference(store, &self.id.parent, secret, Kind::Secret, reason)
             {
+                // It offers nothing, like one with a misspelled name. Whether a previous
+                // certificate may stay depends on the permission for that.
+                let offer = Offer::new(None, Err(Unusable::Missing));
+                self.references.push(Offer { position, ..offer });
                 self.result.resolved = Err(problem);
                 continue;
             }
@@ -113,7 +116,7 @@ impl<'a> ListenerNames<'a> {
         let gate = self.gate;
         history.join_holds(gate, name, &offers);
         let sources = [Source::new(Provider::References, offers)];
-        let decision = decide(gate, &history, &sources, |_| None);
+        let decision = decide(gate, name, &history, &sources, |_| None);
 
         let reason = Reason::InvalidCertificateRef;
         for objection in &decision.objections {
@@ -125,6 +128,11 @@ impl<'a> ListenerNames<'a> {
             {
                 self.result.resolved =
                     Err(GatewayProblem::of_hold(gate, secret, kept, finding, reason));
+            } else if let (None, Err(problem)) =
+                (&objection.offer.secret, &mut self.result.resolved)
+                && !objection.kept.is_empty()
+            {
+                problem.finding.effect = Effect::KeptPrevious;
             } else if objection.offer.certificate.is_ok() && finding.severity > Severity::Info {
                 self.result
                     .diagnostics

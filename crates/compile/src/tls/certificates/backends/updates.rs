@@ -56,16 +56,10 @@ impl RenewalGate<'_> {
         secret: &ObjectName,
         previous: Option<&Arc<HostCertificates>>,
     ) -> Decided {
-        // A Secret with only a `ca.crt` says that backends need no client certificate.
-        let stored = self.store.secret(secret);
-        if stored.is_some_and(|stored| stored.pair.is_none() && stored.client_ca.is_some()) {
-            return Decided::default();
-        }
-
         let history = History::new(self, previous.map(Arc::as_ref), |_| true);
         let offer = self.offer(Some(secret), previous.into_iter().flat_map(|it| known(it)));
         let sources = [Source::new(Provider::ForBackends, vec![offer])];
-        let decision = decide(self, &history, &sources, |_| None);
+        let decision = decide(self, &HostPattern::Any, &history, &sources, |_| None);
 
         let held = decision.objections.iter().find(|it| !it.kept.is_empty());
         Decided {

@@ -1,11 +1,14 @@
 //! The previous certificates that stay where an offer fails, or where none is left.
 
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{Binding, Hold};
+use portcullis_tls::path::Purpose;
 
 use super::{Decider, Ground, Objection, algorithm_of};
-use crate::tls::certificates::gate::RECHECK;
+use crate::tls::certificates::gate::{RECHECK, RenewalGate};
 use crate::tls::certificates::offers::{Offer, Provider, Source, Unusable};
+use crate::tls::certificates::verdict::{Change, KeyType, Verdict};
 
 /// A certificate of the history that the name may keep.
 pub(super) struct Previous {
@@ -59,6 +62,50 @@ impl Previous {
             }
             Provider::Fallback => false,
         }
+    }
+}
+
+/// A certificate that no source offers any more still follows the good renewals of its Secret.
+/// Otherwise a key that was replaced after a leak would stay in service.
+pub(super) fn renewed(
+    gate: &RenewalGate<'_>,
+    name: &HostPattern,
+    old: &Binding,
+    sources: &[Source<'_>],
+) -> Binding {
+    if !gate.is_good(old) || sources.iter().any(|source| source.still_offers(old)) {
+        return old.clone();
+    }
+
+    let offer = gate.offer(
+        old.certificate.secret.as_ref(),
+        [&old.certificate].into_iter(),
+    );
+    let Ok(next) = &offer.certificate else {
+        return old.clone();
+    };
+    let pair = &next.certificate.pair;
+    if pair.digest == old.certificate.pair.digest
+        || (*name != HostPattern::Any && !pair.covers(name))
+    {
+        return old.clone();
+    }
+
+    // Nothing asks for this certificate, so it must not cost the name a single client.
+    let verdict = gate.judge(Change {
+        previous: old,
+        next,
+        purpose: Purpose::Server,
+        key_type: KeyType::Kept,
+        waiting_since: None,
+    });
+    if verdict != Verdict::Serve || algorithm_of(next) != algorithm_of(old) {
+        return old.clone();
+    }
+
+    Binding {
+        certificate: next.certificate.clone(),
+        ..old.clone()
     }
 }
 

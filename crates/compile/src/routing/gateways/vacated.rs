@@ -1,0 +1,95 @@
+//! The names that may pass to a wide listener although that has not changed, because their Ingress
+//! or their own listener lets go of them. The listener must then continue their history.
+
+use std::collections::BTreeSet;
+
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::routes::gateway::ObjectKey;
+use portcullis_store::{Changes, Store};
+
+use super::hostnames::intersection;
+use super::state::{Dirty, GatewayState};
+use crate::tls::certificates::RenewalGate;
+
+impl GatewayState {
+    /// `self` is the state before `changes`, and `hosts` are the changed hosts of Ingresses.
+    pub(crate) fn vacated_names(
+        &self,
+        gate: &RenewalGate<'_>,
+        changes: &Changes,
+        hosts: &BTreeSet<HostPattern>,
+    ) -> BTreeSet<HostPattern> {
+        let mut names = BTreeSet::new();
+        let Some(previous) = gate.previous.filter(|_| !self.parents.is_empty()) else {
+            return names;
+        };
+
+        // A change on either side can move a host from its Ingress to a route.
+        let objects = gate.store.gateways();
+        let routes = changes.gateway_objects.iter();
+        let of_routes = routes.filter_map(|key| objects.route(key));
+        let of_ingresses = hosts.iter().filter(|host| self.has_host(host));
+        for name in of_ingresses.chain(of_routes.flat_map(|route| route.hostnames())) {
+            let snapshot = &previous.snapshot;
+            let had_ingress = snapshot.hosts.get(name).is_some()
+                && snapshot
+                    .listener(SiteKey::Https, Some(&name.to_string()))
+                    .is_none();
+            if had_ingress || gate.departed(name).is_some() {
+                names.insert(name.clone());
+            }
+        }
+
+        if changes.gateways {
+            for key in self.parents.keys() {
+                self.add_names_of_removed_listeners(gate.store, key, &mut names);
+            }
+        } else {
+            for set in &changes.listener_sets {
+                let key = (Kind::ListenerSet, set.clone());
+                self.add_names_of_removed_listeners(gate.store, &key, &mut names);
+            }
+        }
+        names.remove(&HostPattern::Any);
+        names
+    }
+
+    fn add_names_of_removed_listeners(
+        &self,
+        store: &Store,
+        parent: &ObjectKey,
+        names: &mut BTreeSet<HostPattern>,
+    ) {
+        let objects = store.gateways();
+        let remaining = objects.listeners_of(parent).iter();
+        let remaining = remaining.filter(|it| it.protocol != "HTTP");
+        let remaining: BTreeSet<_> = remaining.map(|it| &it.host).collect();
+
+        let before = self.parents.get(parent).into_iter();
+        for listener in before.flat_map(|parent| &parent.listeners) {
+            let host = &listener.spec.host;
+            if !listener.terminates_tls() || remaining.contains(host) {
+                continue;
+            }
+
+            names.insert(host.clone());
+            if !listener.is_exact() {
+                let routes = objects.routes_using(parent);
+                let routes = routes.iter().filter_map(|key| objects.route(key));
+                let hostnames = routes.flat_map(|route| route.hostnames());
+                names.extend(hostnames.filter_map(|it| intersection(host, it)).cloned());
+            }
+        }
+    }
+
+    /// Adds the parents of the listeners that cover one of the `vacated` names.
+    pub(super) fn follow_vacated(&self, vacated: &BTreeSet<HostPattern>, dirty: &mut Dirty) {
+        for name in vacated {
+            let sni = name.to_string();
+            let listeners = self.by_hostname.covering(Some(&sni)).flatten();
+            dirty.parents.extend(listeners.map(|id| id.parent.clone()));
+        }
+    }
+}
