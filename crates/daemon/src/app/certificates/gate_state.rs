@@ -6,7 +6,7 @@
 
 pub(crate) mod hold_file;
 #[cfg(test)]
-mod simulation;
+pub(super) mod simulation;
 mod suspended_holds;
 
 use std::collections::BTreeMap;

@@ -2,6 +2,9 @@
 //!
 //! Every wait is bounded, and a replica that has been ready never waits again.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -201,7 +201,7 @@ fn reading(wall: Timestamp) -> Reading {
     }
 }
 
-fn empty_config(settings: &Arc<Settings>, time: Timestamp) -> Config {
+pub(crate) fn empty_config(settings: &Arc<Settings>, time: Timestamp) -> Config {
     let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
     let compiled = Compiled::empty(settings, &tickets, time).unwrap();
     Config::new(
