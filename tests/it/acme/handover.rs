@@ -133,7 +133,6 @@ fn a_host_that_moves_to_a_wildcard_keeps_its_secret_until_that_is_issued() {
 fn a_replaced_secret_or_file_is_no_fault_and_holds_back_no_renewal() {
     let mut pebble = pebble();
     let mut setup = setup(&pebble)
-        .setting("strict-renewals: true")
         .named("old.pem", &file(&old("file.example", -DAY, 90 * DAY)))
         .ingress(&ingress("file.example"));
     for (host, left) in [
@@ -150,8 +149,10 @@ fn a_replaced_secret_or_file_is_no_fault_and_holds_back_no_renewal() {
     let gateway = setup.start();
     pebble.start(gateway.http, gateway.https, json!({}));
 
-    for host in ["due.example", "expired.example"] {
-        let first = certificate(&gateway, host);
+    // The handover itself changes the root, which is held in strict mode.
+    let issued = ["due.example", "expired.example"].map(|host| (host, certificate(&gateway, host)));
+    gateway.apply("strict-renewals: true");
+    for (host, first) in issued {
         assert!(renew(&gateway, host).status.success());
         replacement(&gateway, host, &first);
     }

@@ -136,6 +136,38 @@ fn a_wide_listener_continues_the_history_of_a_host_that_falls_to_it_later() {
 }
 
 #[test]
+fn a_host_without_its_secret_follows_the_default_certificate_to_another_secret() {
+    let (pki, host) = (Pki::new(), "shop.example");
+    let [first, second] = [(); 2].map(|()| pki.first.leaf(&[host]).issue());
+    let gateway = setup("default-ssl-certificate: default/first")
+        .secret("first", &first)
+        .secret("second", &second)
+        .manifest(ingress(host, Some("missing")))
+        .start();
+
+    gateway.apply("default-ssl-certificate: default/second");
+    let leaf = verified(&gateway, &pki.root.pem(), host);
+    assert_eq!(leaf, Ok(leaf_of(&second)));
+}
+
+#[test]
+fn an_expired_secret_causes_no_hold_when_the_default_certificate_is_renewed() {
+    let (pki, host) = (Pki::new(), "shop.example");
+    let leaf = || pki.first.leaf(&[host]);
+    let gateway = setup("default-ssl-certificate: default/default")
+        .secret("own", &leaf().valid(now() - 9 * DAY, now() - DAY).issue())
+        .named("default.yaml", &secret("default", &leaf().issue()))
+        .manifest(ingress(host, Some("own")))
+        .start();
+
+    let renewed = leaf().issue();
+    gateway.until_applied(|| gateway.write("default.yaml", &secret("default", &renewed)));
+    let served = verified(&gateway, &pki.root.pem(), host);
+    assert_eq!(served, Ok(leaf_of(&renewed)));
+    assert!(!gateway.reasons().contains(&"CandidateExpired".into()));
+}
+
+#[test]
 fn a_reference_that_is_not_allowed_is_held_like_a_misspelled_one() {
     let (pki, host) = (Pki::new(), "shop.example");
     let old = pki.first.leaf(&[host]).issue();

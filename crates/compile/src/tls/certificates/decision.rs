@@ -279,12 +279,17 @@ impl<'a, 'g> Decider<'a, 'g> {
         Ok(())
     }
 
-    /// Whether a new process would prefer `old` to a certificate that all clients reject.
+    /// Whether a new process would prefer `old`, or its renewal, to a certificate that all clients
+    /// reject.
     fn wins_anyway(&self, old: &Binding) -> bool {
-        let mut offered = self.sources.iter().flat_map(Source::certificates);
-        self.works(old)
-            && !is_self_signed(old)
-            && offered.any(|it| it.certificate.pair.digest == old.certificate.pair.digest)
+        let continues_old = |offered: &&Binding| {
+            offered.certificate.pair.digest == old.certificate.pair.digest
+                || offered.certificate.secret == old.certificate.secret
+        };
+        let offered = self.sources.iter().flat_map(Source::certificates);
+        offered
+            .filter(continues_old)
+            .any(|it| self.works(it) && !is_self_signed(it))
     }
 
     /// Leaves one certificate of each key type, in the order in which clients get them.

@@ -53,8 +53,11 @@ impl Previous {
         }
 
         match source.provider {
-            // The operator's certificates stay only as long as the operator provides them.
-            Provider::Ingress(_) => old.ingress.is_some() || self.as_leftover.is_some(),
+            // A file or default certificate gives way to its own successor. An issued one has
+            // none, because the name no longer asks for it.
+            Provider::Ingress(_) => {
+                old.ingress.is_some() || is_issued(old) && self.as_leftover.is_some()
+            }
             Provider::References | Provider::ForBackends => true,
             // A new file takes the place of a deleted one.
             Provider::Files => {
@@ -191,11 +194,7 @@ impl Source<'_> {
         old.was_listed |= offer.is_listed;
 
         // An issued certificate is for this name alone, and its end of request withdraws nothing.
-        let is_issued = old
-            .certificate
-            .secret
-            .as_ref()
-            .is_some_and(ObjectName::is_issued);
+        let is_issued = is_issued(old);
         if let Provider::Ingress(set) = self.provider
             && (old.ingress.is_some() || is_issued)
         {
@@ -230,4 +229,9 @@ impl Objection<'_> {
             self.kept.push(binding.clone());
         }
     }
+}
+
+fn is_issued(binding: &Binding) -> bool {
+    let secret = binding.certificate.secret.as_ref();
+    secret.is_some_and(ObjectName::is_issued)
 }
