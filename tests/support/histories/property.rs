@@ -37,7 +37,7 @@ impl Run<'_> {
     /// Checks the last step. `ingresses` is the same history in that form.
     pub fn check(&self, ingresses: Option<&Self>) -> Result<(), Violation> {
         let step = self.seen.len() - 1;
-        for host in 0..HOSTS.len() {
+        for (host, hostname) in HOSTS.iter().enumerate() {
             let name = Name {
                 run: self,
                 host,
@@ -52,7 +52,7 @@ impl Run<'_> {
             if let Some((kind, detail)) = found {
                 return Err(Violation {
                     kind: format!("{:?}: {kind} at {:?}", self.form, name.event()),
-                    case: format!("{}{}: {detail}\n", self.describe(host), HOSTS[host]),
+                    case: format!("{}{hostname}: {detail}\n", self.describe(host)),
                 });
             }
         }

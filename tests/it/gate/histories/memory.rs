@@ -189,7 +189,7 @@ impl<'a> Process<'a> {
             // The end of one period can start another.
             Event::Wait => {
                 for _ in 0..2 {
-                    self.now = self.now + self.settings.secret_grace_period.as_secs().cast_signed();
+                    self.now += self.settings.secret_grace_period.as_secs().cast_signed();
                     self.publish();
                 }
             }
