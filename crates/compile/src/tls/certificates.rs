@@ -1,7 +1,7 @@
 //! One history for each served name: no change takes away a certificate that works (ADR 99).
 //!
-//! Ingresses, listeners, files and issuers only make *offers*. [`decide`] runs last, and compares
-//! the offers for a name with its [`History`]: the certificates that its clients have got so far.
+//! Ingresses, listeners, files and issuers only make *offers*. `decide` runs last, and compares
+//! the offers for a name with its *history*: the certificates that its clients have got so far.
 //!
 //! | module | job |
 //! |---|---|
@@ -38,12 +38,8 @@ mod verification;
 mod waits;
 pub(crate) mod withdrawals;
 
-#[cfg(doc)]
-use decision::decide;
 pub use entries::TlsEntries;
 pub use gate::RenewalGate;
-#[cfg(doc)]
-use history::History;
 pub use precedence::rank;
 pub use preview::{Preview, preview};
 pub use repairs::can_be_file;
