@@ -10,7 +10,7 @@ use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
 use super::hostnames::intersection;
-use super::state::{Dirty, GatewayState};
+use super::state::{self, Dirty, GatewayState};
 use crate::tls::certificates::RenewalGate;
 
 impl GatewayState {
@@ -84,12 +84,16 @@ impl GatewayState {
         }
     }
 
-    /// Adds the parents of the listeners that cover one of the `vacated` names.
+    /// Adds the parents of the TLS listeners that cover one of the `vacated` names.
     pub(super) fn follow_vacated(&self, vacated: &BTreeSet<HostPattern>, dirty: &mut Dirty) {
         for name in vacated {
             let sni = name.to_string();
-            let listeners = self.by_hostname.covering(Some(&sni)).flatten();
-            dirty.parents.extend(listeners.map(|id| id.parent.clone()));
+            for id in self.by_hostname.covering(Some(&sni)).flatten() {
+                let found = state::find(&self.parents, id);
+                if found.is_some_and(|(_, listener)| listener.terminates_tls()) {
+                    dirty.parents.insert(id.parent.clone());
+                }
+            }
         }
     }
 }
