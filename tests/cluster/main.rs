@@ -44,5 +44,6 @@ mod secrets;
 mod service_account_tokens;
 mod settings;
 mod shipping;
+mod slips;
 mod status;
 mod zones;

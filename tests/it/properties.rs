@@ -12,6 +12,7 @@ mod isolation;
 pub mod objects;
 mod paths;
 mod servers;
+mod slips;
 
 use std::collections::BTreeMap;
 use std::env;

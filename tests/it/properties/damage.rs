@@ -1,6 +1,6 @@
 //! A mistake in a manifest never opens a protected path: not while the gateway runs, not after a
-//! restart, and not after a stop and start. If the result is a valid manifest that could be meant,
-//! a warning names the object.
+//! restart, and not after a stop and start. Only a manifest that an API server would accept may
+//! open it, and then a warning names the object. [`super::slips`] varies each field of each kind.
 
 mod mistakes;
 mod sites;

@@ -8,7 +8,7 @@ use crate::properties::pick;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Demand {
-    /// The manifest can be what its author wants.
+    /// An API server would accept the manifest, so it can be what its author wants.
     DeniedOrReported,
     Denied,
     /// The public paths of the host stay open, too.
@@ -33,10 +33,16 @@ impl Damage {
                 0..3 => Self::of_line(rng, site, "a typo", typo),
                 3 => Self::of_line(rng, site, "an empty value", empty_value),
                 4..9 => Self::of_line(rng, site, "a broken line", broken_line),
-                9 => Self::whole("a deleted Secret", site.text.clone(), Demand::DeniedAlone),
-                10 => Self::unsupported_pattern(rng, site),
-                _ => Self::exceeded_budget(site),
+                9 => Some(Self::whole(
+                    "a deleted Secret",
+                    site.text.clone(),
+                    Demand::DeniedAlone,
+                )),
+                10 => Some(Self::unsupported_pattern(rng, site)),
+                _ => Some(Self::exceeded_budget(site)),
             };
+            let Some(damage) = damage else { continue };
+
             // Only an earlier version shows that a valid manifest lacks something.
             if site.history == History::Guarded || damage.demand != Demand::DeniedOrReported {
                 return damage;
@@ -53,7 +59,9 @@ impl Damage {
         }
     }
 
-    fn of_line(rng: &mut Rng, site: &Site, kind: &'static str, edit: Edit) -> Self {
+    /// Returns `None` if only an API server can tell whether the result is valid. The `slips`
+    /// property has such mistakes.
+    fn of_line(rng: &mut Rng, site: &Site, kind: &'static str, edit: Edit) -> Option<Self> {
         let mut lines: Vec<_> = site.text.lines().map(str::to_owned).collect();
         let at = rng.usize(..lines.len());
         let line = edit(rng, &lines[at]);
@@ -64,15 +72,17 @@ impl Damage {
             .any(|key| before.trim().starts_with(key));
         let demand = match serde_saphyr::from_str::<Value>(&text) {
             Err(_) if kind == "a broken line" => Demand::DeniedAlone,
-            _ if is_frame && kind != "a broken line" => Demand::Denied,
-            _ => Demand::DeniedOrReported,
+            _ if kind == "a broken line" => return None,
+            _ if is_frame => Demand::Denied,
+            _ if stays_valid(&before, &line) => Demand::DeniedOrReported,
+            _ => return None,
         };
-        Self {
+        Some(Self {
             kind,
             line,
             text: text + &site.secret,
             demand,
-        }
+        })
     }
 
     fn unsupported_pattern(rng: &mut Rng, site: &Site) -> Self {
@@ -117,6 +127,30 @@ impl Damage {
             Demand::DeniedAlone,
         )
     }
+}
+
+/// Whether an API server accepts this typo or empty value. It accepts any annotation, and other
+/// letters in a name, host or path.
+fn stays_valid(before: &str, after: &str) -> bool {
+    const FREE_TEXT: [&str; 7] = [
+        "name",
+        "namespace",
+        "ingressClassName",
+        "host",
+        "hostnames",
+        "path",
+        "value",
+    ];
+
+    let Some((key, _)) = before.split_once(": ") else {
+        return false;
+    };
+    let is_annotation = key.contains('/');
+    let keeps_key_and_a_value = after
+        .split_once(": ")
+        .is_some_and(|(new_key, value)| new_key == key && value != "\"\"");
+    is_annotation
+        || keeps_key_and_a_value && FREE_TEXT.contains(&key.trim_start_matches([' ', '-']))
 }
 
 /// Drops, doubles or replaces a letter, or swaps two.
