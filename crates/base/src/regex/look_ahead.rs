@@ -134,17 +134,26 @@ fn brackets(text: &str) -> impl Iterator<Item = (usize, &str)> {
             (true, ..) => {}
             (_, '\\', _) => is_escaped = true,
             (_, '[', None) => class = Some(at),
-            // A `]` does not end the class if it is its first member, or ends `[:alpha:]`.
-            (_, ']', Some(start))
-                if !matches!(&text[start..at], "[" | "[^") && !text[..at].ends_with(':') =>
-            {
-                class = None
-            }
+            (_, ']', Some(start)) if is_complete(&text[start + 1..at]) => class = None,
             (_, '(' | ')', None) => return Some((at, &text[at..])),
             _ => {}
         }
         None
     })
+}
+
+/// Whether a `]` after these members ends a class. It does not if it is the first member, or ends
+/// a name such as `[:alpha:]`.
+fn is_complete(members: &str) -> bool {
+    if matches!(members, "" | "^") {
+        return false;
+    }
+
+    let Some(before_colon) = members.strip_suffix(':') else {
+        return true;
+    };
+    let before_name = before_colon.trim_end_matches(|letter: char| letter.is_ascii_lowercase());
+    !before_name.ends_with("[:") && !before_name.ends_with("[:^")
 }
 
 #[cfg(test)]
@@ -178,6 +187,9 @@ mod tests {
             ("/(?=v[0-9)])(?!v0)(.*)", "/w1", None),
             ("/((?:(?!\\.php).)*)$", "/a/b.html", Some("a/b.html")),
             ("/((?:(?!\\.php).)*)$", "/a/b.php/c", None),
+            ("/([^:]+):(?!latest)", "/shop:1", Some("shop")),
+            ("/([^:]+):(?!latest)", "/shop:latest", None),
+            ("/([[:alpha:](]+)(?!:)$", "/a(", Some("a(")),
             ("/(a)(?!$)", "/a", None),
             ("/(a)(?!$)", "/ab", Some("a")),
         ] {
