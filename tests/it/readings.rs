@@ -257,10 +257,12 @@ fn a_redirect_to_the_usual_address_of_a_page_is_no_guard() {
     assert_statuses(
         &site(&web, &routes).start(),
         &[
-            ("/api/queues/%2F", 200),
             ("/login/;jsessionid=1", 200),
             ("/;jsessionid=1", 200),
-            ("/admin%2F", 403),
+            ("/admin/;jsessionid=1", 403),
+            // As in nginx, the pattern itself sees these slashes.
+            ("/api/queues/%2F", 301),
+            ("/admin%2F", 301),
         ],
     );
 }

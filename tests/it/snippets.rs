@@ -4,6 +4,7 @@ mod bodies;
 mod definitions;
 mod geoip;
 mod locations;
+mod rewrites;
 mod tls;
 mod variables;
 

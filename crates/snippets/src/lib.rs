@@ -22,6 +22,7 @@ pub mod header_rules;
 pub mod locations;
 pub mod modsecurity;
 pub mod name_pattern;
+pub mod path_patterns;
 pub mod places;
 pub mod proxying;
 pub mod rate_rules;

@@ -1,13 +1,12 @@
 //! `location` blocks of snippets: they serve requests in place of a route.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use percent_encoding::percent_decode_str;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
 use super::Snippet;
+use super::path_patterns::matches_path;
 
 /// Work units to compare a path with one location.
 const LOCATION_COST: usize = 50;
@@ -45,36 +44,6 @@ pub struct CompetingRoute<'a> {
 impl CompetingRoute<'_> {
     fn is_shorter_than(self, prefix: usize) -> bool {
         self.path.len() < prefix + usize::from(self.loses_ties)
-    }
-}
-
-/// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also
-/// matches before a final line feed.
-pub(super) fn matches_path(pattern: &BoundedRegex, path: &str) -> bool {
-    // The client chooses the path, so its length is charged: decoding costs far more than the scan.
-    let is_escaped = path.contains('%');
-    let cost = if is_escaped {
-        4 * path.len()
-    } else {
-        path.len() / 8
-    };
-    if !work::spend(cost) {
-        return false;
-    }
-
-    let bytes = if is_escaped {
-        Cow::from(percent_decode_str(path))
-    } else {
-        path.as_bytes().into()
-    };
-
-    match bytes.strip_suffix(b"\n") {
-        Some(line) if pattern.as_str().contains('$') => {
-            // A line feed must not get a path past `(?!admin$)`.
-            let may_negate_end = pattern.as_str().contains("(?!");
-            pattern.is_match(line) || (!may_negate_end && pattern.is_match(&bytes))
-        }
-        _ => pattern.is_match(&bytes),
     }
 }
 

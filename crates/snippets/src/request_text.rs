@@ -37,7 +37,7 @@ impl Piece {
 pub struct UnknownVariable;
 
 /// Characters that a query cannot contain.
-const NOT_IN_QUERY: &AsciiSet = &CONTROLS
+pub(super) const NOT_IN_QUERY: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
     .add(b'#')
@@ -149,6 +149,21 @@ impl RequestText {
     /// Escapes what would end the query of a URL.
     pub fn fill_for_query(&self, request: &RequestValues<'_>) -> String {
         percent_encode(&self.fill_bytes(request), NOT_IN_QUERY).to_string()
+    }
+
+    /// Like `fill`, but escapes the characters of `set` and those beyond ASCII in `$1` to `$9`.
+    pub(super) fn fill_escaping_groups(
+        &self,
+        request: &RequestValues<'_>,
+        set: &'static AsciiSet,
+    ) -> String {
+        lossy(self.fill_with(|variable, out| {
+            if let Variable::Group(_) = variable {
+                out.extend(percent_encode(&variable.value(request), set).flat_map(str::bytes));
+            } else {
+                variable.write(out, request);
+            }
+        }))
     }
 
     /// The value of each variable, with whether it can carry credentials.

@@ -1,5 +1,7 @@
 //! Directives of nginx's rewrite phase: `set`, `if`, `return`, `rewrite` and `break`.
 
+mod rewrite;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -7,9 +9,10 @@ use http::StatusCode;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
+pub use self::rewrite::{RewriteDirective, RewriteFlag};
 use super::facts::ResponseValues;
 use super::header_rules::{InputRule, ResponseRule};
-use super::locations::matches_path;
+use super::path_patterns::path_groups;
 use super::proxying::{ProxyPass, ServicePort};
 use super::readings::cost_of;
 use super::readings::decoding::unreserved_decoded;
@@ -151,27 +154,6 @@ pub struct Reply {
     pub status: StatusCode,
     /// The URL of a redirect, or a body.
     pub text: Option<RequestText>,
-}
-
-/// A `rewrite` directive.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RewriteDirective {
-    pub pattern: BoundedRegex,
-    pub replacement: RequestText,
-    /// The query of the request is appended.
-    pub keeps_query: bool,
-    pub then: RewriteFlag,
-}
-
-/// The flag of a `rewrite`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RewriteFlag {
-    Next,
-    /// Selects the route again for the new path.
-    Last,
-    /// The same route with the new path.
-    Break,
-    Redirect(StatusCode),
 }
 
 /// How a script ends: the request continues, or it gets a response.
@@ -332,10 +314,6 @@ impl Run<'_> {
         }
     }
 
-    fn fill(&self, text: &RequestText) -> String {
-        text.fill(&self.values())
-    }
-
     fn holds(&mut self, condition: &Condition) -> bool {
         let matches = if self.request.is_other_reading() {
             self.compare_other_reading(condition)
@@ -392,20 +370,17 @@ impl Run<'_> {
         pattern: &BoundedRegex,
         value: &str,
     ) -> bool {
-        // The decision is made on the decoded path, as in nginx. The groups keep its escapes,
-        // because they can end up in a field or a target.
-        let groups = pattern.groups(value);
-        let is_escaped_path = text.is_path() && value.contains('%');
-        let matches = if is_escaped_path {
-            matches_path(pattern, value)
+        let groups = if text.is_path() {
+            path_groups(pattern, value)
         } else {
-            groups.is_some()
+            pattern.groups(value)
         };
 
-        if matches {
-            self.assigned.groups = groups.unwrap_or_default();
-        }
-        matches
+        let Some(groups) = groups else {
+            return false;
+        };
+        self.assigned.groups = groups;
+        true
     }
 
     fn current_path(&self) -> &str {
@@ -419,25 +394,18 @@ impl Run<'_> {
     /// Replaces the target if its path matches. Returns `None` if the script continues: the pattern
     /// does not match, or the directive has no flag.
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
-        self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
+        let path = self.current_path();
+        self.assigned.groups = if self.effects.is_undecoded {
+            rewrite.pattern.groups(path)?
+        } else {
+            path_groups(&rewrite.pattern, path)?
+        };
         self.effects.is_rewritten = true;
         self.effects.is_undecoded |= rewrite.replacement.is_target();
         self.effects.written = Some(rewrite.replacement.without_variables());
 
-        // As in nginx, the old query is appended to the replacement.
-        let mut target = self.fill(&rewrite.replacement);
-        let sent = self
-            .assigned
-            .target
-            .as_deref()
-            .unwrap_or(self.request.target);
-        let query = sent.split_once('?').map_or("", |(_, query)| query);
-        // The replacement may have the query already, by `$request_uri`.
-        if rewrite.keeps_query && !query.is_empty() && !target.ends_with(query) {
-            let separator = if target.contains('?') { '&' } else { '?' };
-            target = format!("{target}{separator}{query}");
-        }
-        work::spend(sent.len() / 8 + KEPT_BYTE_COST * target.len());
+        let target = rewrite.target(&self.values());
+        work::spend(self.request.target.len() / 8 + KEPT_BYTE_COST * target.len());
 
         let outcome = match rewrite.then {
             RewriteFlag::Redirect(status) => {

@@ -58,6 +58,8 @@ const STEERING: [&str; 14] = [
 
 /// Work units for each byte of a value, which may be escaped or checked for UTF-8.
 const BYTE_COST: usize = 4;
+/// Work units for each byte of a path that is decoded to text.
+pub(super) const DECODING_COST: usize = 30;
 /// Work units for each byte that stays in memory with the request. Limits them to 500 KB.
 pub const KEPT_BYTE_COST: usize = 16;
 
@@ -535,10 +537,14 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();
     }
-    work::spend(30 * path.len());
+    work::spend(DECODING_COST * path.len());
+    path_text(&percent_decode_str(path).collect::<Vec<_>>()).into()
+}
 
-    let mut decoded = String::with_capacity(path.len());
-    for chunk in percent_decode_str(path).collect::<Vec<_>>().utf8_chunks() {
+/// Writes the decoded bytes of a path in the form of [`decoded_path`].
+pub(super) fn path_text(bytes: &[u8]) -> String {
+    let mut decoded = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
             match letter {
                 '/' if decoded.ends_with('/') => {}
@@ -550,7 +556,7 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
         }
         decoded.extend(percent_encode(chunk.invalid(), CONTROLS));
     }
-    decoded.into()
+    decoded
 }
 
 /// All lines of a field, joined (RFC 9110, section 5.3; RFC 9113, section 8.2.3).

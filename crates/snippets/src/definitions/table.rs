@@ -8,7 +8,7 @@ use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 
 use crate::geoip::{NoData, RecordField};
-use crate::locations::matches_path;
+use crate::path_patterns::path_groups;
 use crate::request_text::{RequestText, RequestValues};
 use crate::variables::choices::Form;
 
@@ -120,13 +120,13 @@ impl Map {
             if work::is_exhausted() {
                 break;
             }
-            let matches = if is_path {
-                matches_path(pattern, source)
+            let groups = if is_path {
+                path_groups(pattern, source)
             } else {
-                pattern.is_match(source.as_bytes())
+                pattern.groups(source)
             };
-            if matches {
-                return Some((value, pattern.groups(source).unwrap_or_default()));
+            if let Some(groups) = groups {
+                return Some((value, groups));
             }
         }
         None

@@ -92,9 +92,15 @@ impl Reader<'_> {
 
         // A final `?` drops the query of the request.
         let without_mark = replacement.strip_suffix('?');
+        let target = without_mark.unwrap_or(&replacement);
+        let (path, query) = match target.split_once('?') {
+            Some((path, query)) => (path, Some(self.text(query)?)),
+            None => (target, None),
+        };
         Some(RewriteDirective {
             pattern: self.pattern(pattern, Case::Sensitive)?,
-            replacement: self.text(without_mark.unwrap_or(&replacement))?,
+            replacement: self.text(path)?,
+            query,
             keeps_query: without_mark.is_none(),
             then,
         })

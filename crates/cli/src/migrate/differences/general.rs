@@ -110,12 +110,12 @@ pub const GENERAL: &[General] = &[
     General {
         reason: "VariableValues",
         request: "a snippet with variables",
-        message: "$uri keeps %25, %3F, control characters and invalid UTF-8 escaped, unless a \
-                  location or an if matches it with a regular expression. more_set_input_headers \
-                  trims its value, $cookie_NAME skips a cookie without a value, $http_NAME skips \
-                  a field that Connection names, and rewrite does not escape + and & in a \
-                  capture. $sent_http_NAME and the variables of map and geo are computed at each \
-                  use, and auth-response-headers tells _ from -. nginx does none of these.",
+        message: "$uri and its captures keep %25, %3F, control characters and invalid UTF-8 \
+                  escaped. more_set_input_headers trims its value, $cookie_NAME skips a cookie \
+                  without a value, and $http_NAME skips a field that Connection names. rewrite \
+                  escapes named captures too, keeps the escapes of $request_uri, and does not \
+                  repeat its query. $sent_http_NAME and the variables of map and geo are computed \
+                  at each use, and auth-response-headers tells _ from -. nginx does none of these.",
     },
     General {
         reason: "LogValues",

@@ -10,8 +10,9 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, hash, ring};
 use portcullis_snapshot::routing::fixed_response::FixedResponse;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snippets::path_patterns::path_groups;
 use portcullis_snippets::request_text::RequestText;
-use portcullis_snippets::variables::{Assigned, RequestValues, decoded_path};
+use portcullis_snippets::variables::{Assigned, RequestValues};
 use portcullis_telemetry::reasons::Reason;
 
 use super::affinity::Session;
@@ -183,7 +184,7 @@ impl Destination {
         // The last expression that has matched supplies the groups.
         if (rewrite.target.is_some() || assigned.groups.is_empty())
             && let Some(regex) = rewrite.pattern.as_ref().and_then(|pattern| pattern.regex())
-            && let Some(groups) = regex.groups(&decoded_path(path))
+            && let Some(groups) = path_groups(regex, path)
         {
             assigned.groups = groups;
         }

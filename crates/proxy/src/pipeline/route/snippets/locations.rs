@@ -4,6 +4,7 @@
 use http::StatusCode;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::locations::{LocationBlock, LocationPath};
+use portcullis_snippets::path_patterns::path_groups;
 use portcullis_snippets::variables::decoded_path;
 use portcullis_snippets::{Snippet, locations};
 
@@ -39,7 +40,10 @@ pub fn run_block(
     if snippet.reads_groups
         && let Some(pattern) = pattern
     {
-        scripted.assigned.groups = pattern.groups(scripted.path(request)).unwrap_or_default();
+        // The route was selected by the canonical path, so its pattern can have an escape.
+        let path = scripted.path(request);
+        let groups = path_groups(pattern, path).or_else(|| pattern.groups(path));
+        scripted.assigned.groups = groups.unwrap_or_default();
     }
 
     let Some(location) = nested(request, snippet, scripted)? else {
@@ -68,9 +72,7 @@ pub fn enter(
 
     scripted.locations.push(block.clone());
     if let LocationPath::Pattern(pattern) = &location.path {
-        scripted.assigned.groups = pattern
-            .groups(&decoded_path(scripted.path(request)))
-            .unwrap_or_default();
+        scripted.assigned.groups = path_groups(pattern, scripted.path(request)).unwrap_or_default();
     }
 
     if let Some(inner) = nested(request, block, scripted)? {
