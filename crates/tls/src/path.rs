@@ -165,9 +165,16 @@ impl Trust {
             return Err(refuse(ChainError::LeafIsCa));
         }
 
+        if !leaf.has_extended_usage(purpose) {
+            return Err(refuse(ChainError::Purpose));
+        }
+
         // A leaf that is itself an anchor is pinned: the operator trusts exactly this certificate.
-        // It has no path, so neither its key usages nor any other check of a path applies to it.
+        // It has no path, so only its own dates and usages are checked.
         if self.bundle.pins(&leaf) {
+            if !leaf.has_key_usage(purpose) {
+                return Err(refuse(ChainError::KeyUsage));
+            }
             if self.needs_lists {
                 // Revocation is required, and nothing could revoke this certificate.
                 return Err(refuse(ChainError::NoList));
@@ -176,10 +183,6 @@ impl Trust {
                 intermediates: 0,
                 until: leaf.not_after,
             });
-        }
-
-        if !leaf.has_extended_usage(purpose) {
-            return Err(refuse(ChainError::Purpose));
         }
 
         // The search already has the certificates of the bundle, as trusted ones.

@@ -39,7 +39,7 @@ fn verify_for(
     authorities: &[CertificateDer<'_>],
     now: Timestamp,
 ) -> Result<(), ChainRefusal> {
-    // `validate` is more lenient than clients: for example, it checks nothing of a pinned leaf.
+    // `validate` is more lenient than clients: for example, it takes a pinned leaf with any key.
     check_leaf(pair, purpose)?;
     check_issuer_serials(pair, authorities)?;
 

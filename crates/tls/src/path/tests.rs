@@ -154,6 +154,25 @@ fn anchors_stay_beside_cross_signed_copies_and_namesakes() {
 }
 
 #[test]
+fn a_pinned_certificate_must_allow_its_purpose() {
+    let partner = Party::new("partner");
+    // The last arc is 1 for serverAuth, and 2 for clientAuth.
+    let extended_usage = |arc: u8| {
+        let purpose = encode(6, &[0x2b, 6, 1, 5, 5, 7, 3, arc]);
+        extension(37, false, &sequence(&[purpose]))
+    };
+    let only_enciphers = extension(15, true, &encode(3, &[5, 0x20]));
+    for (usage, expected) in [
+        (extended_usage(2), Ok(0)),
+        (extended_usage(1), Err(ChainError::Purpose)),
+        (only_enciphers, Err(ChainError::KeyUsage)),
+    ] {
+        let pinned = [partner.certify(&partner, &Template::new(1, &[usage]))];
+        assert_eq!(judge(&pinned, &[], &pinned), expected);
+    }
+}
+
+#[test]
 fn a_certificate_that_is_no_ca_vouches_for_itself_alone() {
     let (partner, absent) = (Party::new("partner"), Party::new("absent"));
     for extension in [extension(19, true, &sequence(&[])), partner.key_id()] {
