@@ -7,6 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use portcullis::testing::certificates::Authority;
+
 use crate::golden::assert_golden;
 use crate::launcher::portcullis;
 
@@ -85,4 +87,20 @@ fn invalid_settings_are_an_error() {
         String::from_utf8_lossy(&output.stderr).contains("no-such-setting"),
         "{output:?}"
     );
+}
+
+#[test]
+fn a_trust_bundle_is_read_from_its_path() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("manifests")).unwrap();
+    let roots = folder.path().join("root-cert.pem");
+    let settings = folder.path().join("settings.yaml");
+    let text = format!("mesh-port: 9443\nmesh-trust-bundle: {}\n", roots.display());
+    fs::write(&settings, text).unwrap();
+    let run = || check(folder.path(), &["--settings", settings.to_str().unwrap()]);
+
+    assert_eq!(run().status.code(), Some(1), "the file is missing");
+    fs::write(&roots, Authority::new("mesh").pem()).unwrap();
+    let output = run();
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
 }

@@ -23,6 +23,7 @@ use portcullis_daemon::app::GeoFiles;
 use portcullis_issuers::acme;
 use portcullis_settings::load::{Inputs, LoadError, Loaded, Notice};
 use portcullis_settings::value::Raw;
+use portcullis_sources::mesh_files::{MeshFiles, MeshPaths};
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::Class;
@@ -146,7 +147,12 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
 
     let manifests = Manifests::open(paths)?;
-    let batch = manifests.read(&settings);
+    let mut batch = manifests.read(&settings);
+    let mesh_files = MeshFiles::default().scan(&MeshPaths::of(&settings));
+    let mesh_file_count = mesh_files.events.len();
+    batch.events.extend(mesh_files.events);
+    batch.diagnostics.extend(mesh_files.diagnostics);
+
     let examined = examine_batch(batch, settings)?;
     warn_about_class(&examined);
     let Examined {
@@ -162,7 +168,7 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
         .collect();
     diagnostics.sort();
     Ok(CheckResult {
-        objects,
+        objects: objects.saturating_sub(mesh_file_count),
         diagnostics,
         manifests,
     })
