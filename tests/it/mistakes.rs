@@ -382,6 +382,14 @@ fn files_that_are_not_read() {
 }
 
 #[test]
+fn a_manifest_without_an_extension_is_reported() {
+    let notes = "Every manifest starts with apiVersion: and kind:\n";
+    let output = check(&[("app", SITE), ("README", notes), ("app~", SITE)], &["."]);
+    assert!(output.contains("rename it to \"app.yaml\""), "{output}");
+    assert_eq!(output.matches("rename it").count(), 1, "{output}");
+}
+
+#[test]
 fn a_running_gateway_reports_files_until_they_are_corrected() {
     let gateway = Setup::new().start();
     let has = |reason| {

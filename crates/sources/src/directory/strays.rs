@@ -8,13 +8,15 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity, quoted}
 
 use super::diagnostics::file_error;
 use super::read::read_file;
-use super::unit::Unit;
+use super::unit::{Unit, is_hidden};
 
 /// Warns about a file that is no unit, but was probably meant as one. Backups and disabled files,
 /// such as `app.yaml.bak`, are no mistake.
 pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
     if is_mounted {
         unread_pem(file)
+    } else if file.extension().is_none() {
+        unread_manifest(file)
     } else if file.extension()?.eq_ignore_ascii_case("crl") {
         Some(revocation_list())
     } else {
@@ -57,16 +59,32 @@ fn mistyped(file: &Path) -> Option<Diagnostic> {
         "yam" | "ymal" | "yalm" | "yamll" | "ylm" | "yaml " | "yml " => format!("{stem}.yaml"),
         _ => return None,
     };
-    Some(
-        warning(
-            Reason::MisnamedFile,
-            format!(
-                "the file is not read because of its name: rename it to {}",
-                quoted(&meant)
-            ),
-        )
-        .with_effect(Effect::Ignored),
-    )
+    Some(rename_to(&meant))
+}
+
+/// A file without an extension can be anything, so its content decides.
+fn unread_manifest(file: &Path) -> Option<Diagnostic> {
+    let name = file.file_name()?.to_str()?;
+    // Editors name their backups in this way.
+    if name.ends_with(['~', '#']) || is_hidden(file) || !file.is_file() {
+        return None;
+    }
+
+    let (bytes, _) = read_file(file).ok()?;
+    let has_key = |key: &str| {
+        let mut lines = bytes.split(|byte| *byte == b'\n');
+        lines.any(|line| line.starts_with(key.as_bytes()))
+    };
+    let is_manifest = has_key("apiVersion:") && has_key("kind:") && has_key("metadata:");
+    is_manifest.then(|| rename_to(&format!("{name}.yaml")))
+}
+
+fn rename_to(name: &str) -> Diagnostic {
+    let message = format!(
+        "the file is not read because of its name: rename it to {}",
+        quoted(name)
+    );
+    warning(Reason::MisnamedFile, message).with_effect(Effect::Ignored)
 }
 
 pub fn no_manifests() -> Diagnostic {
