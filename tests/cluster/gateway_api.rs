@@ -1,6 +1,8 @@
 //! The Gateway API with the CRDs of the standard channel and the permissions of the Helm chart. The
 //! conformance suite in `e2e/gatewayapi` covers routing and conditions.
 
+mod internal;
+
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -57,13 +59,17 @@ pub fn apply_crds(plane: &ControlPlane, kinds: &[&str]) {
 
 /// Installs the CRDs, the chart with these settings, and the GatewayClass.
 pub fn private_plane(kinds: &[&str], settings: &str) -> ControlPlane {
-    let (helm, plane) = (helm(), ControlPlane::start_private());
-    apply_crds(&plane, kinds);
-    plane.namespace("portcullis");
     let values = format!(
         "controller: {{config: {{{settings}}}, networkPolicy: {{enabled: true}}, admissionWebhooks: {{enabled: false}}}}"
     );
-    plane.apply(&rendered(&helm, &values));
+    plane_with_values(kinds, &values)
+}
+
+fn plane_with_values(kinds: &[&str], values: &str) -> ControlPlane {
+    let (helm, plane) = (helm(), ControlPlane::start_private());
+    apply_crds(&plane, kinds);
+    plane.namespace("portcullis");
+    plane.apply(&rendered(&helm, values));
     let class = object(
         "GatewayClass",
         "portcullis",

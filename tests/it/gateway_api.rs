@@ -5,6 +5,7 @@ mod external_auth;
 mod filters;
 mod for_routes;
 mod incremental;
+mod internal;
 mod issued;
 mod listeners;
 mod migration;

@@ -163,6 +163,7 @@ impl Compiled {
             && !self.routing.gateways.has_inherited_certificates()
             && withdrawals::affected_places(changes, self).is_empty()
             && !mesh::state::has_changes(changes, settings)
+            && !gateways::infrastructure::has_new_shared_service(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)
     }

@@ -17,16 +17,20 @@ pub enum GatewayAddresses {
     Service,
     /// Each Gateway gets an address from these networks, which this machine must have.
     Networks(Vec<IpNet>),
+    /// No Gateway is served. This replaces an invalid value in a ConfigMap.
+    None,
 }
 
 const SHARED: &str = "shared";
 const SERVICE: &str = "service";
+const NONE: &str = "none";
 
 impl Scalar for GatewayAddresses {
     fn read(text: &str, unit: Unit) -> Option<Self> {
         match text {
             SHARED => return Some(Self::Shared),
             SERVICE => return Some(Self::Service),
+            NONE => return Some(Self::None),
             _ => {}
         }
 
@@ -41,6 +45,7 @@ impl Scalar for GatewayAddresses {
         match self {
             Self::Shared => Json::from(SHARED),
             Self::Service => Json::from(SERVICE),
+            Self::None => Json::from(NONE),
             Self::Networks(networks) => Json::from(
                 networks
                     .iter()
@@ -103,6 +108,7 @@ mod tests {
         for text in [
             "shared",
             "service",
+            "none",
             "127.78.0.0/16",
             "192.0.2.0/28,2001:db8::/64",
         ] {

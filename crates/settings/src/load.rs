@@ -19,6 +19,7 @@ use super::Settings;
 use super::certificate_folders;
 use super::check::{BrokenRule, broken_rules, unsupported_variables, warnings};
 use super::field::{Field, display};
+use super::gateway_addresses::GatewayAddresses;
 use super::ingress_nginx::{self, Treatment};
 use super::openssl;
 use super::schema::{FIELDS, field};
@@ -130,6 +131,8 @@ enum Fallback {
     LastValue,
     /// The setting restricts access and has no usable value, so all routes are closed.
     Closed,
+    /// Gateways get no address, because the shared one could expose an internal Gateway.
+    NoGateways,
 }
 
 impl Merge<'_> {
@@ -337,6 +340,7 @@ impl Merge<'_> {
 
         let (severity, effect, outcome) = match self.fall_back(field) {
             Fallback::Closed => (Severity::Error, Effect::UNAVAILABLE, CLOSED),
+            Fallback::NoGateways => (Severity::Error, Effect::Ignored, "No Gateway is served."),
             Fallback::Default => (Severity::Warning, Effect::Ignored, "The default is used."),
             Fallback::LastValue => (
                 Severity::Warning,
@@ -353,6 +357,14 @@ impl Merge<'_> {
     fn fall_back(&mut self, field: &Field) -> Fallback {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
+
+        let addresses = &mut self.settings.gateway_addresses;
+        if field.key == "gateway-addresses"
+            && matches!(addresses, GatewayAddresses::Shared | GatewayAddresses::None)
+        {
+            *addresses = GatewayAddresses::None;
+            return Fallback::NoGateways;
+        }
 
         let is_unenforced = match self.in_force {
             Some(in_force) => {
@@ -549,6 +561,11 @@ const RESTRICTIONS: &[&str] = &[
     "location-snippet",
     "annotations-risk-level",
 ];
+
+/// Whether an unknown key is probably a misspelled setting that restricts access.
+pub fn resembles_restriction(unknown: &str) -> bool {
+    nearest(unknown).is_some_and(|key| RESTRICTIONS.contains(&key) || key == "global-auth-url")
+}
 
 /// Returns the keys of the settings that restricted access `before` and are empty `now`.
 pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static str> {

@@ -387,7 +387,8 @@ topics! {
     }
     "Gateway API" {
         AddressNotAssigned: "The Gateway has no address yet.", "Check its Service and the load balancer.";
-        AddressNotUsable: "A requested address cannot be used.", "Correct or remove `spec.addresses`.";
+        AddressNotUsable: "A Gateway does not get the address or load balancer that it requests.",
+            "Set `gateway-addresses: service`, or correct `spec.addresses` or `spec.infrastructure`.";
         BackendNotFound: "The Service or port of a `backendRef` does not exist.",
             "Create it, or correct the reference.";
         ConfigurationChanged: "A condition notes that clients without a valid certificate are allowed.",

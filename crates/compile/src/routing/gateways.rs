@@ -22,6 +22,7 @@ pub mod features;
 mod for_routes;
 mod hostnames;
 mod hosts;
+pub(crate) mod infrastructure;
 mod last_good;
 mod listener_certificates;
 mod listener_id;
@@ -135,7 +136,10 @@ pub(crate) fn compile(
 
 fn affects_all_listeners(input: Input<'_>) -> bool {
     // TCP and UDP services compete with listeners for ports.
-    input.scope.gateways || input.scope.streams || input.changes.gateways
+    input.scope.gateways
+        || input.scope.streams
+        || input.changes.gateways
+        || infrastructure::has_new_shared_service(input.changes, input.settings)
 }
 
 /// Everything that the steps of one compile write to.

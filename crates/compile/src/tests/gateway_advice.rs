@@ -11,7 +11,7 @@ fn a_gateway_that_is_not_served_names_the_next_step() {
         (
             "listeners/0/port",
             json!(80),
-            "give each its own: set gateway-addresses to service",
+            "give each its own: set \"gateway-addresses: service\"",
         ),
         (
             "listeners/0/port",
@@ -26,7 +26,7 @@ fn a_gateway_that_is_not_served_names_the_next_step() {
         (
             "addresses",
             json!([{ "value": "192.0.2.1" }]),
-            "set gateway-addresses to service",
+            "set \"gateway-addresses: service\"",
         ),
         (
             "addresses",

@@ -4,6 +4,7 @@
 //! `publish-service` is their template and their owner, so they are deleted with the installation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -204,9 +205,13 @@ impl Services {
         let missing = service
             .gateway
             .requested_addresses()
-            .find(|address| !addresses.contains(&Address::Ip((*address).into())));
+            .find(|requested| !has_address(&addresses, requested));
         if let Some(address) = missing {
-            let message = format!("Service {name} did not get the address {address}.");
+            let message = format!(
+                "Service {name} did not get the address {address}. Its loadBalancerIP requests \
+                 only the first of spec.addresses: if the load balancer needs an annotation, add \
+                 it to spec.infrastructure.annotations."
+            );
             return Some(Err((Reason::AddressNotUsable, message)));
         }
         Some(Ok(addresses))
@@ -222,6 +227,17 @@ impl Services {
             format!("Cannot update the Services of Gateways: {error}."),
         ))
     }
+}
+
+/// Compares by value, because an address has several spellings, such as `::ffff:192.0.2.1`.
+fn has_address(addresses: &[Address], requested: &str) -> bool {
+    let parse = |text: &str| text.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+    let Some(requested) = parse(requested) else {
+        return false;
+    };
+    addresses
+        .iter()
+        .any(|address| matches!(address, Address::Ip(text) if parse(text) == Some(requested)))
 }
 
 async fn apply(

@@ -506,6 +506,27 @@ fn keeps_the_current_value_if_the_new_one_is_invalid() {
 }
 
 #[test]
+fn invalid_gateway_addresses_never_become_the_shared_one() {
+    for (before, expected) in [
+        (None, "none"),
+        (Some("shared"), "none"),
+        (Some("none"), "none"),
+        (Some("service"), "service"),
+    ] {
+        let in_force = before.map(|value| load_config_map(&[("gateway-addresses", value)]));
+        let inputs = Inputs {
+            config_map: Some(config_map(&[("gateway-addresses", "services")])),
+            in_force: in_force.map(|loaded| loaded.settings.into()),
+            ..Inputs::default()
+        };
+        let settings = inputs.load().unwrap().settings;
+        let value = (field("gateway-addresses").unwrap().get)(&settings);
+        assert_eq!(value, expected, "{before:?}");
+        assert!(settings.unenforced_restrictions.is_empty());
+    }
+}
+
+#[test]
 fn manifests_are_handled_like_config_maps() {
     let yaml = "kind: ConfigMap\ndata:\n  http-port: \"80\"\n  http-prot: \"80\"\n";
     let loaded = load_file("settings.yaml", yaml).unwrap();

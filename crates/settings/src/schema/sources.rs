@@ -54,8 +54,8 @@ super::generate::topic! {
     helm_gateway_classes: Vec<String> = Vec::new(),
         Dynamic, None, "portcullis";
     /// Addresses of Gateways: `shared` with Ingresses, `service` for a LoadBalancer Service per
-    /// Gateway, or addresses and networks of this machine, from which each Gateway gets one. See
-    /// [Gateway API](rules/gateway-api.md#addresses).
+    /// Gateway, or addresses and networks of this machine, from which each Gateway gets one. With
+    /// `none`, no Gateway is served. See [Gateway API](rules/gateway-api.md#addresses).
     gateway_addresses: GatewayAddresses = GatewayAddresses::Shared,
         Dynamic, None, "192.0.2.0/28";
     /// Ports that listeners on the shared addresses can have besides 80 and 443, as

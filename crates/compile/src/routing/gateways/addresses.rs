@@ -17,6 +17,10 @@ use super::protocol::Protocol;
 use super::services;
 use crate::routing::streams::taken_by;
 
+/// Advice for a Gateway that does not fit the shared address.
+pub(super) const USE_SERVICES: &str =
+    "set \"gateway-addresses: service\" (in the Helm values, below controller.config)";
+
 /// Where clients reach the listeners of a Gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
@@ -68,18 +72,23 @@ impl<'a> AddressPool<'a> {
         match (&self.settings.gateway_addresses, &requested[..]) {
             (GatewayAddresses::Shared, []) => Ok(Placement::Shared),
             (GatewayAddresses::Shared, _) => {
-                let message = "Gateways share the addresses of Ingresses: remove spec.addresses \
-                               and request the address in the Service of the controller, or set \
-                               gateway-addresses to service for a load balancer with this address.";
+                let message = format!(
+                    "spec.addresses is not available, because Gateways share the address of \
+                     Ingresses: {USE_SERVICES} for a load balancer with this address, or remove \
+                     spec.addresses."
+                );
                 Err(GatewayProblem::new(Reason::AddressNotUsable, message)
                     .with_effect(Effect::Ignored))
             }
-            (GatewayAddresses::Service, [] | [_]) => self.service(name),
-            (GatewayAddresses::Service, _) => Err(GatewayProblem::new(
-                Reason::AddressNotUsable,
-                "A Service can request only one address: remove the others.",
-            )
-            .with_effect(Effect::Ignored)),
+            (GatewayAddresses::None, _) => {
+                let message = format!(
+                    "The gateway-addresses setting is none or invalid, so no Gateway is served: \
+                     {USE_SERVICES}, or set it to shared for the address of Ingresses."
+                );
+                Err(GatewayProblem::new(Reason::AddressNotAssigned, message)
+                    .with_effect(Effect::Ignored))
+            }
+            (GatewayAddresses::Service, _) => self.service(name),
             (GatewayAddresses::Networks(networks), _) => self.assign(name, networks, &requested),
         }
     }
@@ -228,7 +237,7 @@ fn shared_sites(
     };
     Err(format!(
         "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, \
-         or set gateway-addresses to service"
+         or {USE_SERVICES}"
     ))
 }
 

@@ -67,10 +67,7 @@ impl GatewayState {
             generation: parent.generation,
             is_final: is_final(parent),
             conditions,
-            addresses: gateway
-                .placement
-                .as_ref()
-                .map_or_else(|_| Some(Vec::new()), Placement::addresses),
+            addresses: gateway.addresses(),
             service: self.service(store, parent),
             listeners: listeners
                 .iter()

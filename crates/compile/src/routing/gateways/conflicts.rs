@@ -9,6 +9,7 @@ use portcullis_base::names::object::PortProtocol;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::host_tree::HostTree;
 
+use super::addresses::USE_SERVICES;
 use super::assessments::GatewayProblem;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
@@ -190,8 +191,8 @@ fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> St
     }
     format!(
         "Both Gateways have the same address. For an internal and an external Gateway, give each \
-         its own: set gateway-addresses to service, or use a second installation with its own \
-         GatewayClass. Otherwise use another {field}."
+         its own: {USE_SERVICES}, or use a second installation with its own GatewayClass. \
+         Otherwise use another {field}."
     )
 }
 

@@ -39,8 +39,8 @@ pub(super) struct CheckedListener {
     pub for_routes: Option<Arc<CheckedForRoutes>>,
     /// Its `ExternalAuth` filters, and the outcome of resolving their Services.
     pub filters: Option<(Arc<ListenerFilters>, ConditionResult)>,
-    /// Fields that are not understood and could restrict access. The listener keeps its hostname,
-    /// and serves nothing.
+    /// Fields that could restrict access, and are not understood or not applied. The listener keeps
+    /// its hostname, and serves nothing.
     pub closed_by: Option<GatewayProblem>,
     /// A younger listener of another namespace that conflicts with this one.
     pub contested_by: Option<Arc<ListenerId>>,

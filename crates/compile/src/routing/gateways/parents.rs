@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::iter::once;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -26,6 +27,7 @@ use super::backend_tls::TlsPolicies;
 use super::certificates::ClientCertificate;
 use super::conflicts;
 use super::for_routes::CheckedForRoutes;
+use super::infrastructure::Infrastructure;
 use super::listener_certificates::ListenerOffers;
 use super::listener_id::Inherited;
 use super::listeners::{CheckedListener, Clients};
@@ -54,9 +56,21 @@ pub(super) struct Parent {
 pub(super) struct CheckedGateway {
     pub spec: Arc<Gateway>,
     pub placement: Result<Placement, GatewayProblem>,
+    pub infrastructure: Infrastructure,
     /// Presented to backends with a BackendTLSPolicy.
     pub client_certificate: ClientCertificate,
     pub for_routes: Option<Arc<CheckedForRoutes>>,
+}
+
+impl CheckedGateway {
+    /// The addresses for its status. `None` if a load balancer determines them.
+    pub fn addresses(&self) -> Option<Vec<IpAddr>> {
+        match (&self.placement, &self.infrastructure) {
+            // No DNS record may point to an address on which the Gateway is not served.
+            (Err(_), _) | (_, Infrastructure::Unavailable(_)) => Some(Vec::new()),
+            (Ok(placement), _) => placement.addresses(),
+        }
+    }
 }
 
 impl Parent {
@@ -256,11 +270,18 @@ impl Checker<'_> {
             ))
             .and(AddressPool::check_types(spec));
 
+        let placement = accepted.clone().and_then(|()| addresses.place(spec));
+        let infrastructure = match &placement {
+            Ok(placement) => Infrastructure::check(spec, placement, store, &self.snapshot.settings),
+            Err(_) => Infrastructure::AsRequested,
+        };
+
         let client_certificate =
             ClientCertificate::of(self.gate, &key, spec.client_certificate.as_ref());
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
-            placement: accepted.clone().and_then(|()| addresses.place(spec)),
+            placement,
+            infrastructure,
             client_certificate,
             for_routes: self.for_routes(spec),
         });
@@ -405,6 +426,9 @@ impl Checker<'_> {
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
         listener.closed_by =
             fields.map(|fields| GatewayProblem::not_understood(fields, "the listener is closed"));
+        if let Infrastructure::Unavailable(problem) = &gateway.infrastructure {
+            listener.closed_by = Some(problem.clone());
+        }
 
         listener.for_routes = gateway.for_routes.clone();
         listener.check_certificates(served);

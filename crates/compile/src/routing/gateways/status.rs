@@ -17,6 +17,7 @@ use super::assessments::{
     RouteAssessment, condition,
 };
 use super::backend_tls;
+use super::infrastructure::Infrastructure;
 use super::listeners::CheckedListener;
 use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
@@ -144,6 +145,11 @@ impl GatewayCompiler<'_> {
         if let (Some(parent), Some(status)) = (parent, &assessment) {
             diagnostics = about_parent(&object, &status.conditions, &status.listeners);
             diagnostics.extend(about_client_certificate(&object, &parent.gateway));
+            if let Infrastructure::Ignored(message) = &parent.gateway.infrastructure {
+                let warning = Finding::warning(Reason::AddressNotUsable, message)
+                    .with_effect(Effect::Ignored);
+                diagnostics.push(warning.at(object.clone(), "spec.infrastructure"));
+            }
             if let Some(annotations) = &parent.gateway.for_routes {
                 diagnostics.extend_from_slice(&annotations.diagnostics);
             }

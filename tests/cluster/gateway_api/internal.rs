@@ -1,0 +1,128 @@
+//! An internal and an external Gateway, as users write them for other implementations.
+
+use super::*;
+
+const HTTP: &str = "{name: http, protocol: HTTP, port: 80}";
+
+/// The first YAML block of the guide.
+fn values_of_the_guide() -> &'static str {
+    let guide = include_str!("../../../docs/gateway-api.md");
+    let (_, rest) = guide.split_once("```yaml\n").unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+/// A Gateway, and its route for `NAME.example`.
+fn site(name: &str, fields: &str) -> String {
+    let route = format!(
+        "parentRefs: [{{name: {name}}}], hostnames: [{name}.example], \
+         rules: [{{backendRefs: [{{name: web, port: 80}}]}}]"
+    );
+    let gateway = format!("gatewayClassName: portcullis, {fields}");
+    object("Gateway", name, &gateway) + &object("HTTPRoute", name, &route)
+}
+
+fn apply_sites(plane: &ControlPlane, web: &Backend) {
+    let internal = format!(
+        "infrastructure: {{labels: {{pool: office}}, annotations: {{cloud.example/scheme: internal}}}}, \
+         listeners: [{HTTP}, {{name: admin, protocol: HTTP, port: 8081}}]"
+    );
+    let external = format!(
+        "infrastructure: {{labels: {{pool: public}}}}, listeners: [{HTTP}], \
+         addresses: [{{value: 203.0.113.7}}, {{value: '2001:DB8::7'}}]"
+    );
+    plane.apply(&web.manifest("default", "web"));
+    plane.apply(&(site("staff", &internal) + &site("shop", &external)));
+}
+
+/// Returns the replica, and its shared HTTP port. Target ports are random, so `address` must be one
+/// that no other test has.
+fn start(plane: &ControlPlane, address: [u8; 4]) -> (Gateway, SocketAddr) {
+    let ports = portcullis::testing::ports::free();
+    let shared = SocketAddr::from((address, ports[0]));
+    let flags = format!(
+        "--source=kubernetes --workers=1 --configmap=portcullis/portcullis --publish-service=portcullis/portcullis \
+         --bind-address={} --http-port={} --https-port={} --admin-port={}",
+        shared.ip(),
+        ports[0],
+        ports[1],
+        ports[2]
+    );
+    let flags: Vec<_> = flags.split(' ').collect();
+    let replica =
+        Gateway::start_with_exact_arguments(&kubeconfig(plane, "portcullis"), &flags, ports);
+    replica.wait_until_ready();
+    (replica, shared)
+}
+
+fn is_served(address: SocketAddr, name: &str) -> bool {
+    let host = format!("{name}.example");
+    TcpStream::connect(address).is_ok() && Client::plain(address).get(&host, "/").text() == "web"
+}
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn the_values_of_the_guide_separate_them() {
+    let plane = plane_with_values(HTTP_KINDS, values_of_the_guide());
+    let web = Backend::start("web");
+    apply_sites(&plane, &web);
+    let (_replica, shared) = start(&plane, [127, 81, 1, 1]);
+
+    let [office, public] = ["office", "public"].map(|pool| format!("?labelSelector=pool={pool}"));
+    let expect = |service, path, value| plane.expect("portcullis", "service", service, path, value);
+    let field = |service, path: &str| plane.fields("portcullis", "service", service, path);
+    expect(&office, "items/*/spec/ports/*/name", "tcp-80 tcp-8081");
+    expect(&public, "items/*/spec/loadBalancerIP", "203.0.113.7");
+    assert!(field(&office, "items/0/metadata/annotations").contains("cloud.example/scheme"));
+
+    for (service, port, own, other) in [
+        (&office, 80, "staff", "shop"),
+        (&office, 8081, "staff", "shop"),
+        (&public, 80, "shop", "staff"),
+    ] {
+        let path = format!("items/0/spec/ports/port={port}/targetPort");
+        let target = SocketAddr::new(shared.ip(), field(service, &path).parse().unwrap());
+        eventually("the Gateway's own host", || is_served(target, own));
+        assert!(!is_served(target, other) && !is_served(shared, own));
+    }
+
+    plane.patch_status(
+        "portcullis",
+        "service",
+        &field(&public, "items/0/metadata/name"),
+        r#"{"status":{"loadBalancer":{"ingress":[{"ip":"203.0.113.7"},{"ip":"2001:db8::7"}]}}}"#,
+    );
+    plane.expect("default", "gateway", "shop", PROGRAMMED, "Programmed");
+}
+
+#[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn other_values_expose_neither() {
+    let plane = private_plane(HTTP_KINDS, "");
+    let web = Backend::start("web");
+    apply_sites(&plane, &web);
+    let listener = "listeners: [{name: http, protocol: HTTP, port: 80, hostname: blog.example}]";
+    plane.apply(&site("blog", listener));
+    let (_replica, shared) = start(&plane, [127, 81, 1, 2]);
+
+    let accepted = "status/listeners/name=http/conditions/type=Accepted/reason";
+    plane.expect("default", "gateway", "staff", accepted, "AddressNotUsable");
+    plane.expect("default", "gateway", "shop", PROGRAMMED, "AddressNotUsable");
+    for name in ["staff", "shop"] {
+        let status = plane.fields("default", "gateway", name, "status");
+        assert!(status.contains("gateway-addresses: service"), "{status}");
+        assert!(!is_served(shared, name));
+    }
+    assert!(is_served(shared, "blog"));
+
+    let slip = r#"{"data":{"gateway-addresses":"services"}}"#;
+    let patch = ["-n=portcullis", "patch", "configmap/portcullis", "-p", slip];
+    plane.kubectl_with(&patch, "");
+    plane.expect(
+        "default",
+        "gateway",
+        "blog",
+        PROGRAMMED,
+        "AddressNotAssigned",
+    );
+    assert!(!is_served(shared, "blog"));
+}
