@@ -447,3 +447,23 @@ fn certificates_are_verified_for_the_requested_host() {
         "{text}"
     );
 }
+
+#[test]
+fn a_misspelled_restriction_in_the_values_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let values = "controller: {config: {whitelist-source-ranges: 10.0.0.0/8, hstss: 'true'}}";
+    fs::write(folder.path().join("values.yaml"), values).unwrap();
+    let objects = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}";
+    fs::write(folder.path().join("objects.yaml"), objects).unwrap();
+
+    let output = portcullis()
+        .args(["migrate", "objects.yaml", "--values=values.yaml"])
+        .current_dir(folder.path())
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        report.contains("did you mean whitelist-source-range?") && !report.contains("hstss"),
+        "{output:?}"
+    );
+}

@@ -2,7 +2,7 @@
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_settings::Settings;
-use portcullis_settings::load::Notice;
+use portcullis_settings::load::{Notice, resembles_restriction};
 use portcullis_settings::schema::field;
 use portcullis_store::objects::Kind;
 
@@ -60,8 +60,8 @@ pub(super) fn is_difference(notice: &Notice, controller: &Controller) -> bool {
         .get(&notice.key)
         .map_or("", |value| value.trim());
     match notice.reason {
-        // ingress-nginx ignores unknown keys too.
-        Reason::UnknownSetting => false,
+        // ingress-nginx ignores unknown keys too, but the operator may rely on a restriction.
+        Reason::UnknownSetting => resembles_restriction(&notice.key),
         // These are as doubtful in ingress-nginx.
         Reason::DoubtfulSetting => {
             !["proxy-real-ip-cidr", "watch-namespace-selector"].contains(&&*notice.key)
@@ -152,7 +152,12 @@ pub(super) fn of_objects(examined: &Examined) -> impl Iterator<Item = Diagnostic
 pub(super) fn affects(setting: &Diagnostic, controller: &Controller, route: &Served<'_>) -> bool {
     let key = setting.field.as_str();
     let value = controller.config.get(&setting.field);
-    if setting.severity == Severity::Error || setting.reason == Reason::ConfigMapNotFound {
+    if setting.severity == Severity::Error
+        || matches!(
+            setting.reason,
+            Reason::ConfigMapNotFound | Reason::UnknownSetting
+        )
+    {
         return false;
     }
 
