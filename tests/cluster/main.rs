@@ -46,4 +46,5 @@ mod settings;
 mod shipping;
 mod slips;
 mod status;
+mod unenforced;
 mod zones;

@@ -16,7 +16,7 @@ const CRDS: &str = include_str!("crds.yaml");
 const HOST: &str = "mesh.example.com";
 const WEB: &str = "spiffe://cluster.local/ns/mesh/sa/web";
 
-/// Only gateways with a mesh port watch these kinds, so the shared control plane can have them.
+/// Only gateways with a mesh port enforce these kinds, so the shared control plane can have them.
 pub fn apply_crds(plane: &ControlPlane) {
     plane.apply(CRDS);
     for kind in [

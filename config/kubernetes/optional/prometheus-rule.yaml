@@ -162,6 +162,14 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "No replica updates the status of Ingresses or creates Events"
+    # A guard that is empty or was removed can be intended.
+    - alert: PortcullisGuardNotEnforced
+      expr: max by (reason) (portcullis_unenforced_guards{reason!~"EmptyAnnotation|GuardRemoved"}) > 0
+      for: 10m
+      labels: { severity: warning }
+      annotations:
+        summary: "Requests are served without {{ $value }} guards: {{ $labels.reason }}"
+        description: "For the cause and the fix, run `portcullis problems`."
     - alert: PortcullisFindings
       expr: max by (reason) (portcullis_diagnostics{severity="error"}) > 0
       for: 30m

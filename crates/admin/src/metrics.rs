@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::digest;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::Severity;
+use portcullis_base::diagnostics::{Effect, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_proxy::limit_sharing::{Health, SharingStatus};
@@ -238,6 +238,13 @@ fn write_diagnostics(out: &mut Exposition, view: &View) {
     let mut family = out.family(&family::DIAGNOSTICS);
     for ((severity, reason), count) in diagnostics {
         family.add(&[severity_name(severity), reason.as_str()], count);
+    }
+
+    let all = view.diagnostics.iter();
+    let unguarded = all.filter(|found| found.effect == Effect::Unguarded);
+    let mut family = out.family(&family::UNENFORCED_GUARDS);
+    for (reason, count) in sum_by_key(unguarded.map(|found| (found.reason, 1))) {
+        family.add(&[reason.as_str()], count);
     }
 
     let errors = view

@@ -220,6 +220,7 @@ fn is_unenforced(diagnostic: &Diagnostic) -> bool {
         Reason::MisplacedAnnotation
             | Reason::EmptyAnnotation
             | Reason::GuardOutranked
+            | Reason::UnenforcedGuard
             | Reason::UnenforcedPolicy
     )
 }

@@ -3,6 +3,8 @@
 pub(crate) mod api_keys;
 pub(crate) mod auth;
 pub(crate) mod claim_rules;
+pub(crate) mod closures;
+pub(crate) mod enforcement;
 pub(crate) mod external_auth;
 pub(crate) mod limit_server;
 pub(crate) mod misplaced;

@@ -326,6 +326,7 @@ pub fn compile(
         scope,
         classes,
         for_backends: &gate.for_backends,
+        closures: &previous.routing.enforcement.closures,
         now,
     };
 
@@ -355,13 +356,16 @@ pub fn compile(
 
     // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges, and fall back to
     // the SNI map.
-    let listeners = gateways::compile(
+    let mut listeners = gateways::compile(
         &mut routing.gateways,
         input,
         (gate, &recertified),
         &mut leaves,
         out,
     );
+
+    // Only now is it known which guards nothing enforces. That can close parts of some hosts.
+    routing.enforce_guards(input, &mut listeners, &mut leaves, out);
     next.certificates
         .departed
         .follow_listeners(gate, &listeners.replaced_listeners, out.snapshot);
@@ -419,7 +423,14 @@ pub fn compile(
         out.snapshot.workloads.change_count += 1;
     }
 
-    next.report.add_hosts(&previous.report, store);
+    // A new value of `strict-guards` also changes the meaning of diagnostics that are the same.
+    let none = Report::default();
+    let is_new_rule = settings.strict_guards != previous.snapshot.settings.strict_guards;
+    let completed = if is_new_rule { &none } else { &previous.report };
+    next.report.complete(completed, |diagnostic| {
+        store.add_hosts(diagnostic);
+        next.routing.enforcement.revise(diagnostic);
+    });
     next
 }
 

@@ -7,6 +7,7 @@ use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::{Changes, Store};
 
+use crate::access::closures::Closures;
 use crate::rechecks::Rechecks;
 use crate::report::Report;
 use crate::routing::classes::Classes;
@@ -22,6 +23,7 @@ pub(crate) struct Input<'a> {
     pub scope: &'a Scope,
     pub classes: &'a Classes<'a>,
     pub for_backends: &'a ClientCertificates,
+    pub closures: &'a Closures,
     pub now: Timestamp,
 }
 

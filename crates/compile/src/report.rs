@@ -11,7 +11,6 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::tls::expiries::Source;
-use portcullis_store::Store;
 
 /// A part of the snapshot whose diagnostics are replaced together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,6 +63,8 @@ pub enum Subject {
     Refusal(ObjectRef),
     /// Access annotations on an object without routes.
     Misplaced(ObjectRef),
+    /// Guards of an object that nothing enforces.
+    Enforcement(ObjectRef),
 }
 
 /// All current diagnostics, by the subject that they were found for.
@@ -154,8 +155,8 @@ impl Report {
         }
     }
 
-    /// Adds their hosts to the diagnostics that were set since `before`.
-    pub(super) fn add_hosts(&mut self, before: &Self, store: &Store) {
+    /// Calls `complete` for the diagnostics that were set since `before`.
+    pub(super) fn complete(&mut self, before: &Self, complete: impl Fn(&mut Diagnostic)) {
         let changed: Vec<_> = self
             .changes_since(before)
             .filter(|(_, found)| !found.is_empty())
@@ -163,7 +164,7 @@ impl Report {
             .collect();
         for (subject, mut found) in changed {
             for diagnostic in &mut found {
-                store.add_hosts(diagnostic);
+                complete(diagnostic);
             }
             self.by_subject.insert(subject, found.into());
         }

@@ -196,6 +196,7 @@ impl Scope {
                 | Subject::Backends(_)
                 | Subject::Refusal(_)
                 | Subject::Misplaced(_)
+                | Subject::Enforcement(_)
                 | Subject::Settings
                 | Subject::RouteDefaults
                 | Subject::DefaultCertificate

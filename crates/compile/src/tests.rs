@@ -6,6 +6,7 @@ mod budgets;
 mod canaries;
 mod certificates;
 mod client_auth;
+mod enforcement;
 mod failures;
 mod gateway_advice;
 mod gateway_auth;

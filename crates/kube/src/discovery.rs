@@ -50,7 +50,10 @@ impl Api {
     }
 
     /// Waits until the server has a resource type that was absent, and returns its version.
-    pub(super) async fn wait_for_type(
+    ///
+    /// # Errors
+    /// The server did not respond, or returned an error.
+    pub async fn wait_for_type(
         &self,
         versions: &[&'static str],
         plural: &str,

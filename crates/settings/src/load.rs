@@ -5,6 +5,7 @@
 //! notices, so that an invalid key does not affect the others.
 
 mod document;
+mod misspelled;
 pub mod report;
 
 use std::collections::BTreeMap;
@@ -22,9 +23,10 @@ use super::field::{Field, display};
 use super::gateway_addresses::GatewayAddresses;
 use super::ingress_nginx::{self, Treatment};
 use super::openssl;
-use super::schema::{FIELDS, field};
+use super::schema::field;
 use super::snippet;
 use super::value::{Invalid, Raw};
+pub use misspelled::resembles_restriction;
 pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 
 /// The sources of settings. Each [`load`](Self::load) reads the file again.
@@ -432,6 +434,7 @@ impl Merge<'_> {
     /// Does what needs the values of all sources: the snippets, and the rules between settings.
     fn finish(mut self) -> Result<Loaded, LoadError> {
         self.apply_snippets();
+        self.check_misspelled_restrictions();
 
         // A ConfigMap must not fail the load, so its keys that break a rule fall back first.
         self.remove_invalid_combinations();
@@ -562,11 +565,6 @@ const RESTRICTIONS: &[&str] = &[
     "annotations-risk-level",
 ];
 
-/// Whether an unknown key is probably a misspelled setting that restricts access.
-pub fn resembles_restriction(unknown: &str) -> bool {
-    nearest(unknown).is_some_and(|key| RESTRICTIONS.contains(&key) || key == "global-auth-url")
-}
-
 /// Returns the keys of the settings that restricted access `before` and are empty `now`.
 pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static str> {
     if std::ptr::eq(before, now) {
@@ -601,18 +599,8 @@ fn is_service_link(suffix: &str, value: &str) -> bool {
 
 fn unknown_setting(key: &str) -> SettingError {
     SettingError::Unknown {
-        nearest: nearest(key),
+        nearest: misspelled::nearest(key),
     }
-}
-
-/// Returns the most similar key, if it is close enough to be a typing error.
-fn nearest(unknown: &str) -> Option<&'static str> {
-    let distance = |field: &Field| strsim::damerau_levenshtein(field.key, unknown);
-    let (closest, edits) = FIELDS
-        .iter()
-        .map(|field| (field, distance(field)))
-        .min_by_key(|(_, edits)| *edits)?;
-    (edits <= 1 + unknown.len() / 5).then_some(closest.key)
 }
 
 #[cfg(test)]

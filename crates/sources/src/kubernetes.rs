@@ -14,6 +14,8 @@ mod cluster_issuer;
 mod config_map;
 mod decoder;
 mod feed;
+mod foreign_objects;
+mod foreign_policies;
 mod grants;
 mod named;
 mod poller;
@@ -45,6 +47,7 @@ pub use cache::delete_cache;
 use cache_handle::CacheHandle;
 pub use cache_handle::CacheOptions;
 pub use config_map::{cached_config_map, read_config_map};
+use foreign_policies::PolicyWatches;
 pub use references::required_config_maps;
 use target::WatchTarget;
 use watch::TargetWatch;
@@ -217,6 +220,14 @@ impl Kubernetes {
             );
             watches.spawn_local(watch.run());
         }
+
+        let policies = PolicyWatches {
+            api: self.api.clone(),
+            aggregator: aggregator.clone(),
+            cache_handle: cache_handle.clone(),
+            settings: self.settings.borrow().clone(),
+        };
+        policies.spawn(&mut watches);
 
         if self.settings.borrow().accept_service_account_tokens {
             let cache = cache_handle

@@ -6,7 +6,6 @@
 //! used with a *stand-in*: a small object that covers the same requests, and rejects them.
 
 pub mod directory;
-pub mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod kubernetes;

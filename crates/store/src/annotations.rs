@@ -30,6 +30,7 @@ mod mistakes;
 pub(crate) mod of_gateway;
 mod oidc;
 mod options;
+mod other_guards;
 mod readers;
 mod redirects;
 mod replacements;
@@ -74,6 +75,9 @@ use crate::routes::{Reference, RouteSet};
 
 /// Prefix of Portcullis. Annotations of ingress-nginx are supported under it too.
 pub const OWN_PREFIX: &str = "portcullis.dev";
+
+/// The annotation by which the author of a policy states that other guards do the same.
+pub const REPLACED: &str = "portcullis.dev/replaced";
 
 /// Requests certificates from the workload CA. Supported only under [`OWN_PREFIX`].
 const ISSUE_CERTIFICATE: &str = "issue-certificate";

@@ -57,6 +57,8 @@ pub struct Changes {
     /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer
     /// do.
     pub misplaced: HashSet<(Kind, ObjectName)>,
+    /// Changed policies of other implementations, and routes with new labels for their selectors.
+    pub policy_inputs: HashSet<ObjectKey>,
     /// Deleted Ingresses and routes that had a guard, with some of their hosts and paths.
     pub deleted_guards: Vec<(ObjectKey, Vec<GuardedPath>)>,
     /// The zone of the Node changed. `all_hosts` is then set too.
@@ -85,6 +87,7 @@ impl Changes {
             && self.routes_of_files.is_empty()
             && self.refusals.is_empty()
             && self.misplaced.is_empty()
+            && self.policy_inputs.is_empty()
             && !self.streams
             && self.staples.is_empty()
     }

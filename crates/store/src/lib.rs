@@ -15,6 +15,7 @@ pub mod batch;
 pub mod budget;
 mod changes;
 pub mod classes;
+mod foreign_policies;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod gateways;
@@ -160,6 +161,8 @@ pub struct Store {
     authorization_policies: PolicyTable<AuthorizationPolicy>,
     config_maps: Table<ConfigMap>,
     endpoint_slices: Table<EndpointSlice>,
+    foreign_policies: Table<objects::foreign_policy::ForeignPolicy>,
+    route_labels: foreign_policies::RouteLabels,
     routes: Table<RouteSet>,
     /// Number of route sets with `service-upstream`.
     routes_by_service: usize,

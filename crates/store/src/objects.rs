@@ -12,6 +12,7 @@ mod declare;
 mod endpoint_slice;
 pub mod entries;
 mod field;
+pub mod foreign_policy;
 pub mod gateway;
 mod gateway_fields;
 mod gateway_route;

@@ -4,7 +4,7 @@
 //! `put_*` takes an object as a source sent it. `set_*` stores or removes it; its loop runs once
 //! for the old version and once for the new one. `touch_*` marks the users of an object as changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
@@ -74,7 +74,11 @@ impl Store {
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
             Object::Secret(new) => self.put_secret(&name, new),
             Object::Ingress(new) => self.put_ingress(new),
-            Object::GatewayRoute(new) => self.put_gateway_route(new),
+            Object::GatewayRoute(new) => {
+                self.set_labels_of_route((kind, name), &new.metadata.labels);
+                self.put_gateway_route(new);
+            }
+            Object::ForeignPolicy(new) => self.set_foreign_policy(&name, Some(*new)),
             plain => self.set_plain(plain.kind(), &name, Some(plain)),
         }
     }
@@ -126,7 +130,11 @@ impl Store {
                 self.solver_services.forget(name);
                 self.set_routes(name, None);
             }
-            _ if kind.is_route() => self.set_gateway_route(&key, None),
+            Kind::ForeignPolicy => self.set_foreign_policy(name, None),
+            _ if kind.is_route() => {
+                self.set_gateway_route(&key, None);
+                self.set_labels_of_route(key, &BTreeMap::new());
+            }
             _ => self.set_plain(kind, name, None),
         }
     }
@@ -333,6 +341,15 @@ impl Store {
         self.touch_service(service);
         self.gateways
             .touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+    }
+
+    /// The ports of a Service that Ingresses refer to.
+    pub fn ingress_backends_of<'a>(
+        &'a self,
+        service: &'a ObjectName,
+    ) -> impl Iterator<Item = &'a ClusterKey> {
+        let keys = self.routes_by_cluster.range(ClusterKey::first_of(service));
+        keys.take_while(move |key| key.service == *service)
     }
 
     /// Marks the backends of a Service as changed, for each of its ports that is in use.

@@ -22,6 +22,8 @@ tests:
   - { series: 'nginx_ingress_controller_leader_election_status{pod="q"}', values: 0x12 1x420 }
   - { series: 'portcullis_diagnostics{severity="warning",reason="A"}', values: 5x420 }
   - { series: 'portcullis_diagnostics{severity="error",reason="B"}', values: 1x20 stale }
+  - { series: 'portcullis_unenforced_guards{reason="UnenforcedPolicy"}', values: 1x8 stale }
+  - { series: 'portcullis_unenforced_guards{reason="GuardRemoved"}', values: 1x420 }
   - { series: 'portcullis_issuance_names{state="failed"}', values: 1x25 stale }
   - { series: 'portcullis_issuance_names{state="covered"}', values: 9x420 }
   - { series: 'portcullis_acme_asks_total{result="refused"}', values: 0+9x420 }
@@ -162,6 +164,7 @@ tests:
   - { series: 'nginx_ingress_controller_leader_election_status{controller_class="inner"}', values: 0x60 }
   - { series: 'nginx_ingress_controller_leader_election_status{controller_class="outer"}', values: 1x60 }
   - { series: 'portcullis_diagnostics{severity="error",reason="SecretNotFound"}', values: 3x60 }
+  - { series: 'portcullis_unenforced_guards{reason="UnenforcedPolicy"}', values: 2x60 }
   - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="web",status="200"}', values: 0+90x60 }
   - { series: 'nginx_ingress_controller_requests{namespace="shop",ingress="web",status="502"}', values: 0+10x60 }
   - { series: 'portcullis_load_shed_total{instance="i",action="request_buffer_full"}', values: 0+1x60 }
@@ -196,6 +199,11 @@ tests:
     exp_alerts:
     - exp_labels: { severity: warning, controller_class: inner }
       exp_annotations: { summary: "No replica updates the status of Ingresses or creates Events" }
+  - alertname: PortcullisGuardNotEnforced
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, reason: UnenforcedPolicy }
+      exp_annotations: { summary: "Requests are served without 2 guards: UnenforcedPolicy" }
   - alertname: PortcullisFindings
     eval_time: 1h
     exp_alerts:

@@ -49,6 +49,23 @@ rules:
   - udproutes/status
   - backendtlspolicies/status
   verbs: [patch]
+# Policies of other implementations, to report those that target routes of this gateway. The definitions name further
+# policy kinds.
+- apiGroups: [apiextensions.k8s.io]
+  resources: [customresourcedefinitions]
+  verbs: [list, watch]
+- apiGroups: [gateway.envoyproxy.io]
+  resources: [backendtrafficpolicies, clienttrafficpolicies, envoyextensionpolicies, securitypolicies]
+  verbs: [list, watch]
+- apiGroups: [gateway.kgateway.dev]
+  resources: [trafficpolicies]
+  verbs: [list, watch]
+- apiGroups: [kuadrant.io]
+  resources: [authpolicies, ratelimitpolicies]
+  verbs: [list, watch]
+- apiGroups: [networking.gke.io]
+  resources: [gcpbackendpolicies]
+  verbs: [list, watch]
 # CA certificates that Gateways and BackendTLSPolicies refer to, where the cluster has the kind.
 - apiGroups: [certificates.k8s.io]
   resources: [clustertrustbundles]
@@ -61,7 +78,7 @@ rules:
 - apiGroups: [""]
   resources: [secrets, services, namespaces, configmaps]
   verbs: [list, watch]
-# Only with --mesh-port: workloads, and policies with their status.
+# With --mesh-port: workloads, and policies with their status. Without it, only the policies that can target a Gateway.
 - apiGroups: [""]
   resources: [pods]
   verbs: [list, watch]

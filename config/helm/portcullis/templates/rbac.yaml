@@ -26,9 +26,10 @@ automountServiceAccountToken: {{ .Values.serviceAccount.automountServiceAccountT
 {{- if include "portcullis.hasOnlyRoles" . }}
 {{- /* An installer can grant only the permissions that it has. */}}
 {{- $namespaced := list }}
+{{- $extensions := list "apiextensions.k8s.io" "gateway.envoyproxy.io" "gateway.kgateway.dev" "gateway.networking.k8s.io" "kuadrant.io" "networking.gke.io" "security.istio.io" }}
 {{- range $rules }}
 {{- $resources := without .resources "ingressclasses" "namespaces" "nodes" "clustertrustbundles" "validatingwebhookconfigurations" }}
-{{- if and $resources (not (has (first .apiGroups) (list "gateway.networking.k8s.io" "security.istio.io"))) }}
+{{- if and $resources (not (has (first .apiGroups) $extensions)) }}
 {{- $namespaced = append $namespaced (set . "resources" $resources) }}
 {{- end }}
 {{- end }}

@@ -123,6 +123,8 @@ families! {
         "1 while the source reports changes.";
     DIAGNOSTICS: Gauge "portcullis_diagnostics" ["severity", "reason"]
         "Problems with objects and settings.";
+    UNENFORCED_GUARDS: Gauge "portcullis_unenforced_guards" ["reason"]
+        "Guards that nothing enforces, so that requests are served without them.";
     HOST_FAILING: Gauge "portcullis_host_failing" ["host", "reason"]
         "1 for each host that fails its clients. The 200 newest failures name their host; host _other counts the rest.";
     PORT_FAILING: Gauge "portcullis_port_failing" ["port", "transport", "reason"]

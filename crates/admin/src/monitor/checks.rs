@@ -264,7 +264,7 @@ impl<'a> Checks<'a> {
             Cause::RequiresHttp(name) => {
                 problem.repair = self.repairs.edit(object, &format!("Remove {name}"))
             }
-            Cause::Object | Cause::Path | Cause::Annotation(_) => {}
+            Cause::Object | Cause::Path | Cause::Annotation(_) | Cause::Unenforced => {}
         }
         problem
     }

@@ -426,8 +426,10 @@ topics! {
         RefNotPermitted: "A reference to another namespace is not allowed.", "Add a ReferenceGrant there.";
         ServiceNotWritten: "The Services of Gateways cannot be updated.", "Check the RBAC rules.";
         TargetNotFound: "The target of a policy does not exist.", "Correct `targetRefs`.";
+        UnenforcedGuard: "A guard applies to nothing that is served, and other routes or listeners get its requests.",
+            "Correct the class, parent or port; see [unenforced guards](unenforced-guards.md).";
         UnenforcedPolicy: "A policy is not enforced, so requests are served without it.",
-            "Replace it as the message says.";
+            "Replace it as the message says; see [unenforced guards](unenforced-guards.md).";
         UnsupportedAddress: "The type of an address is not supported.", "Use `IPAddress`.";
         UnsupportedValue: "A field or value is not supported, and closes what it could restrict.",
             "Correct or remove it; see [Gateway API](gateway-api.md).";

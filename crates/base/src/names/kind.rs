@@ -52,6 +52,8 @@ macro_rules! with_kinds {
             ClusterTrustBundle: "ClusterTrustBundle", "clustertrustbundles", CERTIFICATES, Cluster, stored cluster_trust_bundle;
             ConfigMap: "ConfigMap", "configmaps", CORE, Namespaced;
             EndpointSlice: "EndpointSlice", "endpointslices", &["discovery.k8s.io/v1"], Namespaced;
+            /// A policy of another implementation, of any kind.
+            ForeignPolicy: "ForeignPolicy", "", &[], Namespaced;
             Gateway: "Gateway", "gateways", GATEWAY, Namespaced;
             GatewayClass: "GatewayClass", "gatewayclasses", GATEWAY, Cluster;
             GrpcRoute: "GRPCRoute", "grpcroutes", GATEWAY, Namespaced, route Http;

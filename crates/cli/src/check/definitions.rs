@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use portcullis_base::diagnostics::{DefinitionIndex, ObjectRef};
 use portcullis_store::manifest::documents;
+use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{Element, Kind, ObjectName, ReadyPolicy};
 
 use super::outline::{Node, Outline};
@@ -94,6 +95,12 @@ impl Definitions {
         node: &Node,
         kind: &str,
     ) {
+        let api_version = element.get_str("apiVersion").unwrap_or_default();
+        if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
+            let object = ObjectRef::new(Kind::ForeignPolicy, &policy.metadata.name);
+            self.define(object, index, node);
+        }
+
         let (kind, metadata) = if index.items.is_empty() && ReadyPolicy::is_meant(element) {
             (Some(Kind::Authorization), Some(element))
         } else {

@@ -1,9 +1,10 @@
 //! Reports access annotations on Gateways, ListenerSets, classes and Namespaces.
 
-use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::gateway::ObjectKey;
 
 use super::service_annotations::add_advice_for_waypoints;
 use crate::phase::{Input, Output};
@@ -20,19 +21,26 @@ pub(crate) fn report(input: Input<'_>, out: &mut Output<'_>) {
     }
 
     for key @ (kind, name) in objects {
-        let is_reported =
-            !settings.source.capabilities().shared || is_ours(store, settings, *kind, name);
-        let mut found = match store.misplaced().get(key) {
-            Some(found) if is_reported => found.clone(),
-            _ => Vec::new(),
-        };
-        if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
-            found.retain(|diagnostic| !diagnostic.field.starts_with("metadata"));
-        }
+        let mut found = on_object(store, settings, key);
         add_advice_for_waypoints(&mut found, settings);
         out.report
             .set(Subject::Misplaced(ObjectRef::new(*kind, name)), found);
     }
+}
+
+/// The warnings for one object.
+pub(super) fn on_object(store: &Store, settings: &Settings, key: &ObjectKey) -> Vec<Diagnostic> {
+    let (kind, name) = key;
+    let is_reported =
+        !settings.source.capabilities().shared || is_ours(store, settings, *kind, name);
+    let mut found = match store.misplaced().get(key) {
+        Some(found) if is_reported => found.clone(),
+        _ => Vec::new(),
+    };
+    if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
+        found.retain(|diagnostic| !diagnostic.field.starts_with("metadata"));
+    }
+    found
 }
 
 /// Whether the annotations of a Gateway apply to its routes. Those of a waypoint never do.

@@ -8,7 +8,7 @@ mod detours;
 mod examples;
 mod fall_through;
 pub(crate) mod guarded;
-mod winner;
+pub(crate) mod winner;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -141,7 +141,6 @@ impl WaypointState {
             policies,
             authentications: &self.authentications,
         };
-        found.extend(targeted.unenforced_at_gateways(store, settings, &self.waypoints));
         if has_mesh_port(settings) {
             found.extend(targeted.unenforced_at_missing_gateways(store));
             self.targeted_services = Arc::new(targeted.services());

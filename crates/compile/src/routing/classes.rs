@@ -11,6 +11,7 @@ use portcullis_store::routes::{Class, RouteSet};
 pub(crate) struct Classes<'a> {
     settings: &'a Settings,
     filter: ClassFilter<'a>,
+    has_default_class: bool,
 }
 
 impl<'a> Classes<'a> {
@@ -18,6 +19,7 @@ impl<'a> Classes<'a> {
         Self {
             settings,
             filter: ClassFilter::new(store, settings),
+            has_default_class: store.ingress_classes().any(|class| class.default),
         }
     }
 
@@ -28,6 +30,21 @@ impl<'a> Classes<'a> {
     /// Like [`Self::serves`], without canaries, which have no routes and certificates of their own.
     pub fn serves_as_main(&self, set: &RouteSet) -> bool {
         self.serves(set) && !set.is_canary()
+    }
+
+    /// Whether no controller can be expected to serve a set, because its class is missing or
+    /// misspelled.
+    pub fn is_unclaimed(&self, set: &RouteSet) -> bool {
+        match (self.filter.refusal(&set.class), &set.class) {
+            (None, _) => false,
+            (Some(NotServed::Unknown), _) => true,
+            (Some(NotServed::Classless), _) => !self.has_default_class,
+            // No object says which values of the annotation exist.
+            (Some(NotServed::Foreign), Class::Annotated(class)) => {
+                nearest(class, [&*self.settings.ingress_class]).is_some()
+            }
+            (Some(NotServed::Foreign), _) => false,
+        }
     }
 
     /// Reports why a set is not served. In a cluster, classes of other controllers are normal and

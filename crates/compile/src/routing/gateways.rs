@@ -11,6 +11,7 @@
 mod addresses;
 pub mod assessments;
 mod attach;
+mod attached;
 mod auth_filters;
 mod backend_tls;
 pub(crate) mod backends;
@@ -81,6 +82,8 @@ use crate::tls::staples::LeafChanges;
 pub(crate) struct ListenerChanges {
     /// The hosts that were compiled.
     pub hosts: BTreeSet<HostPattern>,
+    /// The routes and BackendTLSPolicies that were compiled.
+    pub objects: BTreeSet<ObjectKey>,
     /// The hosts whose requests for a certificate may have changed.
     pub requesting_hosts: Arc<[HostPattern]>,
     pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
@@ -127,11 +130,51 @@ pub(crate) fn compile(
     let replaced_listeners = compiler.update_sites(store, &before, leaves, &mut dirty);
     compiler.update_status(store, &before, &dirty);
 
+    let requesting_hosts = state.changed_requests(&before, &dirty);
+    let mut objects = dirty.routes;
+    let tls_policies = dirty.tls_policies.into_iter();
+    objects.extend(tls_policies.map(|name| (Kind::BackendTlsPolicy, name)));
     ListenerChanges {
-        requesting_hosts: state.changed_requests(&before, &dirty),
         hosts: dirty.hosts,
+        objects,
+        requesting_hosts,
         replaced_listeners,
     }
+}
+
+/// Runs the steps from `hosts` on again, after [`compile`], and adds their effects to `changes`.
+pub(crate) fn compile_hosts(
+    state: &mut GatewayState,
+    input: Input<'_>,
+    hosts: &BTreeSet<HostPattern>,
+    changes: &mut ListenerChanges,
+    leaves: &mut LeafChanges,
+    out: &mut Output<'_>,
+) {
+    changes.hosts.extend(hosts.iter().cloned());
+    let served = hosts.iter().filter(|host| state.has_host(host));
+    let mut dirty = Dirty {
+        hosts: served.cloned().collect(),
+        ..Dirty::default()
+    };
+    if dirty.hosts.is_empty() {
+        return;
+    }
+
+    let parents = state.parents.clone();
+    let mut compiler = GatewayCompiler {
+        state,
+        snapshot: out.snapshot,
+        report: out.report,
+        rechecks: out.rechecks,
+        for_backends: input.for_backends,
+    };
+    compiler.update_hosts(input, attach::ByHost::new(), &mut dirty);
+    let replaced = compiler.update_sites(input.store, &parents, leaves, &mut dirty);
+    compiler.update_status(input.store, &parents, &dirty);
+
+    let all = changes.replaced_listeners.iter().chain(replaced.iter());
+    changes.replaced_listeners = BTreeSet::from_iter(all.cloned()).into_iter().collect();
 }
 
 fn affects_all_listeners(input: Input<'_>) -> bool {

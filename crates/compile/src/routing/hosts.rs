@@ -44,6 +44,7 @@ use super::classes::Classes;
 use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
 use super::ownership::{GuestOutcome, Ownership};
+use crate::access::closures::Closures;
 use crate::access::reserved_fields;
 use crate::derived::Identity;
 use crate::phase::Input;
@@ -54,6 +55,7 @@ pub(crate) struct Hosts<'a> {
     store: &'a Store,
     classes: &'a Classes<'a>,
     settings: &'a Settings,
+    closures: &'a Closures,
     policies: RoutePolicies<'a>,
     patterns: Patterns,
     /// The route that the hosts of a refused set share.
@@ -96,6 +98,7 @@ impl<'a> Hosts<'a> {
             store,
             classes,
             settings,
+            closures: input.closures,
             policies,
             patterns: Patterns::default(),
             refused: HashMap::default(),
@@ -263,7 +266,7 @@ impl<'a> Hosts<'a> {
             .filter(|_| guest.is_none())
             .map(|set| self.unmatched(set, &shared, previous));
         let routes = self.build_routes(paths.claims, guest, &paths.canaries, &shared, previous);
-        let (location_route, of_guests) = options.location_routes(
+        let (mut location_route, mut of_guests) = options.location_routes(
             pattern,
             &ingresses.sets,
             &routes,
@@ -271,6 +274,11 @@ impl<'a> Hosts<'a> {
             self.store,
             &mut self.policies,
         );
+        let locations = location_route.iter_mut().chain(&mut of_guests);
+        self.closures.close_locations(locations, None);
+        let origin = ingresses.origin.unwrap_or(pattern);
+        let routes = self.closures.close_paths(self.store, origin, routes);
+
         // The regular expressions of guests must not take the paths of other namespaces.
         let routes = routes.reserving(&reservations);
 

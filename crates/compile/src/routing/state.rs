@@ -12,22 +12,25 @@ use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::Role;
 use portcullis_store::routes::effects::RouteDefaults;
 
-use super::gateways::GatewayState;
+use super::gateways::{self, GatewayState, ListenerChanges};
 use super::hosts::policies::PolicyDefaults;
 use super::hosts::{Hosts, passthrough};
 use super::subrequests::{self, SubrequestIndex};
 use super::{contents, traces};
+use crate::access::enforcement::Enforcement;
 use crate::access::outranked::DisplacedHosts;
 use crate::access::{misplaced, reserved_fields};
 use crate::phase::{Input, Output};
 use crate::report::Subject;
 use crate::same;
+use crate::tls::staples::LeafChanges;
 
 /// The results about Ingresses and Gateways that the snapshot does not hold. Clones share
 /// structure.
 #[derive(Clone)]
 pub(crate) struct RoutingState {
     pub gateways: GatewayState,
+    pub enforcement: Enforcement,
     ingress_defaults: Arc<PolicyDefaults>,
     subrequests: SubrequestIndex,
     displaced: DisplacedHosts,
@@ -37,6 +40,7 @@ impl RoutingState {
     pub fn new(store: &Store, settings: &Settings) -> Self {
         Self {
             gateways: GatewayState::default(),
+            enforcement: Enforcement::default(),
             ingress_defaults: ingress_defaults(store, settings),
             subrequests: SubrequestIndex::default(),
             displaced: DisplacedHosts::default(),
@@ -93,6 +97,33 @@ impl RoutingState {
         if scope.route_defaults {
             out.snapshot.hosts.unmatched = hosts.compile_unmatched(&out.snapshot.clusters);
         }
+    }
+
+    /// Reports the guards that nothing enforces, and compiles the hosts again for which that
+    /// changes a closure. Adds those to `listeners`.
+    pub fn enforce_guards(
+        &mut self,
+        input: Input<'_>,
+        listeners: &mut ListenerChanges,
+        leaves: &mut LeafChanges,
+        out: &mut Output<'_>,
+    ) {
+        let reviewed = self.enforcement.update(input, &self.gateways, listeners);
+        let input = Input {
+            closures: &self.enforcement.closures,
+            ..input
+        };
+
+        if !reviewed.hosts.is_empty() {
+            let defaults = self.ingress_defaults.clone();
+            let mut hosts = Hosts::new(input, defaults, out.snapshot.tls.clone());
+            for pattern in &reviewed.hosts {
+                update_host(&mut hosts, pattern, out);
+            }
+            let gateways = &mut self.gateways;
+            gateways::compile_hosts(gateways, input, &reviewed.hosts, listeners, leaves, out);
+        }
+        self.enforcement.report(input, reviewed, out);
     }
 
     /// Reports subrequests that miss their target and guards that never apply. `gateway_hosts` are

@@ -369,6 +369,26 @@ fn reports_unknown_variables() {
     );
 }
 
+#[test]
+fn a_misspelled_restriction_is_an_unenforced_guard() {
+    let typo = ("whitelist-source-ranges", "10.0.0.0/8");
+    let strict = ("strict-guards", "true");
+    let correct = ("whitelist-source-range", "10.0.0.0/8");
+    for (data, effect) in [
+        (&[typo][..], Effect::Unguarded),
+        (&[typo, strict], Effect::UNAVAILABLE),
+        (&[typo, strict, correct], Effect::Unstated),
+        (&[("http-prot", "80"), strict], Effect::Unstated),
+    ] {
+        let Loaded { settings, notices } = load_config_map(data);
+        assert_eq!(notices[0].effect, effect, "{data:?}");
+        assert_eq!(
+            settings.unenforced_restrictions.is_empty(),
+            !effect.closes()
+        );
+    }
+}
+
 fn load_config_map(data: &[(&str, &str)]) -> Loaded {
     Inputs {
         config_map: Some(config_map(data)),

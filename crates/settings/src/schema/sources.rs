@@ -111,6 +111,11 @@ super::generate::topic! {
     /// Serves no rule without a host, and no Ingress with `spec.defaultBackend`.
     disable_catch_all: bool = false,
         Restart("Ingresses are translated when they are loaded"), None, "true";
+    /// Closes what a [guard that nothing enforces](unenforced-guards.md) was meant to protect, such
+    /// as the target of another implementation's policy: requests get 503. With `false`, they are
+    /// served without the guard, with a warning.
+    strict_guards: bool = false,
+        Dynamic, None, "true";
     /// How long the certificate of a deleted Secret stays in use, so that a Secret can be
     /// re-created without interruption.
     secret_grace_period: Duration = seconds(60),

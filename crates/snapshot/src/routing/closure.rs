@@ -17,6 +17,8 @@ pub enum Cause {
     /// A valid guard of connections whose requests the gateway does not read.
     RequiresHttp(&'static str),
     Setting(&'static str),
+    /// `strict-guards`: nothing enforces a guard that was meant for the route.
+    Unenforced,
 }
 
 /// Why a route answers 503 in place of serving requests without a guard that was meant for them.
@@ -35,11 +37,12 @@ impl Cause {
         }
     }
 
-    /// The name of the annotation or setting, or else `object` or `path`.
+    /// The name of the annotation or setting, or else `object`, `path` or `strict-guards`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Object => "object",
             Self::Path => "path",
+            Self::Unenforced => "strict-guards",
             Self::Annotation(name) | Self::RequiresHttp(name) | Self::Setting(name) => name,
         }
     }
@@ -52,6 +55,14 @@ impl Cause {
 
         match (self, diagnostic.annotation()) {
             (Self::Object, _) => true,
+            (Self::Unenforced, _) => matches!(
+                diagnostic.reason,
+                Reason::UnenforcedGuard
+                    | Reason::UnenforcedPolicy
+                    | Reason::MisplacedAnnotation
+                    | Reason::UnknownAnnotation
+                    | Reason::UnsupportedAnnotation
+            ),
             (Self::Path, None) => diagnostic.field.starts_with("spec."),
             (Self::Annotation(name), Some(_)) if name.ends_with('*') => {
                 diagnostic.reason == Reason::InvalidAnnotation
@@ -82,6 +93,7 @@ impl fmt::Display for Cause {
             Self::Annotation(name) => {
                 write!(f, "the annotation {name} {}", fault_of_annotation(name))
             }
+            Self::Unenforced => f.write_str("one of its guards is not enforced"),
             Self::RequiresHttp(name) => write!(f, "{name} requires HTTP"),
             Self::Setting(name) => write!(f, "the setting {name} is invalid or not supported"),
         }

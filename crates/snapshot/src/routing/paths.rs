@@ -26,7 +26,7 @@ use ahash::{HashMap, HashSet};
 pub use canonical::{
     PathError, assembled_path, canonical_path, configured_path, forwarded_path, normalise_escapes,
 };
-pub use covering::covering_path;
+pub use covering::{covering_path, covering_prefix};
 use patterns::PathPattern;
 use portcullis_base::few::Few;
 use portcullis_base::regex::Trigrams;

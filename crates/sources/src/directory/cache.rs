@@ -23,6 +23,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use portcullis_base::state_files::{self, Loaded, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_store::manifest::documents;
+use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{Element, Kind, ReadyPolicy};
 use tokio::sync::oneshot;
 
@@ -264,6 +265,7 @@ fn write_objects(
         .or(implied_kind)
         .unwrap_or_default()
         .to_owned();
+    let is_foreign_policy = ForeignPolicy::recognize(&version, &kind, element).is_some();
     let Element::Map(entries) = element else {
         return Ok(());
     };
@@ -281,7 +283,7 @@ fn write_objects(
 
     // A compiled policy has no type. Other objects get theirs, which a list may only have implied.
     if !is_policy {
-        if !is_cached(&version, &kind) {
+        if !is_cached(&version, &kind) && !is_foreign_policy {
             return Ok(());
         }
         entries.retain(|(key, _)| key != "apiVersion" && key != "kind");

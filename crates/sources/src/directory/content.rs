@@ -13,6 +13,7 @@ use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
 use portcullis_store::manifest::documents_if;
 use portcullis_store::near_misses;
+use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{
     Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy,
     Secret, Unknown,
@@ -23,7 +24,6 @@ use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
 use super::read::{Contents, ReadError};
 use super::unit::Unit;
-use crate::foreign_policies;
 use crate::refusals::{self, Salvaged, Unnamed};
 
 /// The decoded files of one unit.
@@ -486,7 +486,15 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             );
         }
         if let Decoded::Unknown(_) = decoded
-            && let Some(warning) = unknown_kind_warning(line, api_version, kind, element)
+            && let Some(policy) = ForeignPolicy::recognize(api_version, kind, element)
+        {
+            let object = Object::ForeignPolicy(policy.into());
+            let digest = self.hasher.hash_one(element);
+            self.define(line, Defined { object, digest });
+            return;
+        }
+        if let Decoded::Unknown(_) = decoded
+            && let Some(warning) = unknown_kind_warning(line, api_version, kind)
         {
             self.diagnostics
                 .push(warning.with_position(self.position()));
@@ -566,17 +574,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 }
 
-/// Warns about a policy of another implementation, or a kind that is probably misspelled.
-fn unknown_kind_warning(
-    line: u64,
-    api_version: &str,
-    kind: &str,
-    element: &Element<'_>,
-) -> Option<Diagnostic> {
-    if let Some(warning) = foreign_policies::unenforced(api_version, kind, element) {
-        return Some(warning);
-    }
-
+/// Warns about a kind that is probably misspelled.
+fn unknown_kind_warning(line: u64, api_version: &str, kind: &str) -> Option<Diagnostic> {
     let message = near_misses::intended_kind(api_version, kind)?;
     Some(Diagnostic {
         severity: Severity::Warning,

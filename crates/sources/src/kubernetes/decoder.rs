@@ -12,6 +12,7 @@ use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
 use super::Resource;
 use super::aggregator::Delta;
 use super::cache::{refused_version_of, to_cached_json};
+use super::foreign_objects;
 use super::statuses::object_status;
 use crate::ObjectDiagnostics;
 use crate::refusals::{self, Salvaged};
@@ -49,12 +50,15 @@ impl Decoder {
     /// to clear these diagnostics before they are sent.
     pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
         let mut diagnostics = Diagnostics::new();
-        let decoded = refusals::decode(
-            self.api_version,
-            self.kind.as_str(),
-            &object.document,
-            &mut diagnostics,
-        );
+        let decoded = match self.kind {
+            Kind::ForeignPolicy => Ok(Decoded::Object(foreign_objects::decode(object))),
+            kind => refusals::decode(
+                self.api_version,
+                kind.as_str(),
+                &object.document,
+                &mut diagnostics,
+            ),
+        };
         let has_status = self.has_status && matches!(decoded, Ok(Decoded::Object(_)) | Err(_));
 
         let name = match decoded {

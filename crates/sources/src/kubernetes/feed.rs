@@ -15,6 +15,7 @@ use portcullis_kube::{ApiObject, Page, WatchEvent};
 use portcullis_store::objects::{Kind, ObjectName};
 use tokio::sync::watch::Receiver;
 
+pub(super) use self::failures::FORBIDDEN;
 use super::Requirement;
 use super::aggregator::{Aggregator, Delta, WatchId};
 use super::cache_handle::TargetCache;

@@ -276,10 +276,9 @@ fn pages_are_put_together_and_changes_follow() {
         })
     };
     run(script, |mut seen, _| async move {
-        seen.until(|seen, _| seen.synced).await;
-        assert!(seen.has_service("b"));
-        seen.until(|seen, _| seen.has_service("c") && !seen.has_service("a"))
+        seen.until(|seen, _| seen.synced && seen.has_service("c") && !seen.has_service("a"))
             .await;
+        assert!(seen.has_service("b"));
     });
 }
 
@@ -311,8 +310,11 @@ fn nothing_counts_as_synced_before_every_kind_has_listed() {
             [(false, trouble.clone()), (true, trouble)],
             "listed, not yet watched"
         );
-        seen.until(|seen, _| slices(seen).last() == Some(&(true, None)))
-            .await;
+        // Another kind may have been the last one to list.
+        let is_watched = |seen: &Seen| slices(seen).last() == Some(&(true, None));
+        if !is_watched(&seen) {
+            seen.until(|seen, _| is_watched(seen)).await;
+        }
     });
 }
 

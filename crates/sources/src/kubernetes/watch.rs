@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use portcullis_base::clock::now;
 use portcullis_kube::{Api, ApiError, List, WatchEvent, WatchGroup};
+use portcullis_store::objects::Kind;
 
 use super::aggregator::Aggregator;
 use super::cache_handle::{CacheHandle, Losses, TargetCache};
 use super::feed::Feed;
+use super::foreign_objects;
 use super::target::WatchTarget;
 
 /// Timeout for the first list if there are cached objects.
@@ -63,7 +65,10 @@ impl TargetWatch {
         loop {
             let retry = feed.next_retry().map(|at| at.duration_since(now()));
             let reason = tokio::select! {
-                event = watch.next() => {
+                mut event = watch.next() => {
+                    if feed.target.resource.kind == Kind::ForeignPolicy {
+                        foreign_objects::qualify_names(&mut event);
+                    }
                     feed.handle(event).await;
                     None
                 }

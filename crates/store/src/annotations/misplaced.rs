@@ -10,37 +10,14 @@ use portcullis_base::names::object::ObjectName;
 use super::crl_urls;
 use super::mistakes::Annotated;
 use super::of_gateway::{self, APPLY_TO_ROUTES, OnGateway};
-use super::{NGINX_PREFIX, OWN_PREFIX, field_of_key, row_named, service_rows, spelling};
+use super::other_guards::{self, KONG_PLUGINS};
+use super::{NGINX_PREFIX, OWN_PREFIX, REPLACED, field_of_key, row_named, service_rows, spelling};
 use crate::near_misses::words::nearest;
 
 type Map = BTreeMap<String, String>;
 
 /// Warnings of one kind for one object.
 const MAX_REPORTED: usize = 20;
-
-/// Restrictions of other controllers, with the annotation that does the same.
-const OF_OTHERS: [(&str, &str); 7] = [
-    (
-        "alb.ingress.kubernetes.io/inbound-cidrs",
-        "whitelist-source-range",
-    ),
-    ("haproxy.org/allow-list", "whitelist-source-range"),
-    ("haproxy.org/blacklist", "denylist-source-range"),
-    ("haproxy.org/deny-list", "denylist-source-range"),
-    ("haproxy.org/whitelist", "whitelist-source-range"),
-    (
-        "k8s.apisix.apache.org/blocklist-source-range",
-        "denylist-source-range",
-    ),
-    ("nginx.org/basic-auth-secret", "auth-secret"),
-];
-
-/// Annotations of other controllers that can restrict access, and have no single counterpart.
-const WITHOUT_COUNTERPART: [&str; 3] = [
-    "konghq.com/plugins",
-    "nginx.com/jwt-key",
-    "traefik.ingress.kubernetes.io/router.middlewares",
-];
 
 /// Warns about the guards of an Ingress or a route that have a prefix which is not read. Omits the
 /// keys that `is_reported` accepts.
@@ -67,13 +44,40 @@ pub(super) fn wrong_prefix(
 
     // Others, such as Traefik's middlewares, may or may not restrict access. They are reported
     // only if the object has no guard at all.
-    let is_open = |key: &&str| annotations.contains_key(*key) && !annotated.has_guard();
+    let is_open = |key: &&str| !is_reported(key) && !annotated.has_guard();
     let advice = "if it restricts access, set annotations that do the same";
-    let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open);
+    let replaced = other_restrictions(annotations, prefix).filter(is_open);
 
     renamed
         .chain(replaced.map(|key| warning(object, field_of_key(key), advice)))
         .collect()
+}
+
+/// The keys of other controllers that may restrict access, and have no single counterpart.
+fn other_restrictions<'a>(annotations: &'a Map, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+    let restricts = move |(key, value): &(&String, &String)| {
+        spelling::read_name(key, prefix).is_none()
+            && other_guards::may_restrict(key, value)
+            && !is_off(value)
+            && guard_name(key, prefix).is_none()
+    };
+    let found = annotations.iter().filter(restricts).take(MAX_REPORTED);
+    found.map(|(key, _)| key.as_str())
+}
+
+/// What it means for clients that an annotation is not read.
+pub(crate) fn effect_of_ignoring(key: &str, value: &str) -> Effect {
+    if spelling::may_restrict(key) && !is_off(value) {
+        Effect::Unguarded
+    } else {
+        Effect::Unstated
+    }
+}
+
+fn is_off(value: &str) -> bool {
+    ["", "0", "false", "none", "off"]
+        .iter()
+        .any(|off| value.trim().eq_ignore_ascii_case(off))
 }
 
 /// Warns about annotations among the labels, where the API server accepts most of them too.
@@ -109,6 +113,25 @@ pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<It
 pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let object = ObjectRef::new(Kind::Service, service);
     let mut found = wrong_object(&object, annotations, labels);
+
+    // Kong applies the plugins of a Service to all its routes. The annotations of other programs
+    // there are mostly for a load balancer in front of that Service.
+    if annotations
+        .get(KONG_PLUGINS)
+        .is_some_and(|value| !is_off(value))
+    {
+        let advice = format!(
+            "if it restricts access, set annotations that do the same on the Ingress or \
+             HTTPRoute, and then {REPLACED}: \"true\" here"
+        );
+        found.push(warning(&object, field_of_key(KONG_PLUGINS), &advice));
+    }
+    if annotations
+        .get(REPLACED)
+        .is_some_and(|value| value == "true")
+    {
+        found.clear();
+    }
 
     let others = annotations
         .keys()
@@ -187,7 +210,6 @@ fn guards<'a>(
     prefix: &'a str,
     selected: impl Fn(&str) -> bool,
 ) -> impl Iterator<Item = (&'a str, &'static str)> {
-    let is_off = |value: &str| matches!(value.trim(), "" | "0" | "false" | "none" | "off");
     let given = annotations
         .iter()
         .filter(move |(key, value)| !is_off(value) && selected(key));
@@ -198,8 +220,7 @@ fn guard_name(key: &str, prefix: &str) -> Option<&'static str> {
     if let Some(row) = spelling::guard(key, prefix) {
         return Some(row.name);
     }
-    let (_, name) = OF_OTHERS.iter().find(|(known, _)| *known == key)?;
-    Some(name)
+    other_guards::counterpart(key)
 }
 
 fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic {
@@ -219,8 +240,7 @@ fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic
 }
 
 fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
-    let message =
-        format!("The annotation is not read, so requests are served without it: {advice}.");
+    let message = format!("The annotation is not read, so nothing enforces it: {advice}.");
     Diagnostic::new(
         Severity::Warning,
         object.clone(),
@@ -234,7 +254,6 @@ fn warning(object: &ObjectRef, field: String, advice: &str) -> Diagnostic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::annotations::rows;
 
     fn reported(annotations: &[(&str, &str)], prefix: &str) -> usize {
         let object = ObjectRef::new(Kind::Ingress, &ObjectName::new("shop", "web"));
@@ -254,13 +273,6 @@ mod tests {
     }
 
     #[test]
-    fn the_advice_names_annotations_that_exist() {
-        for name in OF_OTHERS.map(|(_, name)| name) {
-            assert!(rows().any(|row| row.name == name), "{name}");
-        }
-    }
-
-    #[test]
     fn reports_restrictions_that_are_not_read() {
         for key in [
             "whitelist-source-range",
@@ -273,6 +285,18 @@ mod tests {
             "portcullis.dev-limit-rps",
             "jwt-issuer",
             "portcullis.io/api-key-secret",
+            "virtual-server.f5.com/allow-source-range",
+            "virtual-server.f5.com/waf",
+            "appprotect.f5.com/app-protect-enable",
+            "alb.ingress.kubernetes.io/wafv2-acl-arn",
+            "alb.ingress.kubernetes.io/security-groups",
+            "appgw.ingress.kubernetes.io/waf-policy-for-path",
+            "appgw.ingress.kubernetes.io/use-private-ip",
+            "ingress.pomerium.io/policy",
+            "ingress.pomerium.io/allowed_users",
+            "ingress.kubernetes.io/allowlist",
+            "haproxy.router.openshift.io/ip_whitelist",
+            "edge.example/ip-allow-list",
         ] {
             assert_eq!(reported(&[(key, "x")], NGINX_PREFIX), 1, "{key}");
         }
@@ -304,6 +328,12 @@ mod tests {
                 ("ingress.kubernetes.io/rewrite-target", "/"),
                 ("a.example/oauth-url", "x"),
                 ("author", "x"),
+            ],
+            &[
+                ("appprotect.f5.com/app-protect-enable", "False"),
+                ("alb.ingress.kubernetes.io/scheme", "internet-facing"),
+                ("zalando.org/skipper-filter", "compress()"),
+                ("argocd.argoproj.io/sync-wave", "1"),
             ],
         ] {
             assert_eq!(reported(annotations, NGINX_PREFIX), 0, "{annotations:?}");

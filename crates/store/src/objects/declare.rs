@@ -15,6 +15,7 @@ macro_rules! objects {
         pub enum Object {
             $($indexed($indexed_type),)+
             $($($kind($module::$kind),)?)+
+            ForeignPolicy(Box<foreign_policy::ForeignPolicy>),
             GatewayRoute(Box<RouteObject>),
             ReadyPolicy(ReadyPolicy),
             /// A policy with an invalid selector or scope: the workloads that it applies to are
@@ -27,6 +28,7 @@ macro_rules! objects {
                 match self {
                     $(Self::$indexed(object) => (Kind::$indexed, &object.metadata),)+
                     $($(Self::$kind($module) => (Kind::$kind, &$module.metadata),)?)+
+                    Self::ForeignPolicy(object) => (Kind::ForeignPolicy, &object.metadata),
                     Self::GatewayRoute(object) => (object.route.owner.kind, &object.metadata),
                     Self::ReadyPolicy(object) => (Kind::Authorization, &object.metadata),
                     Self::UnreadablePolicy(kind, metadata) => (*kind, metadata),

@@ -405,6 +405,13 @@ impl FrontendTls {
         self.per_port.get(&port).unwrap_or(&self.default).as_ref()
     }
 
+    /// Each validation with its port, which is `None` for the default.
+    pub fn stated(&self) -> impl Iterator<Item = (Option<u16>, &ClientValidation)> {
+        let per_port = self.per_port.iter().map(|(port, tls)| (Some(*port), tls));
+        let all = per_port.chain([(None, &self.default)]);
+        all.filter_map(|(port, tls)| Some((port, tls.as_ref()?)))
+    }
+
     pub fn all(&self) -> impl Iterator<Item = &ClientValidation> {
         self.per_port.values().flatten().chain(&self.default)
     }

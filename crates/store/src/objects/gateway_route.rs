@@ -235,7 +235,10 @@ fn decode_rule(
     patterns: &PatternText,
     diagnostics: &mut Diagnostics,
 ) -> GatewayRule {
-    let mut rule = GatewayRule::default();
+    let mut rule = GatewayRule {
+        name: item.element().get_str("name").map(Box::from),
+        ..GatewayRule::default()
+    };
     let listed = item.member("matches");
     let mut decoded = Vec::new();
     for item in list(&listed) {

@@ -202,6 +202,8 @@ pub struct ParentRef {
 /// An entry of `spec.rules`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GatewayRule {
+    /// The `sectionName` by which a policy targets it.
+    pub name: Option<Box<str>>,
     /// At least one.
     pub matches: Box<[RuleMatch]>,
     pub filters: Arc<Filters>,

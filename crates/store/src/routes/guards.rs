@@ -19,7 +19,7 @@ impl NamedGuard {
     }
 
     /// The name by which guards are compared. The allowlist has two.
-    pub(crate) fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         if self.name == "whitelist-source-range" {
             "allowlist-source-range"
         } else {

@@ -82,7 +82,10 @@ groups:
           kind: SecurityPolicy
           spec: "targetRefs: [{kind: HTTPRoute, name: app}]"
       says: UnenforcedPolicy unguarded
-      hostless: true
+      fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
+    route-guard-without-parent:
+      mistake: {route admin: {parent: {name: lost}, allowlist-source-range: 10.0.0.0/8}}
+      says: UnenforcedGuard unguarded
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
 
 # The route is not attached.

@@ -1,6 +1,7 @@
 # Mistakes under stricter settings, and with disabled features.
 settings: |
   strict-renewals: true
+  strict-guards: true
   allow-shared-hosts: false
   disable-catch-all: true
   allow-external-name: false
@@ -20,6 +21,33 @@ groups:
     strict-self-signed: {mistake: {secret: {certificate: self-signed}}, says: SelfSignedCertificate kept_previous}
     strict-key-type: {mistake: {secret: {certificate: ed25519}}, says: KeyTypeLost kept_previous}
     strict-only-subject: {mistake: {secret: {certificate: only-subject}}, says: AlternativeNamesMissing kept_previous}
+
+# Guards that nothing enforces.
+- given: {service: {}, ingress: {}}
+  rows:
+    strict-foreign-annotation:
+      mistake: {ingress: {ingress.pomerium.io/policy: deny}}
+      says: MisplacedAnnotation closed 503
+    strict-guard-without-class:
+      mistake:
+        ingress admin:
+          allowlist-source-range: 10.0.0.0/8
+          path: /admin
+          spec: "ingressClassName: portculis, rules: [<rules>]"
+      path: /admin
+      says: UnenforcedGuard closed 503
+    strict-backend-tls-for-ingress:
+      mistake: {backend-tls: {}}
+      says: UnenforcedPolicy closed 503
+- given: {service: {}, gateway: {}, route: {}}
+  rows:
+    strict-foreign-policy:
+      mistake:
+        object:
+          api: gateway.envoyproxy.io/v1alpha1
+          kind: SecurityPolicy
+          spec: "targetRefs: [{kind: Gateway, name: edge}]"
+      says: UnenforcedPolicy closed 503
 
 # Ingresses.
 - given: {service: {}, ingress: {year: 2020}}

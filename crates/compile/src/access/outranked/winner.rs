@@ -25,7 +25,7 @@ pub(super) enum Via<'a> {
 }
 
 /// The hosts whose routes can serve `name` on a site.
-pub(super) fn hosts<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Vec<&'a Arc<Host>> {
+pub(crate) fn hosts<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Vec<&'a Arc<Host>> {
     match snapshot.listener(site, Some(name)) {
         Some(listener) => listener.serving(Some(name)).collect(),
         None => Vec::from_iter(ingress_host(snapshot, site, name)),

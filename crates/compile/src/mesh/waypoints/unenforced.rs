@@ -54,40 +54,6 @@ impl TargetedObjects<'_> {
         })
     }
 
-    /// Reports the policies for Gateways of this controller other than waypoints.
-    pub(super) fn unenforced_at_gateways(
-        &self,
-        store: &Store,
-        settings: &Settings,
-        waypoints: &Waypoints,
-    ) -> Vec<Diagnostic> {
-        let controller = &settings.gateway_controller;
-        let classes = store
-            .gateways()
-            .classes()
-            .filter(|class| class.controller == *controller);
-        let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
-
-        let mut found = Vec::new();
-        for gateway in store.gateways().gateways() {
-            let name = &gateway.metadata.name;
-            let class = gateway.class.as_str();
-            if classes.contains(class) && !waypoints.0.contains_key(name) {
-                let targets = [
-                    Target::Gateway(name.clone()),
-                    Target::GatewayClass(class.into()),
-                ];
-                found.extend(self.report_policies(&targets, || {
-                    format!(
-                        "Gateway {name} is not a waypoint, so its routes are served without the \
-                         policy. Set annotations that do the same (docs/gateway-api.md)."
-                    )
-                }));
-            }
-        }
-        found
-    }
-
     /// Reports the policies for Gateways and GatewayClasses that do not exist.
     pub(super) fn unenforced_at_missing_gateways(&self, store: &Store) -> Vec<Diagnostic> {
         let gateways: BTreeSet<_> = store

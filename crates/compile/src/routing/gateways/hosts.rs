@@ -487,7 +487,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             routes,
         );
         let of_gateway = target.listener.for_routes.as_ref();
-        let (location_route, mut of_guests) = options.location_routes(
+        let (mut location_route, mut of_guests) = options.location_routes(
             target.host,
             sets,
             &routes,
@@ -501,6 +501,13 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         {
             of_guests.clear();
         }
+
+        let closures = self.routes.closures;
+        let closure = closures.of_listener(&target.listener.id.parent, &target.listener.id.name);
+        closures.close_locations(
+            location_route.iter_mut().chain(&mut of_guests),
+            closure.as_ref(),
+        );
 
         let of_listener = target
             .listener

@@ -27,6 +27,7 @@ use super::listeners::CheckedListener;
 use super::service_stats::ServiceStats;
 use super::state::MatchKey;
 use super::{backends, redirects, weights};
+use crate::access::closures::Closures;
 use crate::derived::{Change, Derived, Identity};
 use crate::phase::Input;
 use crate::routing::host_wide::HostWide;
@@ -93,6 +94,7 @@ enum BackendRole {
 pub(super) struct RouteBuilder<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
+    pub closures: &'a Closures,
     policies: RoutePolicies<'a>,
     tls: TlsPolicies,
     /// The effects of routes under the defaults of their Gateway, by the addresses of both.
@@ -109,6 +111,7 @@ impl<'a> RouteBuilder<'a> {
         Self {
             store,
             snapshot,
+            closures: input.closures,
             policies,
             tls: TlsPolicies::default(),
             with_defaults: HashMap::new(),
@@ -271,6 +274,11 @@ impl<'a> RouteBuilder<'a> {
             .apply(&route.owner.name, &mut policy, self.derived())
             .or_else(|| Some(own_refusal?.of(route.owner.object())))
             .or_else(|| of_gateway?.refusal().cloned());
+        if refusal.is_none() && !policy.is_challenge {
+            let listener = &target.listener.id;
+            let of_listener = self.closures.of_listener(&listener.parent, &listener.name);
+            refusal = of_listener.or_else(|| self.closures.of_rule(route, rule));
+        }
         // A handshake verifies the client against one set of authorities.
         if target.listener.clients.is_some() && route.requires_client_certificates() {
             refusal = Some(Cause::Annotation("auth-tls-secret").of(route.owner.object()));

@@ -15,7 +15,7 @@ use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_snapshot::routing::redirects::Redirect;
 use portcullis_store::routes::effects::PathSyntax;
-use portcullis_store::routes::{Role, RouteSet, Rule, RuleAction};
+use portcullis_store::routes::{Role, RouteSet, Rule, RuleAction, ServiceBackend};
 
 use super::Hosts;
 use super::paths::{self, Key};
@@ -35,6 +35,16 @@ impl<'a> PathClaim<'a> {
         Self {
             set,
             claimed: Claimed::Rule(rule),
+        }
+    }
+
+    pub fn backend(&self) -> Option<&'a ServiceBackend> {
+        match self.claimed {
+            Claimed::Rule(Rule {
+                answer: RuleAction::Forward(backend),
+                ..
+            }) => Some(backend),
+            _ => None,
         }
     }
 }

@@ -170,7 +170,11 @@ impl<'a> Hosts<'a> {
         let by_route = own_cause
             .or(tls_cause)
             .map(|cause| cause.of(claim.set.object()));
-        (policy, by_host.or(by_route))
+        let mut closure = by_host.or(by_route);
+        if closure.is_none() && !policy.is_challenge {
+            closure = self.closures.of_ingress(claim.set, claim.backend());
+        }
+        (policy, closure)
     }
 
     /// Builds the route for one claimed path, without its canary. `pattern` is set if the path is a

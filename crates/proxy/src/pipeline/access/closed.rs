@@ -60,7 +60,9 @@ fn refusal(Closure { cause, object }: &Closure) -> Box<Refusal> {
                 fault_of_annotation(name)
             )
         }
-        Cause::RequiresHttp(_) | Cause::Setting(_) => format!("the route is closed: {cause}"),
+        Cause::RequiresHttp(_) | Cause::Setting(_) | Cause::Unenforced => {
+            format!("the route is closed: {cause}")
+        }
     };
     Refusal::new(Reason::UnsupportedProtection, message)
 }

@@ -7,7 +7,7 @@ use super::{Delta, Feed, Requirement};
 
 /// Number of consecutive 403 responses after which the gateway starts without an optional kind. One
 /// is not enough, because API servers briefly reject all requests after their start.
-const FORBIDDEN: u32 = 3;
+pub(in crate::kubernetes) const FORBIDDEN: u32 = 3;
 
 impl Feed {
     pub async fn recovered(&mut self) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
 use portcullis_base::few::Few;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::script::Statement;
@@ -60,13 +60,9 @@ pub(in crate::objects) fn read_all(
         };
         let field = annotations::field_of_key(key);
         let message = format!("The annotation has no effect on {}s: {hint}.", owner.kind);
-        ignored.push(Diagnostic::new(
-            Severity::Warning,
-            object.clone(),
-            field,
-            Reason::UnsupportedAnnotation,
-            message,
-        ));
+        let finding = Finding::warning(Reason::UnsupportedAnnotation, message)
+            .with_effect(annotations::misplaced::effect_of_ignoring(key, value));
+        ignored.push(finding.at(object.clone(), field));
     }
 
     let options = AnnotationOptions::with_prefix(OWN_PREFIX);

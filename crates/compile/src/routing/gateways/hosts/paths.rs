@@ -71,7 +71,11 @@ impl HostBuilder<'_, '_> {
         }
         entries.extend(challenges);
 
-        PathMap::with_patterns(entries, |source| patterns.get(source).copied().cloned())
+        let routes =
+            PathMap::with_patterns(entries, |source| patterns.get(source).copied().cloned());
+        let closures = self.routes.closures;
+        closures
+            .close_paths(self.store, target.host, routes)
             .reserving(&reservations)
     }
 

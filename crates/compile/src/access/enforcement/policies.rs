@@ -1,0 +1,314 @@
+//! Policies that attach to objects: those of other implementations, and those of the mesh, which
+//! only a waypoint enforces.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
+use portcullis_store::annotations::REPLACED;
+use portcullis_store::objects::foreign_policy::kinds::{self, ISTIO_GROUP};
+use portcullis_store::objects::foreign_policy::{ForeignPolicy, PolicyTarget, Purpose, Selection};
+use portcullis_store::objects::reference_grant::Referent;
+use portcullis_store::objects::{Kind, Metadata, ObjectName, PolicyAction, ServicePortRef};
+use portcullis_store::routes::gateway::ObjectKey;
+
+use super::{Dependency, Enforcer, Inquiry};
+use crate::access::closures::Target;
+
+impl Inquiry<'_> {
+    pub(super) fn of_foreign_policy(&mut self, name: &ObjectName) -> Vec<Enforcer> {
+        let Some(policy) = self.store.foreign_policy(name) else {
+            return Vec::new();
+        };
+        if policy.purpose == Purpose::None {
+            return vec![Enforcer::Replacement];
+        }
+        if &*policy.group == ISTIO_GROUP
+            && let Some(kind) = kinds::of_istio(&policy.kind)
+        {
+            return self.of_mesh_policy(&ObjectRef::new(kind, &policy.name), &policy.targets);
+        }
+
+        let mut enforcers = Vec::new();
+        for reference in &policy.targets {
+            for (object, mut targets) in self.served(reference) {
+                // The author of a policy must not close what another namespace serves.
+                let is_local = reference.namespace == policy.name.namespace
+                    && &*reference.kind != Kind::GatewayClass.as_str();
+                if !is_local || policy.purpose == Purpose::Tuning {
+                    targets.clear();
+                }
+                let warning = self.with_hosts(about_target(policy, object), &targets);
+                enforcers.push(Enforcer::nothing(warning, targets));
+            }
+        }
+
+        // No other controller reads a folder, and its targets may be about to move here.
+        if enforcers.is_empty() {
+            let is_cluster = self.settings.source.capabilities().shared;
+            enforcers.push(match policy.warning() {
+                Some(warning) if !is_cluster => Enforcer::nothing(warning, Vec::new()),
+                _ => Enforcer::Elsewhere,
+            });
+        }
+        enforcers
+    }
+
+    pub(super) fn of_mesh_policies(&mut self) -> Vec<Enforcer> {
+        let store = self.store;
+        let mut stated = Vec::new();
+        for policy in store.authorization_policies().active() {
+            if policy.dry_run || policy.action == PolicyAction::Audit {
+                continue;
+            }
+            let mut targets = references(policy.targets.as_deref().unwrap_or_default());
+            let label = |key: &str| policy.selector.get(key).map(String::as_str);
+            let namespace = &policy.metadata.name.namespace;
+            targets.extend(PolicyTarget::of_selector(namespace, label));
+            stated.push((Kind::AuthorizationPolicy, &policy.metadata, targets));
+        }
+        for policy in store.request_authentications().active() {
+            let targets = references(&policy.targets);
+            stated.push((Kind::RequestAuthentication, &policy.metadata, targets));
+        }
+
+        let mut enforcers = Vec::new();
+        for (kind, metadata, targets) in stated {
+            if is_replaced(metadata) {
+                enforcers.push(Enforcer::Replacement);
+            } else {
+                let policy = ObjectRef::new(kind, &metadata.name);
+                enforcers.extend(self.of_mesh_policy(&policy, &targets));
+            }
+        }
+        enforcers
+    }
+
+    fn of_mesh_policy(&mut self, policy: &ObjectRef, stated: &[PolicyTarget]) -> Vec<Enforcer> {
+        let mut enforcers = Vec::new();
+        for reference in stated {
+            // The waypoint of the Service enforces it.
+            if &*reference.kind == Kind::Service.as_str() {
+                enforcers.push(Enforcer::Elsewhere);
+                continue;
+            }
+
+            let scope = if &*reference.kind == Kind::GatewayClass.as_str() {
+                &*self.settings.mesh_root_namespace
+            } else {
+                &*reference.namespace
+            };
+            let is_local = *scope == *policy.namespace;
+
+            for (object, mut targets) in self.served(reference) {
+                if !is_local {
+                    targets.clear();
+                }
+                let message = format!(
+                    "{object} is not a waypoint, so the policy is not enforced for its routes. \
+                     Set annotations that do the same (docs/gateway-api.md), then remove the \
+                     target or annotate the policy with {REPLACED}: \"true\"."
+                );
+                let warning = Finding::warning(Reason::UnenforcedPolicy, message)
+                    .with_effect(Effect::Unguarded)
+                    .at(policy.clone(), "spec.targetRefs");
+                enforcers.push(Enforcer::nothing(warning, targets));
+            }
+        }
+        enforcers
+    }
+
+    /// The objects of `reference` that this gateway serves, each with the requests that it covers.
+    fn served(&mut self, reference: &PolicyTarget) -> Vec<(ObjectRef, Vec<Target>)> {
+        let is_meant = |kind: &Kind| kind.as_str().eq_ignore_ascii_case(&reference.kind);
+        let Some(kind) = Kind::with_api().find(is_meant) else {
+            return Vec::new();
+        };
+
+        let mut served = Vec::new();
+        for key in self.selected(kind, reference) {
+            if let Some(targets) = self.targets(&key, reference.section.as_deref()) {
+                served.push((ObjectRef::new(key.0, &key.1), targets));
+            }
+        }
+        served
+    }
+
+    /// A GatewayClass stands for its Gateways.
+    fn selected(&mut self, kind: Kind, reference: &PolicyTarget) -> Vec<ObjectKey> {
+        let namespace = &reference.namespace;
+        let objects = self.store.gateways();
+        if matches!(kind, Kind::GatewayClass | Kind::Gateway | Kind::ListenerSet) {
+            self.depend_on(Dependency::Listeners);
+        }
+
+        match &reference.objects {
+            Selection::Named(class) if kind == Kind::GatewayClass => {
+                let gateways = objects.gateways().into_iter();
+                let of_class = gateways.filter(|gateway| *gateway.class == **class);
+                of_class
+                    .map(|gateway| (Kind::Gateway, gateway.metadata.name.clone()))
+                    .collect()
+            }
+            Selection::Named(name) => {
+                let key = (kind, ObjectName::new(namespace.clone(), &**name));
+                self.depend_on(Dependency::Object(key.clone()));
+                vec![key]
+            }
+            Selection::Labelled(selector) if kind == Kind::Gateway => {
+                let all = objects.gateways().into_iter().map(|it| &it.metadata);
+                all.filter(|gateway| gateway.name.namespace == *namespace)
+                    .filter(|gateway| selector.iter().all(|it| it.selects(&gateway.labels)))
+                    .map(|gateway| (kind, gateway.name.clone()))
+                    .collect()
+            }
+            Selection::Labelled(selector) => {
+                self.depend_on(Dependency::Routes(namespace.clone()));
+                let labels = |key| self.store.labels_of_route(key);
+                let routes = self.gateways.attached_routes(kind, namespace);
+                routes
+                    .filter(|key| selector.iter().all(|it| it.selects(&labels(key))))
+                    .cloned()
+                    .collect()
+            }
+        }
+    }
+
+    /// The requests that an object or its `section` covers. `None` if the gateway does not serve
+    /// the object. Empty if there is no such section, or if nothing could be closed.
+    pub(super) fn targets(&self, key: &ObjectKey, section: Option<&str>) -> Option<Vec<Target>> {
+        let (kind, name) = key;
+        match kind {
+            Kind::Gateway | Kind::ListenerSet => {
+                let listeners = self.gateways.listeners_of(self.store, key)?.into_iter();
+                let selected = listeners.filter(|(parent, listener)| {
+                    section.is_none_or(|name| *parent == key && listener.name == name)
+                });
+                let targets = selected
+                    .map(|(parent, it)| Target::Listener(parent.clone(), it.name.as_str().into()));
+                Some(targets.collect())
+            }
+            Kind::Service => {
+                let mut targets = self.ingress_backends(name, section);
+                targets.extend(self.route_backends(name, section));
+                (!targets.is_empty()).then_some(targets)
+            }
+            Kind::Ingress => {
+                let set = self.store.routes_of(name)?;
+                // The requests of a canary belong to its main Ingress.
+                let target = (!set.is_canary()).then(|| Target::Rules(key.clone(), None));
+                self.classes.serves(set).then(|| Vec::from_iter(target))
+            }
+            _ => {
+                let route = self.store.gateways().route(key)?;
+                let mut names = route.rules.iter().map(|rule| rule.name.as_deref());
+                let exists = section.is_none() || names.any(|name| name == section);
+                let target = exists.then(|| Target::Rules(key.clone(), section.map(Box::from)));
+                self.gateways
+                    .is_attached(key)
+                    .then(|| Vec::from_iter(target))
+            }
+        }
+    }
+
+    /// The uses of a Service, or of its port named `section`, by served Ingresses.
+    pub(super) fn ingress_backends(
+        &self,
+        service: &ObjectName,
+        section: Option<&str>,
+    ) -> Vec<Target> {
+        let mut targets = Vec::new();
+        for cluster in self.store.ingress_backends_of(service) {
+            if !self.is_port(service, &cluster.port, section) {
+                continue;
+            }
+            for set in self.store.routes_to(cluster) {
+                let is_backend = set
+                    .backends()
+                    .any(|it| it.service == *service && it.port == cluster.port);
+                if is_backend && self.classes.serves_as_main(set) {
+                    let key = (Kind::Ingress, set.name().clone());
+                    targets.push(Target::Backend(key, service.clone(), cluster.port.clone()));
+                }
+            }
+        }
+        targets
+    }
+
+    /// Like [`Self::ingress_backends`], for attached routes.
+    fn route_backends(&self, service: &ObjectName, section: Option<&str>) -> Vec<Target> {
+        let objects = self.store.gateways();
+        let keys = objects.routes_using(&(Kind::Service, service.clone()));
+        let attached = keys.iter().filter(|key| self.gateways.is_attached(key));
+
+        let mut targets = Vec::new();
+        for route in attached.filter_map(|key| objects.route(key)) {
+            let backends = route.rules.iter().flat_map(|rule| &rule.backends);
+            for cluster in backends.filter_map(|backend| backend.cluster()) {
+                if cluster.service == *service && self.is_port(service, &cluster.port, section) {
+                    targets.push(Target::Backend(route.key(), cluster.service, cluster.port));
+                }
+            }
+        }
+        targets
+    }
+
+    fn is_port(&self, service: &ObjectName, port: &ServicePortRef, section: Option<&str>) -> bool {
+        if section.is_none() {
+            return true;
+        }
+        let ports = self.store.service(service).map_or(&[][..], |it| &it.ports);
+        let mut named = ports.iter().filter(|it| it.name.as_deref() == section);
+        match port {
+            ServicePortRef::Number(number) => named.any(|it| it.port == *number),
+            ServicePortRef::Name(name) => Some(&**name) == section,
+            ServicePortRef::First => ports
+                .first()
+                .is_some_and(|it| it.name.as_deref() == section),
+        }
+    }
+
+    /// Names the hosts that use a Service. The report finds those of other objects by itself.
+    pub(super) fn with_hosts(&self, mut diagnostic: Diagnostic, targets: &[Target]) -> Diagnostic {
+        let backends = targets
+            .iter()
+            .filter(|it| matches!(it, Target::Backend(..)));
+        diagnostic.set_hosts(backends.flat_map(|it| it.hosts(self.store, self.gateways)));
+        diagnostic
+    }
+}
+
+pub(super) fn is_replaced(metadata: &Metadata) -> bool {
+    let value = metadata.annotations.get(REPLACED);
+    value.is_some_and(|value| value == "true")
+}
+
+fn references(targets: &[Referent]) -> Vec<PolicyTarget> {
+    let reference = |target: &Referent| PolicyTarget {
+        kind: target.kind.clone(),
+        namespace: Arc::clone(&target.name.namespace),
+        objects: Selection::Named((*target.name.name).into()),
+        section: None,
+    };
+    targets.iter().map(reference).collect()
+}
+
+/// It is reported on the target, because that has the hosts, and its users look for Events there.
+fn about_target(policy: &ForeignPolicy, target: ObjectRef) -> Diagnostic {
+    let (effect, advice) = match policy.purpose {
+        Purpose::Guard => (Effect::Unguarded, "It may restrict access: set"),
+        Purpose::Tuning | Purpose::None => {
+            (Effect::Ignored, "It restricts nothing. If needed, set")
+        }
+    };
+    let message = format!(
+        "{} belongs to another implementation and is not enforced for {} {}. {advice} annotations \
+         that do the same (docs/gateway-api.md), then delete the policy or annotate it with \
+         {REPLACED}: \"true\".",
+        policy.title(),
+        target.kind,
+        target.name,
+    );
+    Finding::warning(Reason::UnenforcedPolicy, message)
+        .with_effect(effect)
+        .at(target, "")
+}

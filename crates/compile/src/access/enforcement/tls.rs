@@ -1,0 +1,174 @@
+//! Rules that require a certificate: `tls.frontend` of a Gateway, and BackendTLSPolicies.
+
+use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason, quoted};
+use portcullis_store::objects::backend_tls_policy::PolicyTarget;
+use portcullis_store::objects::gateway::ListenerSpec;
+use portcullis_store::objects::{Kind, ObjectName};
+
+use super::policies::is_replaced;
+use super::{Dependency, Enforcer, Inquiry};
+use crate::access::closures::Target;
+use crate::backends::backend_tls;
+
+impl Inquiry<'_> {
+    pub(super) fn of_frontend(&mut self, name: &ObjectName) -> Vec<Enforcer> {
+        let Some(gateway) = self.store.gateways().gateway(name) else {
+            return Vec::new();
+        };
+        let stated = gateway.frontend.stated();
+        let required: Vec<_> = stated.filter(|(_, it)| !it.is_optional).collect();
+        if required.is_empty() {
+            return Vec::new();
+        }
+
+        self.depend_on(Dependency::Listeners);
+        let key = (Kind::Gateway, name.clone());
+        let Some(listeners) = self.gateways.listeners_of(self.store, &key) else {
+            return vec![Enforcer::Elsewhere];
+        };
+
+        let mut enforcers = Vec::new();
+        for (port, validation) in required {
+            let field = match port {
+                Some(_) => "spec.tls.frontend.perPort",
+                None => "spec.tls.frontend.default",
+            };
+            let nothing = |message: String, targets| {
+                let warning = Finding::warning(Reason::UnenforcedGuard, message)
+                    .with_effect(Effect::Unguarded)
+                    .at(ObjectRef::new(Kind::Gateway, name), field);
+                Enforcer::nothing(warning, targets)
+            };
+
+            let is_covered = |listener: &ListenerSpec| {
+                let applying = gateway.frontend.of_port(listener.port);
+                applying.is_some_and(|applying| std::ptr::eq(applying, validation))
+            };
+            let before = enforcers.len();
+            for (parent, listener) in listeners.iter().filter(|(_, it)| is_covered(it)) {
+                if listener.protocol == "HTTPS" {
+                    enforcers.push(Enforcer::Handshake);
+                } else if terminates_without_http(listener) {
+                    let message = format!(
+                        "Only HTTPS listeners validate client certificates, and {} has protocol \
+                         TLS. Use HTTPS, or exempt port {} with a perPort entry without \
+                         validation.",
+                        quoted(&listener.name),
+                        listener.port
+                    );
+                    let target = Target::Listener((*parent).clone(), (*listener.name).into());
+                    enforcers.push(nothing(message, vec![target]));
+                }
+            }
+
+            // It is not known which listener was meant, so none is closed.
+            let has_https = listeners.iter().any(|(_, it)| it.protocol == "HTTPS");
+            match port {
+                _ if enforcers.len() > before => {}
+                Some(port) => {
+                    let message = format!(
+                        "No HTTPS listener has port {port}, so this entry requires no client \
+                         certificate. Use the port of the listener, or remove the entry."
+                    );
+                    enforcers.push(nothing(message, Vec::new()));
+                }
+                // Each HTTPS port has an entry of its own.
+                None if has_https => {}
+                None => {
+                    let message = "The Gateway has no HTTPS listener, so no client certificate is \
+                                   required. Add one, or remove the validation.";
+                    enforcers.push(nothing(message.into(), Vec::new()));
+                }
+            }
+        }
+        enforcers
+    }
+
+    pub(super) fn of_backend_tls(&mut self, name: &ObjectName) -> Vec<Enforcer> {
+        let Some(policy) = self.store.gateways().tls_policy(name) else {
+            return Vec::new();
+        };
+        if is_replaced(&policy.metadata) {
+            return vec![Enforcer::Replacement];
+        }
+
+        let mut enforcers = Vec::new();
+        for (index, target) in policy.targets.iter().enumerate() {
+            let Some((message, targets)) = self.without_backend_tls(name, target) else {
+                enforcers.push(Enforcer::Handshake);
+                continue;
+            };
+            let warning = Finding::warning(Reason::UnenforcedPolicy, message)
+                .with_effect(Effect::Unguarded)
+                .at(
+                    ObjectRef::new(Kind::BackendTlsPolicy, name),
+                    format!("spec.targetRefs[{index}]"),
+                );
+            let warning = self.with_hosts(warning, &targets);
+            enforcers.push(Enforcer::nothing(warning, targets));
+        }
+        enforcers
+    }
+
+    /// The requests that reach `target` without the policy, and why. `None` if there are none.
+    fn without_backend_tls(
+        &mut self,
+        policy: &ObjectName,
+        PolicyTarget { object, section }: &PolicyTarget,
+    ) -> Option<(String, Vec<Target>)> {
+        let service = &object.name;
+        let key = (Kind::Service, service.clone());
+        let section = section.as_deref();
+
+        // Other implementations have backends of their own kinds, which no route here can use.
+        if object.group.contains('.') && !object.kind.eq_ignore_ascii_case("Service") {
+            return None;
+        }
+        self.depend_on(Dependency::Object(key.clone()));
+
+        if service.namespace != policy.namespace {
+            self.targets(&key, section)?;
+            let message = format!(
+                "The policy does not apply to Service {service}: move it to that namespace."
+            );
+            return Some((message, Vec::new()));
+        }
+        if !object.is(Kind::Service) {
+            let message = format!(
+                "The policy does not apply to Service {service}, because the target has kind {} \
+                 and group {}: use kind Service and an empty group.",
+                quoted(&object.kind),
+                quoted(&object.group)
+            );
+            return Some((message, self.targets(&key, section)?));
+        }
+
+        let mut targets = self.ingress_backends(service, section);
+        targets.retain(|target| !self.verifies_backend(target));
+        let Some(Target::Backend((_, ingress), ..)) = targets.first() else {
+            return None;
+        };
+        let message = format!(
+            "The policy applies only to routes of the Gateway API, and Ingress {ingress} uses \
+             Service {service} too. Set backend-protocol, proxy-ssl-secret and proxy-ssl-verify \
+             there, or replace it with an HTTPRoute."
+        );
+        Some((message, targets))
+    }
+
+    /// Whether the annotations of an Ingress do what the policy would.
+    fn verifies_backend(&self, target: &Target) -> bool {
+        let Target::Backend((_, ingress), ..) = target else {
+            return false;
+        };
+        self.store.routes_of(ingress).is_some_and(|set| {
+            let backend = &set.effects.backend;
+            let verifies = backend.tls.as_ref().is_some_and(|tls| tls.verify);
+            backend.mtls || backend_tls::applies(backend) && verifies
+        })
+    }
+}
+
+fn terminates_without_http(listener: &ListenerSpec) -> bool {
+    listener.protocol == "TLS" && listener.tls.as_ref().is_some_and(|tls| !tls.is_passthrough)
+}

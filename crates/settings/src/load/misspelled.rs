@@ -1,0 +1,69 @@
+//! Misspelled keys. In a ConfigMap, one that was meant to restrict access is a guard that nothing
+//! enforces (ADR 101).
+
+use portcullis_base::diagnostics::{Detail, Effect, Reason, Severity};
+
+use super::{CLOSED, Merge, RESTRICTIONS};
+use crate::Settings;
+use crate::field::Field;
+use crate::schema::{FIELDS, field};
+
+/// Annotations whose setting has another name.
+const OF_ANNOTATIONS: [(&str, &str); 2] = [
+    ("allowlist-source-range", "whitelist-source-range"),
+    ("allowlist-source-ranges", "whitelist-source-range"),
+];
+
+impl Merge<'_> {
+    /// A setting covers all routes, so `strict-guards` closes them all.
+    pub(super) fn check_misspelled_restrictions(&mut self) {
+        let default = Settings::default();
+        for notice in &mut self.notices {
+            if notice.reason != Reason::UnknownSetting || !notice.origin.is_config_map() {
+                continue;
+            }
+            let Some(meant) = meant_restriction(&notice.key).and_then(field) else {
+                continue;
+            };
+            if meant.differs(&self.settings, &default) {
+                continue;
+            }
+
+            if self.settings.strict_guards {
+                self.settings
+                    .unenforced_restrictions
+                    .push(notice.key.clone());
+                notice.severity = Severity::Error;
+                notice.effect = Effect::UNAVAILABLE;
+
+                let mut message = Detail::from(&notice.message);
+                message.add_sentence(CLOSED);
+                notice.message = message.to_string();
+            } else {
+                notice.effect = Effect::Unguarded;
+            }
+        }
+    }
+}
+
+/// Whether an unknown key is probably a misspelled setting that restricts access.
+pub fn resembles_restriction(unknown: &str) -> bool {
+    meant_restriction(unknown).is_some()
+}
+
+fn meant_restriction(key: &str) -> Option<&'static str> {
+    if let Some((_, setting)) = OF_ANNOTATIONS.iter().find(|(name, _)| *name == key) {
+        return Some(setting);
+    }
+    nearest(key).filter(|meant| RESTRICTIONS.contains(meant) || *meant == "global-auth-url")
+}
+
+/// Returns the most similar key, if it is close enough to be a typing error.
+pub(super) fn nearest(unknown: &str) -> Option<&'static str> {
+    let distance = |field: &Field| strsim::damerau_levenshtein(field.key, unknown);
+    let (closest, edits) = FIELDS
+        .iter()
+        .map(|field| (field, distance(field)))
+        .min_by_key(|(_, edits)| *edits)?;
+    (edits <= 1 + unknown.len() / 5).then_some(closest.key)
+}

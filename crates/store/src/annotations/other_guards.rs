@@ -1,0 +1,154 @@
+//! Annotations by which other controllers restrict access. Those with the name of one of our guards
+//! are found by `spelling`, whatever their prefix.
+
+pub(super) const KONG_PLUGINS: &str = "konghq.com/plugins";
+
+/// With the annotation that does the same.
+const COUNTERPARTS: [(&str, &str); 8] = [
+    ("alb.ingress.kubernetes.io/inbound-cidrs", ALLOWLIST),
+    ("haproxy.org/allow-list", ALLOWLIST),
+    ("haproxy.org/blacklist", DENYLIST),
+    ("haproxy.org/deny-list", DENYLIST),
+    ("haproxy.org/whitelist", ALLOWLIST),
+    ("k8s.apisix.apache.org/blocklist-source-range", DENYLIST),
+    ("nginx.org/basic-auth-secret", "auth-secret"),
+    ("virtual-server.f5.com/allow-source-range", ALLOWLIST),
+];
+const ALLOWLIST: &str = "whitelist-source-range";
+const DENYLIST: &str = "denylist-source-range";
+
+/// Starts of keys, each with the words of which its value must have one. Without words, any value
+/// may restrict access.
+const RESTRICTING: [(&str, &[&str]); 21] = [
+    (
+        "alb.ingress.kubernetes.io/mutual-authentication",
+        &["verify"],
+    ),
+    ("alb.ingress.kubernetes.io/scheme", &["internal"]),
+    ("alb.ingress.kubernetes.io/security-group", &[]),
+    ("appgw.ingress.kubernetes.io/use-private-ip", &[]),
+    ("appprotect.f5.com/app-protect-enable", &[]),
+    ("appprotectdos.f5.com/", &[]),
+    ("ingress.pomerium.io/allow_any_authenticated_user", &[]),
+    ("ingress.pomerium.io/allowed_", &[]),
+    ("ingress.pomerium.io/policy", &[]),
+    ("k8s.apisix.apache.org/http-allow-methods", &[]),
+    ("k8s.apisix.apache.org/http-block-methods", &[]),
+    ("k8s.apisix.apache.org/plugin-config-name", &[]),
+    ("k8s.ngrok.com/traffic-policy", &[]),
+    (KONG_PLUGINS, &[]),
+    ("nginx.com/jwt-key", &[]),
+    ("nginx.com/policies", &[]),
+    ("nginx.org/policies", &[]),
+    ("traefik.ingress.kubernetes.io/router.middlewares", &[]),
+    ("zalando.org/skipper-filter", SKIPPER_FILTERS),
+    (
+        "zalando.org/skipper-predicate",
+        &["clientip", "jwt", "source"],
+    ),
+    ("zalando.org/skipper-routes", SKIPPER_FILTERS),
+];
+const SKIPPER_FILTERS: &[&str] = &[
+    "auth",
+    "block",
+    "grant",
+    "jwt",
+    "oidc",
+    "ratelimit",
+    "status(",
+    "webhook",
+];
+
+/// Words that make a name a restriction, under any prefix.
+const WORDS: [&str; 13] = [
+    "allowlist",
+    "basicauth",
+    "blacklist",
+    "blocklist",
+    "denylist",
+    "extauth",
+    "forwardauth",
+    "ipfilter",
+    "oauth2proxy",
+    "sourcerange",
+    "waf",
+    "wafv2",
+    "whitelist",
+];
+
+/// Limit for the parts of a name that are compared.
+const MAX_PARTS: usize = 16;
+
+pub(super) fn counterpart(key: &str) -> Option<&'static str> {
+    let (_, name) = COUNTERPARTS.iter().find(|(known, _)| *known == key)?;
+    Some(name)
+}
+
+pub(super) fn may_restrict(key: &str, value: &str) -> bool {
+    if let Some((_, words)) = RESTRICTING.iter().find(|(start, _)| key.starts_with(start)) {
+        let value = value.to_ascii_lowercase();
+        return words.is_empty() || words.iter().any(|word| value.contains(word));
+    }
+
+    // A word can be written in two parts, as in `ip-allow-list`.
+    let (_, name) = key.rsplit_once('/').unwrap_or(("", key));
+    let parts = name.split(['-', '_', '.']).take(MAX_PARTS);
+    let next = parts.clone().skip(1).chain([""]);
+    parts.zip(next).any(|(part, next)| {
+        let mut rests = WORDS.iter().filter_map(|word| word.strip_prefix(part));
+        rests.any(|rest| rest.is_empty() || rest == next)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::annotations::rows;
+
+    #[test]
+    fn counterparts_exist() {
+        for (_, name) in COUNTERPARTS {
+            assert!(rows().any(|row| row.name == name), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_value_decides_for_some_keys() {
+        for (key, restricting, harmless) in [
+            ("zalando.org/skipper-filter", "oauthGrant()", "compress()"),
+            (
+                "zalando.org/skipper-predicate",
+                "ClientIP(\"::1\")",
+                "Weight(1)",
+            ),
+            (
+                "alb.ingress.kubernetes.io/scheme",
+                "internal",
+                "internet-facing",
+            ),
+            (
+                "alb.ingress.kubernetes.io/mutual-authentication",
+                "verify",
+                "off",
+            ),
+        ] {
+            assert!(may_restrict(key, restricting), "{key}");
+            assert!(!may_restrict(key, harmless), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_word_counts_only_as_whole_parts_of_the_name() {
+        for key in ["a.example/waf", "ip_allow_list", "a.example/x-basic-auth-y"] {
+            assert!(may_restrict(key, "x"), "{key}");
+        }
+        for key in [
+            "waf.example/owner",
+            "a.example/waffle",
+            "a.example/allow",
+            "-",
+        ] {
+            assert!(!may_restrict(key, "x"), "{key}");
+        }
+    }
+}
