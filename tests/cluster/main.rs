@@ -39,6 +39,7 @@ mod replicas;
 mod restrictions;
 mod rights;
 mod rotation;
+mod schemas;
 mod scope;
 mod secrets;
 mod service_account_tokens;

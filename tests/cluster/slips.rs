@@ -25,8 +25,18 @@ const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 #[ignore = "requires a control plane and Go: cargo xtask test cluster"]
 fn the_recorded_verdicts_are_those_of_the_api_server() {
     let plane = ControlPlane::start_private();
-    create_crds(&plane, "e2e/gatewayapi/crds.sh", &["experimental"]);
-    create_crds(&plane, "e2e/mesh/crds.sh", &[]);
+    let resources: Vec<_> = SETUPS
+        .iter()
+        .map(|setup| resource(&setup.manifest()))
+        .map(|kind| format!("{}.{}", kind.plural, kind.group))
+        .collect();
+    create_crds(
+        &plane,
+        "e2e/gatewayapi/crds.sh",
+        &["experimental"],
+        &resources,
+    );
+    create_crds(&plane, "e2e/mesh/crds.sh", &[], &resources);
     let judge = Judge::new(&plane);
 
     for setup in SETUPS.iter() {
@@ -52,8 +62,8 @@ fn the_recorded_verdicts_are_those_of_the_api_server() {
     assert_eq!(record.len(), recorded.len(), "{remedy}");
 }
 
-/// Creates those CRDs from the output of `script` whose kinds occur in a set-up.
-fn create_crds(plane: &ControlPlane, script: &str, arguments: &[&str]) {
+/// Creates those CRDs from the output of `script` that have one of these names.
+pub fn create_crds(plane: &ControlPlane, script: &str, arguments: &[&str], names: &[String]) {
     let output = Command::new(format!("{ROOT}/{script}"))
         .args(arguments)
         .output()
@@ -64,10 +74,9 @@ fn create_crds(plane: &ControlPlane, script: &str, arguments: &[&str]) {
         String::from_utf8_lossy(&output.stderr)
     );
 
-    let kinds: Vec<_> = SETUPS
+    let kinds: Vec<_> = names
         .iter()
-        .map(|setup| resource(&setup.manifest()))
-        .map(|kind| format!("\n  name: {}.{}\n", kind.plural, kind.group))
+        .map(|name| format!("\n  name: {name}\n"))
         .collect();
     let crds = String::from_utf8(output.stdout).unwrap();
     let crds: Vec<_> = crds

@@ -67,6 +67,7 @@ mod image;
 mod ingress_nginx;
 mod ingress_nginx_rows;
 mod inner_ca;
+mod invalid_edits;
 mod launcher;
 mod lifetimes;
 mod limits;

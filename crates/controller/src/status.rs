@@ -264,10 +264,11 @@ fn deleted(events: &[Event]) -> BTreeSet<(Kind, &ObjectName)> {
             Event::Delete(kind, name) => {
                 deleted.insert((*kind, name));
             }
-            Event::Apply(object) | Event::Close(object) => {
-                deleted.remove(&(object.kind(), &object.metadata().name));
+            _ => {
+                if let Some(object) = event.object() {
+                    deleted.remove(&(object.kind(), &object.metadata().name));
+                }
             }
-            _ => {}
         }
     }
     deleted

@@ -2,8 +2,8 @@
 //! the store. No data flows back into a source.
 //!
 //! Start reading at [`kubernetes`], which lists and watches the API server, or at [`directory`],
-//! which watches folders. Both decode through `refusals`, which replaces an object that cannot be
-//! used with a *stand-in*: a small object that covers the same requests, and rejects them.
+//! which watches folders. Both decode through `refusals`, and send only what an object covers if
+//! it cannot be used.
 
 pub mod directory;
 #[cfg(any(test, feature = "testing"))]

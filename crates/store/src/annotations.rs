@@ -147,10 +147,6 @@ fn row_named(name: &str) -> Option<&'static Annotation> {
     }
 }
 
-/// Marks the stand-in for a refused object whose paths are not known. It closes those of its
-/// namespace on its hosts. Not a valid key in Kubernetes.
-pub const CLOSES_NAMESPACE: &str = "portcullis.dev/<refused>";
-
 /// The result of reading the annotations of one object.
 #[derive(Default)]
 pub struct ReadAnnotations {
@@ -227,10 +223,6 @@ fn apply(
     let mut read = ReadAnnotations::default();
     if given.is_empty() {
         return read;
-    }
-    // This marks the stand-in for a refused object whose paths are not known.
-    if annotated.annotations.contains_key(CLOSES_NAMESPACE) {
-        read.stated.host.refusal = Some(Cause::Object);
     }
     prepare(&mut given);
 

@@ -8,12 +8,12 @@
 //! predecessor wait for the end of the batch, and are then admitted by age. Those that do not fit
 //! are tried again when room is freed.
 //!
-//! A *stand-in* is what a source could still read of an invalid object: its name, guards, hosts
-//! and paths (`docs/adr/0068-a-failure-never-widens-access.md`). It is never served, only compared
-//! with the last good version. Start reading at `submit_version` and `close`.
+//! A source can refuse a version too, and sends its [`Coverage`](crate::objects::Coverage) instead.
+//! Start reading at `submit_version` and `close`.
 
 mod closed;
 mod cost;
+mod coverage;
 mod files;
 mod ledger;
 mod parents;
@@ -40,27 +40,6 @@ use crate::ingress::translate;
 use crate::objects::{Kind, Object};
 use crate::routes::RouteSet;
 use crate::routes::gateway::ObjectKey;
-
-/// The only host of a stand-in whose hosts cannot be read. It can only close the last good version.
-pub const UNKNOWN_HOST: &str = "refused.invalid";
-
-/// Whether a stand-in has only the [`UNKNOWN_HOST`].
-pub fn has_unknown_hosts(stand_in: &Object) -> bool {
-    match stand_in {
-        Object::Ingress(ingress) => {
-            matches!(&*ingress.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST))
-        }
-        Object::GatewayRoute(object) => {
-            matches!(&*object.route.hosts, [only] if protection::is_unknown(only))
-        }
-        _ => false,
-    }
-}
-
-/// Whether the store decides between a stand-in of this kind and the last good version.
-pub fn is_compared_with_last_good(kind: Kind) -> bool {
-    matches!(kind, Kind::Ingress | Kind::Gateway | Kind::ListenerSet) || kind.is_route()
-}
 
 /// Whether `object` alone exceeds its budget, so that a source must keep the version before it.
 ///
@@ -92,65 +71,6 @@ pub struct ObjectRefusal {
 }
 
 impl Store {
-    /// Receives a stand-in. Those of other kinds than Ingresses, routes and their parents must deny
-    /// as they are.
-    pub(crate) fn put_closed(&mut self, object: Object) {
-        let version = match object {
-            Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
-            Object::GatewayRoute(new) => Version::Route(self.translate_route(*new).into()),
-            Object::Gateway(_) | Object::ListenerSet(_) => {
-                self.close_parent(object);
-                return;
-            }
-            other => {
-                self.put(other);
-                return;
-            }
-        };
-        self.ledger.closing.insert(version.key(), version);
-    }
-
-    /// Decides about the stand-ins of a batch, now that their last good versions are known.
-    pub(crate) fn close_stand_ins(&mut self) {
-        if self.ledger.closing.is_empty() {
-            return;
-        }
-
-        for (key, mut stand_in) in std::mem::take(&mut self.ledger.closing) {
-            // A crash from here on is attributed to this object.
-            let _mark = mark(key.0, &key.1, Blame::Full);
-
-            // The stand-in supersedes any version that still waits for variables or for room.
-            self.shared_variables.forget(&key);
-            if key.0 == Kind::Ingress {
-                self.solver_services.forget(&key.1);
-            }
-            self.ledger.take_waiting(&key);
-
-            if let Some(last_good) = self.last_good(&key) {
-                stand_in.complete_from(&last_good);
-            }
-            self.close(&stand_in);
-
-            // The source has reported the error. Only a displaced version needs a second message.
-            let refusal = self
-                .ledger
-                .displaced
-                .contains_key(&key)
-                .then(|| ObjectRefusal {
-                    reason: Reason::GuardNotApplied,
-                    field: "",
-                    message: "The newest version cannot be used. Correct the error in the object \
-                              or its file."
-                        .into(),
-                });
-            self.set_refusal(&key, refusal);
-        }
-
-        // A closed object can free room, and no longer assigns its variables.
-        self.translate_and_admit();
-    }
-
     /// The diagnostic about an object whose newest version is refused.
     pub fn refusal(&self, key: &ObjectKey) -> Option<Diagnostic> {
         let ObjectRefusal {
@@ -339,7 +259,7 @@ impl Store {
 
         let next = match last_good {
             // Nothing says which requests to close.
-            None if refused.has_unknown_hosts() => return,
+            None if !refused.has_hosts() => return,
             None => {
                 // A closed form needs no budget.
                 self.ledger.charge(&key, Cost::default());

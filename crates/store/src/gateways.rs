@@ -285,6 +285,10 @@ impl GatewayObjects {
         before != outcome
     }
 
+    pub(crate) fn all_routes(&self) -> impl Iterator<Item = &Arc<GatewayRoute>> {
+        self.routes.values().flat_map(Table::values)
+    }
+
     pub fn classes(&self) -> impl Iterator<Item = &GatewayClass> {
         self.classes.values()
     }

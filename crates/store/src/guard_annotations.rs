@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use portcullis_snapshot::routing::closure::Cause;
 
-use crate::annotations::{OWN_PREFIX, rows};
+use crate::annotations::{OWN_PREFIX, may_restrict, rows};
 use crate::routes::effects::Effects;
 use crate::routes::guards::{NamedGuard, digest};
 
@@ -39,6 +39,14 @@ pub(crate) fn among(
         guards.push(NamedGuard { name, digest: 0 });
     }
     guards.into()
+}
+
+/// Whether an annotation is a guard under any prefix, or a misspelled one.
+pub(crate) fn may_be_among(annotations: &BTreeMap<String, String>) -> bool {
+    annotations.keys().any(|key| {
+        let name = key.split_once('/').map(|(_, name)| name);
+        name.and_then(named).is_some() || may_restrict(key)
+    })
 }
 
 /// Returns `name`, which has no prefix, if that annotation is a guard.

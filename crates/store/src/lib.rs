@@ -84,9 +84,9 @@ pub const REVOCATION_LISTS: &str = "ca-crl.pem";
 pub enum Event {
     /// The object is new or changed.
     Apply(Object),
-    /// Stands in for a version that a source has refused and reported: see [`budget`]. It follows
-    /// the last good one.
-    Close(Object),
+    /// What a version covers that a source has refused and reported. It follows the version that
+    /// may stay in use: the last good one, or the sound parts of this one.
+    Close(objects::Coverage),
     Delete(Kind, ObjectName),
     /// Precedes the changes of the objects of that file.
     File(budget::SharedFile),
@@ -111,6 +111,17 @@ pub enum Event {
     ClusterIssuer(Result<Arc<ClusterIssuer>, String>),
     /// The result of opening a port of a Gateway. `None` if it was closed.
     Listening(gateways::GatewayPort, Option<Result<(), Arc<str>>>),
+}
+
+impl Event {
+    /// The new version of an object, or what it covers.
+    pub fn object(&self) -> Option<&Object> {
+        match self {
+            Self::Apply(object) => Some(object),
+            Self::Close(coverage) => Some(coverage.object()),
+            _ => None,
+        }
+    }
 }
 
 impl From<StapleEvent> for Event {
@@ -268,7 +279,7 @@ impl Store {
     pub fn apply(&mut self, event: Event) {
         match event {
             Event::Apply(object) => self.put(object),
-            Event::Close(object) => self.put_closed(object),
+            Event::Close(coverage) => self.put_coverage(coverage),
             Event::Delete(kind, name) => self.remove(kind, &name),
             Event::File(file) => {
                 self.changes.routes_of_files.extend(file.routes().cloned());
@@ -385,7 +396,7 @@ impl Store {
     /// namespace, or that read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
         self.translate_and_admit();
-        self.close_stand_ins();
+        self.close_covered();
         self.complete_chains();
         std::mem::take(&mut self.changes)
     }

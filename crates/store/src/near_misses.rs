@@ -1,7 +1,8 @@
-//! Warnings about documents that are probably not what their author meant. They never change what
-//! is served.
+//! What the author of a misspelled word or type probably meant.
 
 mod kinds;
+mod meant_kind;
 pub mod words;
 
 pub use self::kinds::{intended_kind, untyped};
+pub use self::meant_kind::meant_kind;

@@ -1,26 +1,30 @@
 //! Types for the Kubernetes objects that Portcullis reads, one file for each kind.
 //!
 //! They contain only what `compile` needs: full API types would take far too much memory for 10,000
-//! Secrets. An invalid field is reported and the rest of the object is used, except for policies,
-//! which are decoded strictly.
+//! Secrets.
+//!
+//! Start reading at `kinds`. It checks a document against the table of its kind in `schema`, and
+//! calls the decoder. An object with `mistakes` is `invalid`, and has a `coverage`.
 
 mod authorization_policy;
 pub mod backend_tls_policy;
 mod cluster_trust_bundle;
 mod config_map;
+mod coverage;
 mod declare;
 mod endpoint_slice;
 pub mod entries;
 mod field;
 pub mod foreign_policy;
 pub mod gateway;
-mod gateway_fields;
 mod gateway_route;
 mod ingress;
 mod ingress_class;
+mod invalid;
 mod kinds;
 mod label_selector;
 mod metadata;
+mod mistakes;
 mod namespace;
 mod near_misses;
 mod peer_authentication;
@@ -30,6 +34,7 @@ pub mod raw;
 mod ready_policy;
 pub mod reference_grant;
 mod request_authentication;
+mod schema;
 mod secret;
 mod selector;
 mod service;
@@ -51,16 +56,19 @@ pub use authorization_policy::{
 pub use backend_tls_policy::BackendTlsPolicy;
 pub use cluster_trust_bundle::ClusterTrustBundle;
 pub use config_map::ConfigMap;
+pub use coverage::{Coverage, Covered, Extent, Reading, Syntax, Unnamed, has_coverage};
 use declare::objects;
 pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
 pub use gateway::{Gateway, GatewayClass, ListenerSet};
-pub use gateway_route::{RouteObject, is_harmless_filter_type, services_of_guards};
+pub use gateway_route::RouteObject;
 pub use ingress::{
     Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName,
 };
 pub use ingress_class::IngressClass;
-pub use kinds::{Decoded, Unknown};
+pub use invalid::{Effective, Invalid, effective};
+pub use kinds::{Decoded, Provenance, Unknown};
+pub use mistakes::Errors;
 pub use namespace::Namespace;
 pub use peer_authentication::{MtlsMode, PeerAuthentication};
 pub use pod::Pod;
@@ -72,6 +80,8 @@ pub use portcullis_base::names::object::{
 pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
 pub use request_authentication::RequestAuthentication;
+pub use schema::known_fields;
+pub(crate) use schema::mend_type;
 pub use secret::{
     ACCEPT as ACCEPT_CERTIFICATE, ACCEPT_ISSUER, Authorities, Completion, CredentialsError,
     FALLBACKS_TYPE, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists,
@@ -121,9 +131,8 @@ with_kinds!(objects {
 
 /// An object of one kind, decoded from the root of its document.
 trait Decode: Sized {
-    /// Returns `None` if the object is unusable. That is no deletion: its last good version stays
-    /// in use, except where a stand-in shows that this would lose a guard (see the module
-    /// `budget`). `Some` replaces the last version, even if invalid parts were left out.
+    /// Returns the parts that can be served, or `None` if there are none. Each error makes the
+    /// object invalid.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -138,5 +147,16 @@ impl Object {
 
     pub fn metadata(&self) -> &Metadata {
         self.identity().1
+    }
+
+    /// `false` for an invalid policy, which denies or is ignored.
+    fn is_served(&self) -> bool {
+        match self {
+            Self::AuthorizationPolicy(policy) => !policy.refused,
+            Self::PeerAuthentication(policy) => !policy.refused,
+            Self::RequestAuthentication(policy) => !policy.refused,
+            Self::UnreadablePolicy(..) => false,
+            _ => true,
+        }
     }
 }

@@ -126,7 +126,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::objects::{Decoded, Diagnostics, Element, Kind, Object};
+    use crate::objects::{Diagnostics, Element, Kind, Object};
 
     fn policy(mode: &str) -> PeerAuthentication {
         let object = json!({"metadata": {"name": "p", "namespace": "app"}, "spec": {"mtls": {"mode": mode}}});
@@ -137,8 +137,10 @@ mod tests {
             kind.as_str(),
             &element,
             &mut Diagnostics::new(),
-        ) {
-            Decoded::Object(Object::PeerAuthentication(policy)) => policy,
+        )
+        .sound()
+        {
+            Some(Object::PeerAuthentication(policy)) => policy,
             _ => panic!("{object}"),
         }
     }

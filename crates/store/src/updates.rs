@@ -31,9 +31,13 @@ impl Store {
 
         // The source accepted this version, so an earlier refusal or closure no longer applies.
         if kind == Kind::Ingress || kind.is_route() {
-            self.ledger.closing.remove(&(kind, name.clone()));
+            self.ledger.forget_coverage(&(kind, name.clone()));
         } else {
-            self.set_refusal(&(kind, name.clone()), None);
+            let key = (kind, name.clone());
+            self.set_refusal(&key, None);
+            if kind == Kind::Pod {
+                self.ledger.forget_coverage(&key);
+            }
         }
 
         // Often only the status changed, which the store does not keep.

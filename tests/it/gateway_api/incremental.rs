@@ -8,7 +8,7 @@ use portcullis::monitor::hosts::served_hosts;
 use portcullis::settings::Settings;
 use portcullis::snapshot::gateways::SiteKey;
 use portcullis::snapshot::hosts::Route;
-use portcullis::store::objects::{Decoded, Node, Object};
+use portcullis::store::objects::{Node, Object};
 use portcullis::store::{Event, Store};
 use portcullis::tls::tickets::Tickets;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ fn decode(yaml: &str) -> Vec<Object> {
             node.get_str("apiVersion").unwrap(),
             node.get_str("kind").unwrap(),
         );
-        let Decoded::Object(object) = Object::decode(version, kind, &node, &mut Default::default())
+        let Some(object) = Object::decode(version, kind, &node, &mut Default::default()).sound()
         else {
             panic!("{document}")
         };

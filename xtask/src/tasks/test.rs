@@ -134,9 +134,12 @@ pub fn on_newest_kubernetes() -> Plan {
 }
 
 pub fn thorough() -> Plan {
+    let all_slips =
+        Plan::of("cargo test --test it properties::slips").env("PORTCULLIS_ROUNDS", "3");
     Plan::of("cargo test --tests -- any_two_workloads history tests::properties")
         .env("CA_SEEDS", "6")
         .env("PROPTEST_CASES", "256")
+        .then(all_slips)
 }
 
 fn cluster() -> Plan {

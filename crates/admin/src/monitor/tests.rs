@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_compile::{Compiled, compile};
 use portcullis_settings::Settings;
-use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
+use portcullis_store::objects::{Diagnostics, Kind, Object, ObjectName};
 use portcullis_store::{Event, Store};
 use portcullis_telemetry::route_stats::Observation;
 use portcullis_tls::tickets::Tickets;
@@ -107,8 +107,10 @@ fn apply(api_version: &str, kind: &str, name: &str, mut document: Value) -> Even
         kind,
         &serde_json::from_str(&text).unwrap(),
         &mut Diagnostics::new(),
-    ) {
-        Decoded::Object(object) => Event::Apply(object),
+    )
+    .sound()
+    {
+        Some(object) => Event::Apply(object),
         _ => panic!("invalid: {text}"),
     }
 }

@@ -108,7 +108,7 @@ topics! {
         RefusedAfterCrash: "A generation crashed while it applied this version of the object.",
             "Change the object, and report the crash.";
         SplitRule: "One rule has only a host, and the next one only paths.", "Remove the `-` in front of `http`.";
-        UnknownField: "A field is not known, and is ignored; a policy with one is invalid.",
+        UnknownField: "A field is not known. It is ignored, unless it is a misspelled or misplaced one, or in a policy.",
             "Check its spelling and indentation.";
         UnsupportedVersion: "The `apiVersion` of a known kind is not supported.",
             "Convert the object to the named version.";

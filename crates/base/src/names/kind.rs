@@ -122,11 +122,32 @@ with_kinds!(kinds);
 
 impl Kind {
     /// The kinds that an API server can have.
-    pub fn with_api() -> impl Iterator<Item = Self> {
+    pub fn with_api() -> impl Iterator<Item = Self> + Clone {
         Self::ALL
             .iter()
             .copied()
             .filter(|kind| !kind.api_versions().is_empty())
+    }
+
+    /// Whether a document with this `apiVersion` is read. The current CRDs still serve older
+    /// versions with the same fields, which files can have but the gateway never asks for.
+    pub fn is_read_in(self, api_version: &str) -> bool {
+        let older: &[&str] = match self {
+            Self::BackendTlsPolicy => &["v1alpha3"],
+            Self::Gateway | Self::GatewayClass | Self::HttpRoute => &["v1beta1"],
+            Self::TlsRoute => &["v1alpha2", "v1alpha3"],
+            _ => &[],
+        };
+        let version = api_version.strip_prefix("gateway.networking.k8s.io/");
+        self.api_versions().contains(&api_version)
+            || version.is_some_and(|version| older.contains(&version))
+    }
+
+    pub fn is_mesh_policy(self) -> bool {
+        matches!(
+            self,
+            Self::AuthorizationPolicy | Self::PeerAuthentication | Self::RequestAuthentication
+        )
     }
 
     pub fn routes() -> impl DoubleEndedIterator<Item = Self> {

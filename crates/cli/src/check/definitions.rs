@@ -150,7 +150,7 @@ impl Definitions {
 fn has_version_of(kind: Kind, element: &Element<'_>) -> bool {
     element
         .get_str("apiVersion")
-        .is_none_or(|version| kind.api_versions().contains(&version))
+        .is_none_or(|version| kind.is_read_in(version))
 }
 
 fn object_ref(kind: Kind, metadata: &Element<'_>, name: &str) -> ObjectRef {

@@ -190,11 +190,7 @@ fn relocate(batch: &mut Batch, old: &Path, new: &Path) {
 }
 
 fn objects(batch: &Batch) -> BTreeSet<(Kind, ObjectName)> {
-    let named = batch.events.iter().filter_map(|event| match event {
-        Event::Apply(object) | Event::Close(object) => {
-            Some((object.kind(), object.metadata().name.clone()))
-        }
-        _ => None,
-    });
+    let objects = batch.events.iter().filter_map(Event::object);
+    let named = objects.map(|object| (object.kind(), object.metadata().name.clone()));
     named.collect()
 }

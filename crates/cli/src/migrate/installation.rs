@@ -121,7 +121,7 @@ impl Installation {
         }
 
         let mut batch = input.objects(&settings).await?;
-        // An object that cannot be read is reported as such, not as its stand-in.
+        // An object that cannot be read is reported as such, not as the paths that it closes.
         batch
             .events
             .retain(|event| !matches!(event, Event::Close(_)));

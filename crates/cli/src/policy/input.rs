@@ -13,8 +13,8 @@ use portcullis_snapshot::mesh::policies::{Authorization, Scope};
 use portcullis_store::manifest::files::Listing;
 use portcullis_store::manifest::parser_options;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Decoded, Diagnostics, Kind, Metadata, Object, ObjectName,
-    PeerAuthentication, policy_document,
+    AuthorizationPolicy, Diagnostics, Kind, Metadata, Object, ObjectName, PeerAuthentication,
+    Provenance, policy_document,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -175,8 +175,8 @@ impl Reading<'_> {
         }
 
         let mut diagnostics = Diagnostics::new();
-        let decoded = Object::decode_within(
-            self.default_namespace,
+        let decoded = Object::decode_from(
+            Provenance::File(self.default_namespace),
             version,
             kind,
             document,
@@ -184,13 +184,13 @@ impl Reading<'_> {
         );
         self.documents.diagnostics.extend(diagnostics.into_list());
 
-        match decoded {
-            Decoded::Object(Object::PeerAuthentication(object))
+        match decoded.sound() {
+            Some(Object::PeerAuthentication(object))
                 if self.register(Kind::PeerAuthentication, &object.metadata.name) =>
             {
                 self.documents.peer_authentications.push(object);
             }
-            Decoded::Object(Object::AuthorizationPolicy(object))
+            Some(Object::AuthorizationPolicy(object))
                 if self.register(Kind::AuthorizationPolicy, &object.metadata.name) =>
             {
                 self.documents.authorization_policies.push(object);

@@ -5,8 +5,7 @@ use portcullis_base::message::Request;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::Event;
-use portcullis_store::budget::UNKNOWN_HOST;
-use portcullis_store::objects::{Ingress, Kind, Object};
+use portcullis_store::objects::{Coverage, Ingress, Kind, Object};
 use portcullis_store::routes::guards::abbreviated;
 use serde_json::{Value, json};
 
@@ -38,8 +37,9 @@ fn beside_open(admin: Ingress) -> World {
 }
 
 impl World {
-    fn close(&mut self, stand_in: Object) {
-        self.store.apply(Event::Close(stand_in));
+    fn close(&mut self, refused: Object) {
+        let coverage = Coverage::of_routes(refused).unwrap();
+        self.store.apply(Event::Close(coverage));
         self.compile();
     }
 
@@ -51,7 +51,7 @@ impl World {
 #[test]
 fn a_last_good_version_stays_unless_it_lacks_a_guard() {
     let timeout = |ingress: Ingress| ingress.annotation("portcullis.dev/proxy-read-timeout", "5");
-    let unknown = || ingress("admin").path(UNKNOWN_HOST, "/", "admin");
+    let unknown = || ingress("admin");
     for (old, refused, expected) in [
         (admin("/a"), timeout(admin("/b")), [ADMIN, OPEN]),
         (guarded("/a"), timeout(guarded("/a")), [ADMIN, OPEN]),
@@ -147,7 +147,7 @@ fn a_last_good_version_of_the_same_batch_counts_even_if_it_waits_for_its_budget(
 }
 
 #[test]
-fn a_stand_in_of_another_class_closes_nothing_and_one_without_a_class_keeps_the_old_one() {
+fn a_refused_version_of_another_class_closes_nothing_and_one_without_a_class_keeps_the_old_one() {
     let of_class = |class: Option<&str>, ingress: Ingress| Ingress {
         class: class.map(Into::into),
         ..ingress

@@ -4,7 +4,7 @@ use portcullis_base::message::Request;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::RouteAction;
-use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName};
+use portcullis_store::objects::{Diagnostics, Element, Kind, Object, ObjectName};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -26,8 +26,10 @@ pub(super) fn decoded(kind: Kind, document: &Value) -> Object {
         kind.as_str(),
         &element,
         &mut Diagnostics::new(),
-    ) {
-        Decoded::Object(object) => object,
+    )
+    .sound()
+    {
+        Some(object) => object,
         _ => panic!("invalid {kind}: {document}"),
     }
 }

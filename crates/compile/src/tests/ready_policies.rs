@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::Severity;
 use portcullis_snapshot::mesh::policies::{ConnectionAttributes, Reason};
 use portcullis_store::manifest::documents;
-use portcullis_store::objects::{Decoded, Diagnostics, ReadyPolicy};
+use portcullis_store::objects::{Diagnostics, ReadyPolicy};
 use portcullis_tls::spiffe::SpiffeId;
 use serde_json::json;
 
@@ -23,8 +23,9 @@ fn manifest(yaml: &str) -> Vec<Object> {
             element.get_str("kind")?,
             &element,
             diagnostics,
-        );
-        let Decoded::Object(mut object) = decoded else {
+        )
+        .sound();
+        let Some(mut object) = decoded else {
             return None;
         };
         if let Object::Pod(pod) = &mut object {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_snapshot::mesh::workloads::Workload;
-use portcullis_store::objects::{Decoded, Diagnostics, Element};
+use portcullis_store::objects::{Diagnostics, Element};
 use portcullis_tls::mesh::{ChainStatus, MeshClient};
 use rustls_pki_types::pem::PemObject;
 use serde_json::{Value, json};
@@ -19,8 +19,10 @@ pub(super) fn decode(value: &Value) -> Object {
         text("kind"),
         &element,
         &mut Diagnostics::new(),
-    ) {
-        Decoded::Object(object) => object,
+    )
+    .sound()
+    {
+        Some(object) => object,
         _ => panic!("no object: {value}"),
     }
 }

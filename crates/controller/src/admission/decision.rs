@@ -17,7 +17,7 @@ use portcullis_store::annotations::AnnotationOptions;
 
 use portcullis_store::ingress::translate;
 use portcullis_store::objects::{
-    Decoded, Diagnostics, Element, Ingress, Kind, Object, Secret, entries,
+    Decoded, Diagnostics, Element, Ingress, Kind, Object, Provenance, Secret, entries,
 };
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Changes, Store, shared_variables};
@@ -202,13 +202,14 @@ fn distinct(mut diagnostics: Vec<&Diagnostic>) -> impl Iterator<Item = &Diagnost
 /// `None` if nothing in the Ingress is usable.
 fn decode(element: &Element<'_>) -> (Option<Ingress>, Vec<Diagnostic>) {
     let mut diagnostics = Diagnostics::new();
-    let ingress = match Object::decode(
+    let ingress = match Object::decode_from(
+        Provenance::ApiServer,
         API_VERSION,
         Kind::Ingress.as_str(),
         element,
         &mut diagnostics,
     ) {
-        Decoded::Object(Object::Ingress(ingress)) => Some(ingress),
+        Decoded::Valid(Object::Ingress(ingress)) => Some(ingress),
         // An Ingress with too many entries is not decoded, but its class is needed to deny it.
         _ if entries::excess(Kind::Ingress, element).is_some() => Ingress::without_rules(element),
         _ => None,

@@ -23,9 +23,7 @@ impl Suspects {
             crash_marks::forget(*kind, name);
         }
 
-        let (Event::Apply(object) | Event::Close(object)) = event else {
-            return None;
-        };
+        let object = event.object()?;
         let content = crash_marks::admitted(object.kind(), &object.metadata().name)?;
         if self
             .largest

@@ -300,7 +300,7 @@ fn write_objects(
 fn is_cached(api_version: &str, kind: &str) -> bool {
     let is_read = Kind::with_api()
         .filter(|known| *known != Kind::Secret)
-        .any(|known| known.as_str() == kind && known.api_versions().contains(&api_version));
+        .any(|known| known.as_str() == kind && known.is_read_in(api_version));
     is_read || (api_version, kind) == ("v1", "Endpoints")
 }
 

@@ -15,8 +15,8 @@ use portcullis_store::manifest::documents_if;
 use portcullis_store::near_misses;
 use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{
-    Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields, ReadyPolicy,
-    Secret, Unknown,
+    Coverage, Covered, Decoded, Diagnostics, Element, Extent, Invalid, Kind, Metadata, Object,
+    ObjectName, PairFields, Provenance, Reading, ReadyPolicy, Secret, Syntax, Unknown, Unnamed,
 };
 use zeroize::Zeroizing;
 
@@ -24,7 +24,7 @@ use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
 use super::read::{Contents, ReadError};
 use super::unit::Unit;
-use crate::refusals::{self, Salvaged, Unnamed};
+use crate::refusals;
 
 /// The decoded files of one unit.
 #[derive(Default)]
@@ -37,9 +37,9 @@ pub struct Content {
     pub broken: bool,
     /// Parts that an earlier generation died of. They count as invalid.
     pub refusals: Vec<RefusedVersion>,
-    /// Replacements for refused and unreadable objects.
-    pub stand_ins: Vec<Defined>,
-    /// Stand-ins whose name is unreadable, each with the digest of its document.
+    /// What refused and unreadable objects cover, each with the digest of its document.
+    pub covered: Vec<(Coverage, u64)>,
+    /// The same for those whose name is unreadable.
     pub(crate) unnamed: Vec<(Unnamed, u64)>,
     /// Size of a manifest.
     pub bytes: usize,
@@ -76,9 +76,19 @@ impl Content {
 pub struct Defined {
     pub object: Object,
     pub digest: u64,
+    /// Set if `object` has only the sound parts of an invalid version.
+    pub invalid: Option<Box<Invalid>>,
 }
 
 impl Defined {
+    fn valid(object: Object, digest: u64) -> Self {
+        Self {
+            object,
+            digest,
+            invalid: None,
+        }
+    }
+
     pub fn id(&self) -> (Kind, ObjectName) {
         (self.object.kind(), self.object.metadata().name.clone())
     }
@@ -152,10 +162,7 @@ fn decode_pair(
     Content {
         broken: matches!(secret.pair, Some(Err(_))),
         diagnostics: secret.diagnostics(),
-        objects: vec![Defined {
-            object: Object::Secret(secret),
-            digest,
-        }],
+        objects: vec![Defined::valid(Object::Secret(secret), digest)],
         ..Content::default()
     }
 }
@@ -203,10 +210,10 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
         return decode_text(&text, hasher);
     };
 
-    // No document is parsed. Each only yields the stand-ins that close what it covers.
+    // No document is parsed. Each only yields what it covers.
     let mut manifest = Manifest::new(hasher);
     let salvage = |_, text: &str| {
-        manifest.add_stand_ins(refusals::salvage_text(text), text);
+        manifest.cover(refusals::covered_by_text(text, Extent::Whole), text);
         None::<()>
     };
     documents_if(&text, salvage).for_each(drop);
@@ -221,7 +228,7 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     manifest.into_content()
 }
 
-/// Decodes each document of a manifest. One that cannot be parsed yields an error and stand-ins.
+/// Decodes each document of a manifest. One that cannot be parsed yields an error and what it covers.
 fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
     let mut manifest = Manifest::new(hasher);
     manifest.content.bytes = text.len();
@@ -256,7 +263,8 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
                 );
             }
             Err(fault) => {
-                manifest.add_stand_ins(refusals::salvage_text(current.get()), current.get());
+                let covered = refusals::covered_by_text(current.get(), Extent::Whole);
+                manifest.cover(covered, current.get());
                 manifest.reject_at(fault.position(), fault.reason, fault.to_string());
             }
         }
@@ -342,42 +350,39 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         mut diagnostic: Diagnostic,
     ) {
         diagnostic.effect = Effect::Refused;
-        let stand_ins = refusals::stand_ins_of_text(text);
-        if let [object] = &stand_ins[..] {
-            diagnostic.object = Some(ObjectRef::new(object.kind(), &object.metadata().name));
+        let covered = refusals::covered_by_text(text, Extent::Abridged);
+        if let [Covered::Named(coverage)] = &covered[..] {
+            let (kind, name) = coverage.id();
+            diagnostic.object = Some(ObjectRef::new(kind, &name));
         }
-        self.refuse(refusal, diagnostic, stand_ins, self.hasher.hash_one(text));
+        self.cover(covered, text);
+        self.refuse(refusal, diagnostic);
     }
 
-    fn refuse(
-        &mut self,
-        refusal: Option<RefusedVersion>,
-        diagnostic: Diagnostic,
-        stand_ins: impl IntoIterator<Item = Object>,
-        digest: u64,
-    ) {
+    fn refuse(&mut self, refusal: Option<RefusedVersion>, diagnostic: Diagnostic) {
         self.diagnostics.push(diagnostic);
         self.content.broken = true;
         self.content.refusals.extend(refusal);
-        self.content.stand_ins.extend(
-            stand_ins
-                .into_iter()
-                .map(|object| Defined { object, digest }),
-        );
     }
 
-    /// `document` is the text or the element that they were read from.
-    fn add_stand_ins(&mut self, stand_ins: Vec<Salvaged>, document: impl Hash) {
-        if stand_ins.is_empty() {
-            return;
-        }
+    /// Records what a document covers that is not used. `document` is its text or its element.
+    fn cover(&mut self, covered: impl IntoIterator<Item = Covered>, document: impl Hash) {
         self.content.broken = true;
+        // The digest differs from the object's, so that the object is applied when a refusal ends.
         let digest = self.hasher.hash_one(("refused", document));
-        for stand_in in stand_ins {
-            match stand_in {
-                Salvaged::Named(object) => self.content.stand_ins.push(Defined { object, digest }),
-                Salvaged::Unnamed(object) => self.content.unnamed.push((object, digest)),
+        for covered in covered {
+            match covered {
+                Covered::Named(coverage) => self.content.covered.push((coverage, digest)),
+                Covered::Unnamed(unnamed) => self.content.unnamed.push((unnamed, digest)),
             }
+        }
+    }
+
+    /// Treats a document as an invalid object if its type is a missing or misspelled one of ours.
+    fn cover_mistyped(&mut self, element: &Element<'_>, implied: Option<(&str, &str)>) {
+        if let Some(kind) = near_misses::meant_kind(element, implied, Syntax::WellFormed) {
+            let covered = Covered::read(kind, element, "default", Reading::WELL_FORMED);
+            self.cover(covered, element);
         }
     }
 
@@ -411,7 +416,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                     other.shape()
                 ),
             };
-            self.add_stand_ins(refusals::salvage(element, list), element);
+            self.cover_mistyped(element, list);
             self.reject(Reason::NotAnObject, message);
             return;
         };
@@ -459,84 +464,82 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         Position::Definition(self.current.clone())
     }
 
-    /// Decodes an object whose type is given, and records it, its stand-in or its unknown kind.
+    /// Decodes an object whose type is given, and records it, its coverage or its unknown kind.
     fn decode_object(&mut self, line: u64, api_version: &str, kind: &str, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
-        let decoded = match refusals::decode(api_version, kind, element, &mut diagnostics) {
-            Ok(decoded) => decoded,
+        let decoded = refusals::decode(
+            Provenance::FILE,
+            api_version,
+            kind,
+            element,
+            &mut diagnostics,
+        );
+        let (sound, invalid) = match decoded {
+            Ok(Decoded::Valid(object)) => (Some(object), None),
+            Ok(Decoded::Invalid(mut invalid)) => (invalid.sound.take(), Some(invalid)),
+            Ok(Decoded::Unknown(unknown)) => return self.skip_unknown(line, unknown, element),
             Err(refused) => {
-                // The digest differs from the object's, so that the object replaces its stand-in
-                // when the refusal ends.
-                let digest = self.hasher.hash_one(("refused", element));
-                self.refuse(
-                    refused.refusal,
-                    refused.diagnostic.with_position(self.position()),
-                    refused.stand_in,
-                    digest,
-                );
-                return;
+                self.cover(refused.covers.map(Covered::Named), element);
+                let diagnostic = refused.diagnostic.with_position(self.position());
+                return self.refuse(refused.refusal, diagnostic);
             }
         };
 
-        // An unknown kind can be a misspelled one, so it may need a stand-in too.
-        if !matches!(decoded, Decoded::Object(_)) {
-            self.add_stand_ins(
-                refusals::salvage(element, Some((api_version, kind))),
-                element,
-            );
-        }
-        if let Decoded::Unknown(_) = decoded
-            && let Some(policy) = ForeignPolicy::recognize(api_version, kind, element)
-        {
-            let object = Object::ForeignPolicy(policy.into());
-            let digest = self.hasher.hash_one(element);
-            self.define(line, Defined { object, digest });
-            return;
-        }
-        if let Decoded::Unknown(_) = decoded
-            && let Some(warning) = unknown_kind_warning(line, api_version, kind)
-        {
-            self.diagnostics
-                .push(warning.with_position(self.position()));
-            return;
-        }
-
         let objects_before = self.content.objects.len();
-        match decoded {
-            Decoded::Object(mut object) => {
-                // Only files may list a pod's policies. In a cluster, anyone who can annotate the
-                // pod could choose them.
-                if let Object::Pod(pod) = &mut object {
-                    pod.read_listed(element, &mut diagnostics);
-                }
-                let defined = Defined {
-                    object,
-                    digest: self.hasher.hash_one(element),
-                };
-                self.define(line, defined);
+        if let Some(mut object) = sound {
+            // Only files may list a pod's policies. In a cluster, anyone who can annotate the pod
+            // could choose them.
+            if let Object::Pod(pod) = &mut object {
+                pod.read_listed(element, &mut diagnostics);
             }
-            Decoded::Unusable(..) => self.content.broken = true,
-            Decoded::Unknown(unknown) if self.unknown.contains(&unknown) => {}
-            Decoded::Unknown(_) if self.unknown.len() >= MAX_PER_FILE => self.more_unknown += 1,
-            Decoded::Unknown(unknown) => {
-                self.unknown.insert(unknown.clone());
-                self.content.unknown.push(unknown);
+            let digest = self.hasher.hash_one(element);
+            let mut defined = Defined {
+                object,
+                digest,
+                invalid,
+            };
+            // They are only reported if the version is refused, and so not in use.
+            for problem in defined
+                .invalid
+                .iter_mut()
+                .flat_map(|invalid| &mut invalid.problems)
+            {
+                problem.position = Some(Box::new(self.position()));
             }
+            self.define(line, defined);
+        } else {
+            self.cover(invalid.and_then(|invalid| invalid.covers), element);
         }
         self.report(line, diagnostics, objects_before);
+    }
+
+    fn skip_unknown(&mut self, line: u64, unknown: Unknown, element: &Element<'_>) {
+        let Unknown { api_version, kind } = &unknown;
+        self.cover_mistyped(element, Some((api_version, kind)));
+
+        if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
+            let object = Object::ForeignPolicy(policy.into());
+            self.define(line, Defined::valid(object, self.hasher.hash_one(element)));
+        } else if let Some(warning) = unknown_kind_warning(line, api_version, kind) {
+            self.diagnostics
+                .push(warning.with_position(self.position()));
+        } else if self.unknown.contains(&unknown) {
+            // Each kind is reported once.
+        } else if self.unknown.len() >= MAX_PER_FILE {
+            self.more_unknown += 1;
+        } else {
+            self.unknown.insert(unknown.clone());
+            self.content.unknown.push(unknown);
+        }
     }
 
     fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
         let objects_before = self.content.objects.len();
         match ReadyPolicy::decode(element, &mut diagnostics) {
-            Some(object) => self.define(
-                line,
-                Defined {
-                    object,
-                    digest: self.hasher.hash_one(element),
-                },
-            ),
+            Some(object) => {
+                self.define(line, Defined::valid(object, self.hasher.hash_one(element)))
+            }
             // It may be any previous policy of the file, so all of them stay.
             None => self.content.broken = true,
         }

@@ -79,8 +79,9 @@ impl Fixture {
                     format!("apply {} {}", object.kind(), object.metadata().name)
                 }
                 Event::Delete(kind, name) => format!("delete {kind} {name}"),
-                Event::Close(object) => {
-                    format!("close {} {}", object.kind(), object.metadata().name)
+                Event::Close(coverage) => {
+                    let (kind, name) = coverage.id();
+                    format!("close {kind} {name}")
                 }
                 Event::File(_) | Event::TrustFile(..) => continue,
                 Event::Intermediates(..) | Event::CaFile(..) | Event::Download(..) => {

@@ -6,6 +6,7 @@
 //! unit keeps its last good objects.
 
 mod batches;
+mod edits;
 mod objects;
 mod over_budget;
 mod pairing;
@@ -75,6 +76,8 @@ struct Findings {
     invalid_digest: Option<u64>,
     /// See [`Content::is_over_budget`].
     is_over_budget: bool,
+    /// `None` if all objects are valid.
+    flawed: Option<edits::Flawed>,
     unknown: Vec<Unknown>,
     diagnostics: Vec<Diagnostic>,
 }
@@ -89,6 +92,7 @@ impl Loaded {
         static NONE: Findings = Findings {
             invalid_digest: None,
             is_over_budget: false,
+            flawed: None,
             unknown: Vec::new(),
             diagnostics: Vec::new(),
         };
@@ -562,6 +566,7 @@ impl Tree {
             content.admit_settings();
         }
 
+        self.refuse_new_errors(place, &mut content, now);
         let is_valid = !content.broken && !content.empty && place.unit.is_manifest();
         if is_valid {
             self.keep_versions_within_budget(place, &mut content, now);

@@ -339,9 +339,7 @@ impl Aggregator {
             .map(|found| (found.about.id.clone(), true))
             .collect();
         changes.extend(delta.events.iter().filter_map(|event| match event {
-            Event::Apply(secret) | Event::Close(secret) => {
-                Some((secret.metadata().name.clone(), true))
-            }
+            Event::Apply(secret) => Some((secret.metadata().name.clone(), true)),
             Event::Delete(_, name) => Some((name.clone(), false)),
             _ => None,
         }));

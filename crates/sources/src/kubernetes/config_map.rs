@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use portcullis_kube::{Api, ApiError, List};
 use portcullis_store::objects::{
-    ConfigMap, Decoded, Diagnostics, Element, Kind, Object, ObjectName,
+    ConfigMap, Decoded, Diagnostics, Element, Kind, Object, ObjectName, Provenance,
 };
 
 use super::Resource;
@@ -51,13 +51,14 @@ pub fn cached_config_map(
 
 fn decode(resource: &Resource, element: &Element<'_>) -> Option<ConfigMap> {
     // The watch reports problems.
-    match Object::decode(
+    match Object::decode_from(
+        Provenance::ApiServer,
         resource.api_version(),
         resource.kind.as_str(),
         element,
         &mut Diagnostics::new(),
     ) {
-        Decoded::Object(Object::ConfigMap(config_map)) => Some(config_map),
+        Decoded::Valid(Object::ConfigMap(config_map)) => Some(config_map),
         _ => None,
     }
 }

@@ -7,7 +7,9 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_kube::ApiObject;
 use portcullis_store::Event;
 use portcullis_store::budget::is_over_budget;
-use portcullis_store::objects::{Decoded, Diagnostics, Kind, Object, ObjectName};
+use portcullis_store::objects::{
+    Coverage, Covered, Decoded, Diagnostics, Kind, ObjectName, Provenance,
+};
 
 use super::Resource;
 use super::aggregator::Delta;
@@ -15,7 +17,7 @@ use super::cache::{refused_version_of, to_cached_json};
 use super::foreign_objects;
 use super::statuses::object_status;
 use crate::ObjectDiagnostics;
-use crate::refusals::{self, Salvaged};
+use crate::refusals;
 
 /// Turns the API objects of one target into events, diagnostics and cache updates.
 pub(super) struct Decoder {
@@ -51,18 +53,21 @@ impl Decoder {
     pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
         let mut diagnostics = Diagnostics::new();
         let decoded = match self.kind {
-            Kind::ForeignPolicy => Ok(Decoded::Object(foreign_objects::decode(object))),
+            Kind::ForeignPolicy => Ok(Decoded::Valid(foreign_objects::decode(object))),
             kind => refusals::decode(
+                Provenance::ApiServer,
                 self.api_version,
                 kind.as_str(),
                 &object.document,
                 &mut diagnostics,
             ),
         };
-        let has_status = self.has_status && matches!(decoded, Ok(Decoded::Object(_)) | Err(_));
+        let is_unusable =
+            matches!(&decoded, Ok(Decoded::Invalid(invalid)) if invalid.sound.is_none());
+        let has_status = self.has_status && !is_unusable;
 
         let name = match decoded {
-            Ok(Decoded::Object(decoded)) => {
+            Ok(Decoded::Valid(decoded)) => {
                 // This name shares its allocation with the object.
                 let name = decoded.metadata().name.clone();
                 if self.is_cached && is_over_budget(&decoded) {
@@ -77,19 +82,22 @@ impl Decoder {
                 delta.events.push(Event::Apply(decoded));
                 name
             }
-            // An unusable object is not deleted: its last good version may stay in use.
-            Ok(Decoded::Unusable(..) | Decoded::Unknown(_)) => {
-                self.close_unusable(delta, object);
+            // An invalid object is not deleted: its last good version may stay in use.
+            Ok(Decoded::Invalid(invalid)) => {
+                if let Some(Covered::Named(coverage)) = invalid.covers {
+                    self.close(delta, coverage, object);
+                }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
+            Ok(Decoded::Unknown(_)) => object.name.clone(),
             Err(refused) => {
                 if let Some(at) = refused.refusal.and_then(|refusal| refusal.retry_at) {
                     self.retries.insert(object.name.clone(), at);
                 }
                 diagnostics.extend(vec![refused.diagnostic]);
-                if let Some(stand_in) = refused.stand_in {
-                    self.close(delta, stand_in, object);
+                if let Some(coverage) = refused.covers {
+                    self.close(delta, coverage, object);
                 }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
@@ -108,23 +116,13 @@ impl Decoder {
         name
     }
 
-    /// Adds the stand-in of an object that cannot be decoded.
-    fn close_unusable(&self, delta: &mut Delta, object: &ApiObject<'_>) {
-        let implied_type = (self.api_version, self.kind.as_str());
-        for salvaged in refusals::salvage(&object.document, Some(implied_type)) {
-            if let Salvaged::Named(stand_in) = salvaged
-                && stand_in.kind() == self.kind
-                && stand_in.metadata().name == object.name
-            {
-                self.close(delta, stand_in, object);
-            }
+    fn close(&self, delta: &mut Delta, coverage: Coverage, object: &ApiObject<'_>) {
+        // Unlike the name of `object`, that of the coverage was checked, and is safe in a path.
+        let (_, name) = coverage.id();
+        if name == object.name {
+            self.cache_refused(delta, &name, object);
+            delta.events.push(Event::Close(coverage));
         }
-    }
-
-    fn close(&self, delta: &mut Delta, stand_in: Object, object: &ApiObject<'_>) {
-        // Unlike the name of `object`, that of the stand-in was checked, and is safe in a path.
-        self.cache_refused(delta, &stand_in.metadata().name, object);
-        delta.events.push(Event::Close(stand_in));
     }
 
     /// Stores a version that is not served, so that a start from the cache closes the same paths.

@@ -9,7 +9,7 @@ use portcullis_settings::choices::SecretAccess;
 use portcullis_settings::locations::{KeyPairLocation, TrustLocation};
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::ingress::named_objects;
-use portcullis_store::objects::{Kind, Object, ObjectName};
+use portcullis_store::objects::{Ingress, Kind, Object, ObjectName};
 use portcullis_store::{Event, gateways};
 
 use super::secret_users::SecretUsers;
@@ -103,15 +103,14 @@ impl References {
     fn observe_one(&mut self, event: &Event) -> bool {
         match event {
             // The last good version may stay in use, and needs its references.
-            Event::Close(object) if self.by_object.contains_key(&id_of(object)) => false,
+            Event::Close(coverage) if self.by_object.contains_key(&coverage.id()) => false,
             // A closed Ingress still has the certificates and the client authentication of its
             // hosts, so it needs their Secrets.
-            Event::Apply(object @ Object::Ingress(ingress))
-            | Event::Close(object @ Object::Ingress(ingress)) => {
-                let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
-                let named = named_objects(ingress, &self.annotation_options);
-                self.set_of_object(object, named)
-            }
+            Event::Close(coverage) => match coverage.object() {
+                object @ Object::Ingress(ingress) => self.set_of_ingress(object, ingress),
+                _ => false,
+            },
+            Event::Apply(object @ Object::Ingress(ingress)) => self.set_of_ingress(object, ingress),
 
             // These events come from the watch of all TLS Secrets. A Secret needs no watch of its
             // own while it is in there, and needs one again when it leaves.
@@ -140,6 +139,12 @@ impl References {
             Event::Delete(kind, name) => self.set((*kind, name.clone()), BTreeSet::new()),
             _ => false,
         }
+    }
+
+    fn set_of_ingress(&mut self, object: &Object, ingress: &Ingress) -> bool {
+        let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
+        let named = named_objects(ingress, &self.annotation_options);
+        self.set_of_object(object, named)
     }
 
     fn set_of_object(&mut self, object: &Object, named: BTreeSet<NamedObject>) -> bool {

@@ -485,7 +485,7 @@ fn an_unusable_object_keeps_its_last_good_version() {
 
 #[test]
 fn every_watched_kind_has_a_decoder() {
-    use portcullis_store::objects::{Decoded, Diagnostics};
+    use portcullis_store::objects::Diagnostics;
     let element = serde_json::from_str(r#"{ "metadata": { "name": "a" }, "spec": {} }"#).unwrap();
     for resource in &*RESOURCES {
         let mut diagnostics = Diagnostics::new();
@@ -494,8 +494,10 @@ fn every_watched_kind_has_a_decoder() {
             resource.kind.as_str(),
             &element,
             &mut diagnostics,
-        ) {
-            Decoded::Object(object) => assert_eq!(object.kind(), resource.kind),
+        )
+        .sound()
+        {
+            Some(object) => assert_eq!(object.kind(), resource.kind),
             _ => assert!(
                 !diagnostics.into_list().is_empty(),
                 "{} is dropped silently",

@@ -166,7 +166,9 @@ impl<'a> Reader<'a> {
         }
 
         // In `key value`, `key=value` and `key:value`, reading continues after the first word.
-        if starts_line && self.lacks_colon(column) {
+        // An item such as a host name is no key, whatever follows it.
+        let is_name = self.has_dash && text.contains('.') && !text.contains([':', ' ', '=']);
+        if starts_line && !is_name && self.lacks_colon(column) {
             let key = text.split([':', ' ', '=']).next().unwrap_or(text);
             self.rest = start
                 .get(key.len()..)

@@ -1,7 +1,10 @@
+mod damaged;
+
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{admit, admit_text, refuse_as_if_crashed};
 use portcullis_store::objects::IngressBackend;
 use proptest::prelude::*;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::*;
@@ -21,6 +24,7 @@ pub fn refuse_text(text: &str) {
 
 fn decoded(kind: Kind, object: &Value) -> Result<Decoded, Box<Refused>> {
     decode(
+        Provenance::FILE,
         kind.api_versions()[0],
         kind.as_str(),
         &Element::deserialize(object).unwrap(),
@@ -29,7 +33,23 @@ fn decoded(kind: Kind, object: &Value) -> Result<Decoded, Box<Refused>> {
 }
 
 fn replacement(kind: Kind, object: &Value) -> Object {
-    stand_in(kind, &Element::deserialize(object).unwrap()).unwrap()
+    let coverage = abridged_coverage(kind, &Element::deserialize(object).unwrap());
+    coverage.unwrap().object().clone()
+}
+
+fn objects_of_text(text: &str, extent: Extent) -> Vec<Object> {
+    let object = |covered| match covered {
+        Covered::Named(coverage) => coverage.object().clone(),
+        Covered::Unnamed(unnamed) => unnamed.named(None, "unnamed").unwrap().object().clone(),
+    };
+    covered_by_text(text, extent)
+        .into_iter()
+        .map(object)
+        .collect()
+}
+
+fn of_refused_text(text: &str) -> Vec<Object> {
+    objects_of_text(text, Extent::Abridged)
 }
 
 fn with_spec(spec: Value) -> Value {
@@ -73,7 +93,7 @@ fn a_refusal_outlasts_status_updates_but_not_edits() {
 }
 
 #[test]
-fn a_stand_in_that_crashes_too_is_left_out() {
+fn a_coverage_that_crashes_too_is_left_out() {
     let object =
         json!({ "metadata": { "name": "twice" }, "spec": { "rules": [{ "host": "a.test" }] } });
     refuse(Kind::Ingress, &object, None);
@@ -81,7 +101,7 @@ fn a_stand_in_that_crashes_too_is_left_out() {
         decoded(Kind::Ingress, &object)
             .err()
             .unwrap()
-            .stand_in
+            .covers
             .is_some()
     );
     let name = ObjectName::new("default", "twice");
@@ -92,7 +112,7 @@ fn a_stand_in_that_crashes_too_is_left_out() {
         decoded(Kind::Ingress, &object)
             .err()
             .unwrap()
-            .stand_in
+            .covers
             .is_none()
     );
 }
@@ -113,7 +133,7 @@ fn too_many_paths_are_not_listed() {
 }
 
 #[test]
-fn stand_ins_of_policies_deny_and_those_of_routes_fail() {
+fn refused_policies_deny_and_refused_routes_fail() {
     let selected = with_spec(json!({ "selector": { "matchLabels": { "app": "web" } } }));
     let Object::AuthorizationPolicy(policy) = replacement(Kind::AuthorizationPolicy, &selected)
     else {
@@ -163,10 +183,10 @@ fn an_outline_is_read_from_yaml_and_json() {
         "kind: Ingress\nmetadata:\n  name: web\nspec:\n  rules:\n  - host: a.test\n    http:\n      paths:\n      - path: /a\n",
         r#"{"kind":"Ingress","metadata":{"name":"web"},"spec":{"rules":[{"host":"a.test","http":{"paths":[{"path":"/a"}]}}]}}"#,
     ] {
-        assert_eq!(closed_paths(&stand_ins_of_text(text)[0]), ["a.test/a"]);
+        assert_eq!(closed_paths(&of_refused_text(text)[0]), ["a.test/a"]);
     }
     let policies =
-        stand_ins_of_text("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
+        of_refused_text("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
     let [Object::AuthorizationPolicy(policy)] = &policies[..] else {
         panic!("{policies:?}")
     };
@@ -184,10 +204,10 @@ fn no_host_of_a_refused_ingress_is_left_out() {
         ingress.rules.len()
     };
     let uses: String = (0..30_000)
-        .map(|at| format!("- {{host: h{at}.test, http: *p}}\n"))
+        .map(|at| format!(" - {{host: h{at}.test, http: *p}}\n"))
         .collect();
-    let text = format!("kind: Ingress\nmetadata: {{name: web}}\n{uses}");
-    assert_eq!(hosts(&stand_ins_of_text(&text)[0]), 30_000);
+    let text = format!("kind: Ingress\nmetadata: {{name: web}}\nspec:\n rules:\n{uses}");
+    assert_eq!(hosts(&of_refused_text(&text)[0]), 30_000);
     let rules: Vec<_> = (0..30_000)
         .map(|at| json!({ "host": format!("h{at}.test") }))
         .collect();
@@ -200,7 +220,7 @@ fn no_host_of_a_refused_ingress_is_left_out() {
     );
 }
 
-/// Name, parents and hostnames of each stand-in.
+/// Name, parents and hostnames of each coverage.
 fn closed_routes(text: &str) -> Vec<String> {
     let describe = |object: Object| {
         let Object::GatewayRoute(object) = object else {
@@ -216,7 +236,7 @@ fn closed_routes(text: &str) -> Vec<String> {
             .collect();
         format!("{}: {}", route.owner.name, all.join(", "))
     };
-    stand_ins_of_text(text).into_iter().map(describe).collect()
+    of_refused_text(text).into_iter().map(describe).collect()
 }
 
 #[test]
@@ -266,7 +286,7 @@ fn routes_that_share_too_many_hostnames_are_closed_completely_or_not_at_all() {
     let closed = closed_routes(&format!(
         "kind: HTTPRouteList\nall: &all [{hostnames}]\nitems:\n{items}"
     ));
-    assert!((10..50).contains(&closed.len()), "{}", closed.len());
+    assert!((10..100).contains(&closed.len()), "{}", closed.len());
     assert!(closed.iter().all(|route| route.ends_with("h1999.test")));
 }
 
@@ -344,13 +364,14 @@ proptest! {
     fn a_text_closes_what_the_parser_finds_in_it((kind, document) in documents(), mut style: u128) {
         let text = written(&document, 0, &mut style);
         prop_assert_eq!(&serde_saphyr::from_str::<Value>(&text).unwrap(), &document);
-        prop_assert_eq!(covered(&stand_ins_of_text(&text)[0]), covered(&replacement(kind, &document)), "{}", text);
+        prop_assert_eq!(covered(&of_refused_text(&text)[0]), covered(&replacement(kind, &document)), "{}", text);
     }
 }
 
 #[test]
-fn all_stand_ins_of_a_route_have_the_guards_that_the_store_sees() {
-    let auth = stand_in::auth_filter(Some("login"));
+fn each_coverage_of_a_route_has_the_guards_that_the_store_sees() {
+    let auth =
+        json!({ "type": "ExternalAuth", "externalAuth": { "backendRef": { "name": "login" } } });
     let rewrite = json!({ "type": "URLRewrite", "urlRewrite": { "path": { "type": "ReplaceFullPath", "replaceFullPath": "/" } } });
     let cases = [
         (
@@ -369,14 +390,14 @@ fn all_stand_ins_of_a_route_have_the_guards_that_the_store_sees() {
         route["kind"] = json!("HTTPRoute");
         let text = route.to_string();
 
-        let Ok(Decoded::Object(original)) = decoded(Kind::HttpRoute, &route) else {
-            panic!("{text}")
-        };
-        let Salvaged::Named(salvaged) = salvage_text(&text).remove(0) else {
-            panic!("{text}")
-        };
+        let original = decoded(Kind::HttpRoute, &route)
+            .ok()
+            .unwrap()
+            .sound()
+            .unwrap();
+        let salvaged = objects_of_text(&text, Extent::Whole).remove(0);
         let reduced = replacement(Kind::HttpRoute, &route);
-        let unexpanded = stand_ins_of_text(&text).remove(0);
+        let unexpanded = of_refused_text(&text).remove(0);
 
         let found = [original, salvaged, reduced, unexpanded].map(|object| {
             let Object::GatewayRoute(object) = object else {

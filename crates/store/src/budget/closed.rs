@@ -15,7 +15,7 @@ use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use crate::routes::effects::{Effects, HostEffects, PathSyntax};
 use crate::routes::gateway::{GatewayRoute, GatewayRule, RuleMatch};
 use crate::routes::path_patterns::PathPatterns;
-use crate::routes::{Class, HostRules, Role, RouteSet, Rule, RuleAction, RuleIndex};
+use crate::routes::{Class, HostRules, Owner, Role, RouteSet, Rule, RuleAction, RuleIndex};
 
 /// In bytes. A larger `auth-tls-match-cn` denies all clients.
 const MAX_SUBJECT_SIZE: usize = 8 << 10;
@@ -78,23 +78,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
     // The refusal is stored with the annotations, so a route without any gets an empty set.
     let annotated = match &route.annotated {
         Some(set) => ingress(set),
-        None => RouteSet {
-            owner: route.owner.clone(),
-            class: Class::None,
-            role: Role::Main,
-            hosts: Few::default(),
-            default: None,
-            index: RuleIndex::default(),
-            solvers: None,
-            effects: effects(),
-            host_effects: Arc::default(),
-            guards: Box::default(),
-            tls: Default::default(),
-            references: Few::default(),
-            diagnostics: Box::default(),
-            own_annotations: Box::default(),
-            patterns: PathPatterns::default(),
-        },
+        None => ingress(&without_annotations(&route.owner)),
     };
 
     GatewayRoute {
@@ -107,6 +91,27 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
         // The widened matches have no regular expressions left to count.
         pattern_text: 0,
         is_solver: false,
+    }
+}
+
+/// The annotations of a route that has none.
+pub(super) fn without_annotations(owner: &Owner) -> RouteSet {
+    RouteSet {
+        owner: owner.clone(),
+        class: Class::None,
+        role: Role::Main,
+        hosts: Few::default(),
+        default: None,
+        index: RuleIndex::default(),
+        solvers: None,
+        effects: Arc::default(),
+        host_effects: Arc::default(),
+        guards: Box::default(),
+        tls: Default::default(),
+        references: Few::default(),
+        diagnostics: Box::default(),
+        own_annotations: Box::default(),
+        patterns: PathPatterns::default(),
     }
 }
 
@@ -145,7 +150,7 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
     ingress(&RouteSet {
         hosts: hosts.into_values().collect(),
         default: new.default.clone().or(old.default.clone()),
-        // The new version may be a stand-in whose `spec.tls` was unreadable.
+        // The new version may be a coverage whose `spec.tls` was unreadable.
         tls: if new.tls.is_empty() {
             old.tls.clone()
         } else {

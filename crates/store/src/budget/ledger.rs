@@ -9,6 +9,7 @@ use super::cost::Cost;
 use super::files::{Files, SharedFile};
 use super::removed::RemovedGuard;
 use super::{ObjectRefusal, Version};
+use crate::objects::Coverage;
 use crate::routes::gateway::ObjectKey;
 use crate::routes::path_patterns::SharedPatterns;
 
@@ -22,13 +23,15 @@ pub(crate) struct Ledger {
     unsettled: BTreeSet<Arc<str>>,
     refusals: HashMap<ObjectKey, ObjectRefusal>,
     pub(super) patterns: SharedPatterns,
-    /// Stand-ins that wait for the end of the batch, when the last good version is known.
-    pub(crate) closing: BTreeMap<ObjectKey, Version>,
+    /// These wait for the end of the batch, when the last good version is known.
+    pub(super) closing: BTreeMap<ObjectKey, Coverage>,
+    /// These have a guard for a host that cannot be read, and follow the hosts of their namespace.
+    pub(super) unplaced: BTreeMap<ObjectKey, Coverage>,
     pub(super) displaced: HashMap<ObjectKey, Displaced>,
     /// Guards of earlier versions that the newest one lacks, the last removed first.
     pub(super) removed_guards: HashMap<ObjectKey, Vec<RemovedGuard>>,
-    /// Gateways and ListenerSets without a good version.
-    pub(super) stand_ins: BTreeSet<ObjectKey>,
+    /// Gateways, ListenerSets and Pods without a good version.
+    pub(super) only_covered: BTreeSet<ObjectKey>,
 }
 
 /// A last good version that a closed form has replaced. It stays charged.
@@ -62,6 +65,12 @@ impl Account {
 impl Ledger {
     pub fn refusal(&self, key: &ObjectKey) -> Option<&ObjectRefusal> {
         self.refusals.get(key)
+    }
+
+    pub fn forget_coverage(&mut self, key: &ObjectKey) {
+        self.closing.remove(key);
+        self.unplaced.remove(key);
+        self.only_covered.remove(key);
     }
 
     /// Returns the previous one.
@@ -111,9 +120,8 @@ impl Ledger {
         self.take_waiting(key);
         self.charge(key, Cost::default());
         self.files.forget(key);
-        self.closing.remove(key);
+        self.forget_coverage(key);
         self.displaced.remove(key);
-        self.stand_ins.remove(key);
     }
 
     /// Records the cost of the version in use.

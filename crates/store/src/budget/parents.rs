@@ -17,7 +17,7 @@ impl Store {
     pub(crate) fn put_parent(&mut self, new: Object) {
         let key = (new.kind(), new.metadata().name.clone());
         let old = self.last_good_parent(&key);
-        self.ledger.stand_ins.remove(&key);
+        self.ledger.only_covered.remove(&key);
         if let Some(old) = old {
             self.compare_guards(&key, &outline(&old), &outline(&new));
         }
@@ -29,7 +29,7 @@ impl Store {
     pub(super) fn close_parent(&mut self, refused: Object) {
         let key = (refused.kind(), refused.metadata().name.clone());
         let Some(mut old) = self.last_good_parent(&key) else {
-            self.put_stand_in(key, refused);
+            self.put_closed_parent(key, refused);
             return;
         };
 
@@ -53,7 +53,7 @@ impl Store {
     }
 
     /// Stores a refused object that has no good version, with all its listeners closed.
-    fn put_stand_in(&mut self, key: ObjectKey, mut refused: Object) {
+    fn put_closed_parent(&mut self, key: ObjectKey, mut refused: Object) {
         if let Some(listeners) = listeners_mut(&mut refused) {
             *listeners = listeners
                 .iter()
@@ -64,12 +64,12 @@ impl Store {
             close_gateway(&mut refused);
         }
 
-        self.ledger.stand_ins.insert(key);
+        self.ledger.only_covered.insert(key);
         self.gateways.put(refused, &mut self.changes);
     }
 
     fn last_good_parent(&self, key: &ObjectKey) -> Option<Object> {
-        if self.ledger.stand_ins.contains(key) {
+        if self.ledger.only_covered.contains(key) {
             return None;
         }
         self.parent(key)
@@ -129,7 +129,9 @@ fn close_gateway(object: &mut Object) -> bool {
     let Object::Gateway(gateway) = object else {
         return false;
     };
-    gateway.not_understood.replace(INVALID.into()).is_none()
+    let was_open = gateway.not_understood.is_none();
+    gateway.not_understood.get_or_insert(INVALID.into());
+    was_open
 }
 
 fn annotation_guards(object: &Object) -> Protection<'_> {
@@ -146,7 +148,7 @@ fn annotated(object: &Object) -> Option<&RouteSet> {
 
 fn closed(listener: &ListenerSpec) -> ListenerSpec {
     ListenerSpec {
-        not_understood: Some(INVALID.into()),
+        not_understood: listener.not_understood.clone().or(Some(INVALID.into())),
         ..listener.clone()
     }
 }

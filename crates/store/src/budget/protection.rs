@@ -12,7 +12,6 @@ use portcullis_snapshot::routing::conditions::ValueMatch;
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::solvers::Token;
 
-use super::UNKNOWN_HOST;
 use crate::objects::gateway::{FrontendTls, ListenerSpec};
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey, RuleMatch};
@@ -64,8 +63,7 @@ impl<'a> Protection<'a> {
 
         let mut places: Vec<_> = set.host_effects.aliases.iter().map(Place::Host).collect();
 
-        // The placeholder for the unreadable hosts of a stand-in is not a host to compare.
-        for rules in set.hosts.iter().filter(|rules| !is_unknown(&rules.host)) {
+        for rules in &set.hosts {
             if !rules.rules.is_empty() && rules.rules.iter().all(is_challenge) {
                 continue;
             }
@@ -120,10 +118,8 @@ impl<'a> Protection<'a> {
             return all;
         }
 
-        // A guard also reaches other requests if the hostnames or the parents change. The
-        // placeholder for the unreadable hosts of a stand-in is left out.
-        let hosts = route.hostnames().iter().filter(|host| !is_unknown(host));
-        all.places.extend(hosts.map(Place::Host));
+        // A guard also reaches other requests if the hostnames or the parents change.
+        all.places.extend(route.hostnames().iter().map(Place::Host));
         for parent in &route.parents {
             if let Some(key) = route.parent_key(parent) {
                 all.places
@@ -371,16 +367,10 @@ fn without_final_slash(path: &str) -> &str {
         .unwrap_or(path)
 }
 
-pub(super) fn is_unknown(host: &HostPattern) -> bool {
-    matches!(host, HostPattern::Exact(name) if name.as_str() == UNKNOWN_HOST)
-}
-
 impl<'a> Place<'a> {
-    /// The requests of a match, in a form that is equal for a version and its
-    /// [stand-in](super), which is what a source could still read of an invalid object.
+    /// The requests of a match, in a form that is equal for a version and its coverage.
     fn of_match(matched: &'a RuleMatch) -> Self {
-        // A stand-in is never served, so its source makes each regular expression invalid, and none
-        // is compiled. Only exact values can be compared.
+        // A coverage has no regular expressions for values, so only exact ones are compared.
         let text = |value: &'a ValueMatch| match value {
             ValueMatch::Exact(text) => Some(text),
             _ => None,
@@ -395,9 +385,7 @@ impl<'a> Place<'a> {
             (name, text(value)).hash(&mut hasher);
         }
 
-        // The expression of a path is made invalid with parentheses at its end. They are trimmed
-        // from all kinds of paths: at worst, that saves a warning about a path that ends with one.
-        let mut path = matched.path.trim_end_matches('(');
+        let mut path = &*matched.path;
         if matched.kind == PathMatch::Prefix {
             path = without_final_slash(path);
         }

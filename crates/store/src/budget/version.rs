@@ -10,7 +10,7 @@ use portcullis_snapshot::routing::conditions::ValueMatch;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 
 use super::cost::{Cost, Measure};
-use super::protection::{Protection, is_unknown};
+use super::protection::Protection;
 use super::{closed, routes};
 use crate::changes::GuardedPath;
 use crate::guard_annotations;
@@ -123,10 +123,10 @@ impl Version {
     }
 
     /// The closed form of a version that displaces `last_good`. What that protects stays closed
-    /// too, because a stand-in can lack some of its hosts and paths.
+    /// too, because a coverage can lack some of its hosts and paths.
     pub(super) fn closed_with(&self, last_good: &Self) -> Self {
         match (self, last_good) {
-            _ if self.has_unknown_hosts() => last_good.closed(),
+            _ if !self.has_hosts() => last_good.closed(),
             _ if last_good.protection().is_empty() => self.closed(),
             (Self::Ingress(new), Self::Ingress(old)) => {
                 Self::Ingress(closed::both_ingresses(new, old).into())
@@ -138,11 +138,23 @@ impl Version {
         }
     }
 
-    pub(super) fn has_unknown_hosts(&self) -> bool {
-        match self {
-            Self::Ingress(set) => matches!(&*set.hosts, [only] if is_unknown(&only.host)),
-            Self::Route(route) => matches!(&*route.hosts, [only] if is_unknown(only)),
-        }
+    /// The coverage of an Ingress has none if they cannot be read.
+    pub(super) fn has_hosts(&self) -> bool {
+        !matches!(self, Self::Ingress(set) if set.hosts.is_empty())
+    }
+
+    /// Lets its closed form take all paths of its namespace on its hosts.
+    pub(super) fn cover_namespace(&mut self) {
+        let set = match self {
+            Self::Ingress(set) => set,
+            Self::Route(route) => {
+                let GatewayRoute {
+                    annotated, owner, ..
+                } = Arc::make_mut(route);
+                annotated.get_or_insert_with(|| closed::without_annotations(owner).into())
+            }
+        };
+        Arc::make_mut(&mut Arc::make_mut(set).host_effects).refusal = Some(Cause::Object);
     }
 
     /// An Ingress that moves to another controller must leave this one, and one that moves here
@@ -151,7 +163,7 @@ impl Version {
         matches!((self, other), (Self::Ingress(old), Self::Ingress(new)) if old.class != new.class)
     }
 
-    /// Gives a stand-in the class, parents and age of `last_good` if its own cannot be read.
+    /// Gives a coverage the class, parents and age of `last_good` if its own cannot be read.
     pub(super) fn complete_from(&mut self, last_good: &Self) {
         match (self, last_good) {
             (Self::Ingress(new), Self::Ingress(old)) => {

@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::quoted;
 use portcullis_settings::schema;
 
-use super::words::nearest;
+use super::words::{misspells, nearest};
 use crate::objects::{Element, Kind};
 
 /// Kinds in which other gateways describe routes, with their API groups.
@@ -15,7 +15,7 @@ const OF_OTHERS: [(&str, &str); 4] = [
 ];
 
 /// Kinds with their preferred API version.
-fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> + Clone {
     let versioned =
         Kind::with_api().filter_map(|kind| Some((kind.as_str(), *kind.api_versions().first()?)));
     // Endpoints are no `Kind`: the folder source converts them to EndpointSlices.
@@ -50,7 +50,7 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
     let of_plural = Kind::with_api()
         .find(|known| known.plural().eq_ignore_ascii_case(kind))
         .map(Kind::as_str);
-    let meant = of_plural.or_else(|| nearest(kind, kinds().map(|(name, _)| name)))?;
+    let meant = of_plural.or_else(|| misspells(kind, kinds().map(|(name, _)| name)))?;
     let (_, version) = kinds().find(|(name, _)| *name == meant)?;
 
     // Other projects have kinds with the same names, in groups of their own domains.

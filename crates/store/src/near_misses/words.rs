@@ -27,6 +27,26 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
         .map(|(_, word)| word)
 }
 
+/// The field or keyword of `known` that `given` probably misspells. Unlike [`nearest`], it allows
+/// an edit in the shortest words too, and ignores `-` and `_`.
+pub fn misspells<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone) -> Option<&'a str> {
+    const SHORT: usize = 4;
+
+    let given = given.replace(['-', '_'], "").to_ascii_lowercase();
+    let is_close = |word: &&str| {
+        word.len() < SHORT
+            && given.len() <= SHORT
+            && strsim::osa_distance(&given, &word.to_ascii_lowercase()) <= 1
+    };
+    nearest(&given, known.clone()).or_else(|| known.clone().find(is_close))
+}
+
+/// Whether one word is the start of the other, like `host` and `hostname`.
+pub fn is_abbreviation(one: &str, other: &str) -> bool {
+    const MIN_LENGTH: usize = 4;
+    one.len().min(other.len()) >= MIN_LENGTH && (one.starts_with(other) || other.starts_with(one))
+}
+
 /// What to do about the unknown field `key`, beside which `known` are allowed.
 pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
     if let Some(meant) = nearest(key, known.iter().copied()) {

@@ -5,14 +5,13 @@ use std::net::IpAddr;
 
 use http::HeaderName;
 use ipnet::IpNet;
-use portcullis_base::diagnostics::{Effect, Reason};
+use portcullis_base::diagnostics::Reason;
 use portcullis_settings::value::{Scalar, Unit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
 use super::peer_authentication::port_number;
 use super::reference_grant::{Referent, decode_referent};
 use super::{Decode, Diagnostics, Element, Field, Metadata, quoted, selector};
-use crate::near_misses::words::nearest;
 
 const DRY_RUN: &str = "istio.io/dry-run";
 const HEADERS: &str = "request.headers[";
@@ -180,33 +179,21 @@ fn attribute_of_key(key: &str) -> Option<Attribute> {
 }
 
 impl Decode for AuthorizationPolicy {
-    /// An invalid policy is kept as `refused`. `None` if the selector is invalid, because its
-    /// workloads are then unknown.
+    /// `None` after any error: without its invalid parts, a rule could match other requests.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        diagnostics.be_strict();
+        let start = diagnostics.mark();
         let spec = object.member("spec");
-        let selector = selector::decode(&spec, diagnostics)?;
-        spec.only(
-            &[
-                "selector",
-                "targetRef",
-                "targetRefs",
-                "action",
-                "provider",
-                "rules",
-            ],
-            diagnostics,
-        );
+        let selector = selector::decode(&spec, diagnostics);
 
         let namespace = &metadata.name.namespace;
         let has_selector = !selector.is_empty();
         let targets = decode_targets(&spec, namespace, has_selector, diagnostics);
         let action = PolicyAction::decode(&spec, diagnostics);
-        let mut rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
+        let rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
             Some(PolicyRule::decode(rule, namespace, diagnostics))
         });
         if rules.is_empty() && action == PolicyAction::Deny {
@@ -215,20 +202,36 @@ impl Decode for AuthorizationPolicy {
         }
 
         let dry_run = is_dry_run(object, diagnostics);
-        // Without its invalid parts, a rule could match other requests than meant, so none is kept.
-        let refused = diagnostics.is_refused();
-        if refused {
-            rules.clear();
-        }
-        Some(Self {
+        (!diagnostics.has_doubts(start)).then_some(Self {
             metadata,
             selector,
             action,
             rules,
             targets,
             dry_run,
-            refused,
+            refused: false,
         })
+    }
+}
+
+impl AuthorizationPolicy {
+    /// An invalid policy for the workloads of `selector`, or for its targets.
+    pub(super) fn denying(
+        metadata: Metadata,
+        selector: BTreeMap<String, String>,
+        object: &Field<'_>,
+    ) -> Self {
+        let unused = &mut Diagnostics::new();
+        let spec = object.member("spec");
+        Self {
+            targets: decode_targets(&spec, &metadata.name.namespace, false, unused),
+            metadata,
+            selector,
+            action: PolicyAction::decode(&spec, unused),
+            rules: Vec::new(),
+            dry_run: is_dry_run(object, unused),
+            refused: true,
+        }
     }
 }
 
@@ -248,14 +251,10 @@ pub(super) fn decode_targets(
     let given = u8::from(has_selector) + u8::from(has_one) + u8::from(has_several);
     if given > 1 {
         let message = "only one of selector, targetRef and targetRefs is allowed";
-        let start = diagnostics.mark();
         diagnostics.error(spec, Reason::ConflictingTargets, message);
-        // Only one of them is closed.
-        diagnostics.revise(start, Effect::Refused, Effect::Unstated);
     }
 
     let decode = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
-        item.only(&["group", "kind", "name", "namespace"], diagnostics);
         decode_referent(item, "", namespace, diagnostics)
     };
 
@@ -272,14 +271,10 @@ impl PolicyAction {
     /// Decodes `spec.action`, whose default is ALLOW, and checks that `provider` agrees with it.
     fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         let field = spec.member("action");
-        let mut keys = spec.entries(&mut Diagnostics::new());
-        let is_misspelled =
-            keys.any(|(key, _)| key != "action" && nearest(key, ["action"]).is_some());
-        let text = match (field.is_null(), is_misspelled) {
-            (true, false) => Some("ALLOW"),
-            // The caller has reported the unknown key. It may hold DENY, so the default is unsafe.
-            (true, true) => None,
-            (false, _) => field.some_text(diagnostics),
+        let text = if field.is_null() {
+            Some("ALLOW")
+        } else {
+            field.some_text(diagnostics)
         };
 
         // An action that is not understood counts as DENY. An invalid ALLOW policy would not stop
@@ -332,7 +327,6 @@ fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
 
 impl PolicyRule {
     fn decode(rule: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Self {
-        rule.only(&["from", "to", "when"], diagnostics);
         Self {
             from: FROM.decode(rule, namespace, diagnostics),
             to: TO.decode(rule, namespace, diagnostics),
@@ -371,15 +365,7 @@ impl Side {
         namespace: &str,
         diagnostics: &mut Diagnostics,
     ) -> Term {
-        entry.only(&[self.term], diagnostics);
         let field = entry.member(self.term);
-        let names: Vec<_> = self
-            .fields
-            .iter()
-            .flat_map(|(name, not_name, _)| [*name, *not_name])
-            .collect();
-        field.only(&names, diagnostics);
-
         let mut term = Term::new();
         for &(positive, negative, attribute) in self.fields {
             for (negated, name) in [(false, positive), (true, negative)] {
@@ -416,7 +402,6 @@ impl Side {
 
 /// Decodes one entry of `when`.
 fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
-    entry.only(&["key", "values", "notValues"], diagnostics);
     let field = entry.member("key");
     let key = if field.is_null() {
         None

@@ -2,7 +2,6 @@
 
 use portcullis_tls::client::ExpectedName;
 
-use super::gateway_fields::{BACKEND_TLS_POLICY, check_object};
 use super::reference_grant::{Referent, decode_authority, decode_referent};
 use super::{Decode, Diagnostics, Field, Kind, Metadata};
 
@@ -33,6 +32,21 @@ pub struct PolicyTarget {
 }
 
 impl BackendTlsPolicy {
+    /// An invalid policy, which closes its Services.
+    pub(super) fn denying(metadata: Metadata, object: &Field<'_>) -> Self {
+        let spec = object.member("spec");
+        Self {
+            targets: decode_targets(&spec, &metadata.name.namespace, &mut Diagnostics::new()),
+            metadata,
+            generation: super::gateway::generation(object),
+            host: String::new(),
+            authorities: Vec::new(),
+            uses_public_roots: false,
+            names: Vec::new(),
+            not_understood: Some("the newest version is invalid".into()),
+        }
+    }
+
     /// Targets are local: a policy never applies to another namespace.
     pub fn services(&self) -> impl Iterator<Item = &PolicyTarget> {
         let is_local =
@@ -42,6 +56,21 @@ impl BackendTlsPolicy {
             .filter(is_local)
             .filter(|target| target.object.is(Kind::Service))
     }
+}
+
+fn decode_targets(
+    spec: &Field<'_>,
+    namespace: &str,
+    diagnostics: &mut Diagnostics,
+) -> Vec<PolicyTarget> {
+    spec.list_of("targetRefs", diagnostics, |item, diagnostics| {
+        let object = decode_referent(item, "Service", namespace, diagnostics)?;
+        let section = item.text_of("sectionName", diagnostics);
+        Some(PolicyTarget {
+            object,
+            section: section.map(str::to_owned),
+        })
+    })
 }
 
 fn decode_alt_name(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ExpectedName> {
@@ -59,14 +88,7 @@ impl Decode for BackendTlsPolicy {
     ) -> Option<Self> {
         let spec = object.member("spec");
         let namespace = metadata.name.namespace.clone();
-        let targets = spec.list_of("targetRefs", diagnostics, |item, diagnostics| {
-            let object = decode_referent(item, "Service", &namespace, diagnostics)?;
-            let section = item.text_of("sectionName", diagnostics);
-            Some(PolicyTarget {
-                object,
-                section: section.map(str::to_owned),
-            })
-        });
+        let targets = decode_targets(&spec, &namespace, diagnostics);
 
         let validation = spec.member("validation");
         let authorities =
@@ -78,15 +100,13 @@ impl Decode for BackendTlsPolicy {
 
         // Without its names, the policy would accept any certificate for `hostname`.
         let listed = validation.member("subjectAltNames");
-        let invalid_name = (names.len() < listed.items(&mut Diagnostics::new()).count())
+        let invalid_name = (names.len() < listed.items_or_none().len())
             .then(|| "spec.validation.subjectAltNames has an entry without a name".into());
 
         Some(Self {
             generation: super::gateway::generation(object),
             metadata,
             targets,
-            // Without a hostname the policy is unusable, and its source sends a stand-in for the
-            // same targets.
             host: validation
                 .member("hostname")
                 .some_text(diagnostics)?
@@ -95,7 +115,7 @@ impl Decode for BackendTlsPolicy {
             // An unknown value sets `not_understood`, which closes the Services of the policy.
             uses_public_roots: well_known == Some("System"),
             names,
-            not_understood: check_object(object, &BACKEND_TLS_POLICY).or(invalid_name),
+            not_understood: diagnostics.mistakes.outside_of(&[]).or(invalid_name),
         })
     }
 }

@@ -4,8 +4,7 @@ use super::{Decode, Diagnostics, Field, Metadata, is_subdomain};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTrustBundle {
     pub metadata: Metadata,
-    /// CA certificates in PEM. Empty if the field is invalid, so that an earlier version is no
-    /// longer trusted.
+    /// CA certificates in PEM. Empty if the field is invalid.
     pub certificates: String,
 }
 

@@ -1,16 +1,14 @@
 //! Decoding of [`Element`]s. Each [`Field`] knows its path; problems are added to [`Diagnostics`].
-//! An invalid value counts as missing. Messages quote at most a short, escaped part of the input.
-//!
-//! Policies are decoded strictly ([`Diagnostics::be_strict`]): an unknown or invalid field could be
-//! one that narrows the policy, so it makes the whole object invalid.
+//! Messages quote at most a short, escaped part of the input.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 
-use super::{Element, Kind, ObjectName};
-use crate::near_misses::words::field_advice;
+use super::mistakes::{Expected, Mistakes, Problem};
+use super::{Element, Kind, Object, ObjectName};
 pub(super) use portcullis_base::diagnostics::{Short, quoted};
 
 /// A value in a document, with its path.
@@ -45,6 +43,16 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// The entry `key` of this mapping.
+    pub(super) fn entry(&'a self, key: &'a str, element: &'a Element<'a>) -> Self {
+        self.child(Step::Key(key), element)
+    }
+
+    /// The item `at` of this list.
+    pub(super) fn item(&'a self, at: usize, element: &'a Element<'a>) -> Self {
+        self.child(Step::Item(at), element)
+    }
+
     /// `None` if the value is missing or null.
     pub fn get(&'a self, key: &'a str) -> Option<Field<'a>> {
         Some(self.child(Step::Key(key), self.element.get(key)?))
@@ -75,26 +83,26 @@ impl<'a> Field<'a> {
         self.element
     }
 
-    /// Entries of a mapping. Reports other types except null. Null values are skipped, except in
-    /// strict mode.
+    /// Entries of a mapping, without null values. Reports other types except null.
     pub fn entries(
         &'a self,
         diagnostics: &mut Diagnostics,
     ) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
-        let with_null = diagnostics.is_strict;
+        if !matches!(self.element, Element::Map(_) | Element::Null) {
+            diagnostics.wrong_type(self, Expected::Mapping);
+        }
+        self.all_entries().filter(|(_, field)| !field.is_null())
+    }
+
+    /// Entries of a mapping, with null values. None for other types.
+    pub(super) fn all_entries(&'a self) -> impl Iterator<Item = (&'a str, Field<'a>)> + use<'a> {
         let entries = match self.element {
             Element::Map(entries) => entries.as_slice(),
-            Element::Null => &[],
-            _ => {
-                diagnostics.wrong_type(self, Expected::Mapping);
-                &[]
-            }
+            _ => &[],
         };
-
         entries
             .iter()
-            .map(|(key, element)| (&**key, self.child(Step::Key(key), element)))
-            .filter(move |(_, field)| with_null || *field.element != Element::Null)
+            .map(|(key, element)| (&**key, self.entry(key, element)))
     }
 
     /// Items of a list. Reports other types.
@@ -102,21 +110,19 @@ impl<'a> Field<'a> {
         &'a self,
         diagnostics: &mut Diagnostics,
     ) -> impl ExactSizeIterator<Item = Field<'a>> + use<'a> {
-        let items = match self.element {
-            Element::List(items) => items.as_slice(),
-            _ => {
-                diagnostics.wrong_type(self, Expected::List);
-                &[]
-            }
-        };
-        items
-            .iter()
-            .enumerate()
-            .map(|(at, element)| self.child(Step::Item(at), element))
+        if !self.is_list() {
+            diagnostics.wrong_type(self, Expected::List);
+        }
+        self.items_or_none()
     }
 
-    /// Decodes the items of a list, without those that `decode` rejects. In strict mode, null items
-    /// are errors: an empty rule would match everything.
+    /// Items of a list. None for other types.
+    pub(super) fn items_or_none(&'a self) -> impl ExactSizeIterator<Item = Field<'a>> + use<'a> {
+        let items = self.element.items_at([]).iter().enumerate();
+        items.map(|(at, element)| self.item(at, element))
+    }
+
+    /// Decodes the items of a list, without those that `decode` rejects.
     pub fn list<T>(
         &'a self,
         diagnostics: &mut Diagnostics,
@@ -126,14 +132,10 @@ impl<'a> Field<'a> {
         // `collect` over-allocates for short lists, of which there are thousands.
         let mut decoded = Vec::with_capacity(items.len());
         for item in items {
-            if diagnostics.is_strict && item.is_null() {
-                diagnostics.error(&item, Reason::InvalidValue, "the item must not be null")
-            } else {
-                let start = diagnostics.mark();
-                match decode(&item, diagnostics) {
-                    Some(value) => decoded.push(value),
-                    None => diagnostics.decide(start, Effect::Ignored),
-                }
+            let start = diagnostics.mark();
+            match decode(&item, diagnostics) {
+                Some(value) => decoded.push(value),
+                None => diagnostics.decide(start, Effect::Ignored),
             }
         }
         decoded
@@ -241,22 +243,22 @@ impl<'a> Field<'a> {
         matches!(self.element, Element::Integer(_) | Element::Number(_))
     }
 
-    /// Reports unknown keys, which are mostly typing errors.
-    pub fn only(&'a self, known: &[&str], diagnostics: &mut Diagnostics) {
-        for (key, field) in self.entries(diagnostics) {
-            if known.contains(&key) {
-                continue;
-            }
+    /// The mapping or list that contains it.
+    pub(super) fn parent(&self) -> Option<&Field<'a>> {
+        self.parent
+    }
 
-            let expected = || format!("expected one of {}", known.join(", "));
-            if diagnostics.is_strict {
-                let message = format!("unknown field; {}", expected());
-                diagnostics.error(&field, Reason::UnknownField, message);
-            } else if diagnostics.has_room() {
-                let advice = field_advice(key, known).unwrap_or_else(expected);
-                let message = format!("unknown field, which is ignored; {advice}");
-                diagnostics.ignored(&field, Reason::UnknownField, message);
-            }
+    pub(super) fn is_item(&self) -> bool {
+        matches!(self.step, Step::Item(_))
+    }
+
+    /// Hashes the path without its indexes.
+    pub(super) fn hash_keys(&self, hasher: &mut impl Hasher) {
+        if let Step::Key(key) = self.step {
+            key.hash(hasher);
+        }
+        if let Some(parent) = self.parent {
+            parent.hash_keys(hasher);
         }
     }
 }
@@ -281,16 +283,6 @@ impl fmt::Display for Field<'_> {
     }
 }
 
-/// The type that a field must have.
-#[derive(Clone, Copy)]
-enum Expected {
-    Text,
-    Port,
-    Switch,
-    List,
-    Mapping,
-}
-
 /// A point in the list of a decoder's problems.
 #[derive(Clone, Copy)]
 pub(super) struct Mark(usize);
@@ -300,10 +292,8 @@ pub(super) struct Mark(usize);
 pub struct Diagnostics {
     list: Vec<Diagnostic>,
     object: Option<ObjectRef>,
-    /// Errors make the whole object invalid.
-    is_strict: bool,
-    /// There was an error in strict mode.
-    is_refused: bool,
+    /// Those of the document that is being decoded.
+    pub(super) mistakes: Mistakes,
 }
 
 impl Diagnostics {
@@ -319,28 +309,35 @@ impl Diagnostics {
     /// Further problems belong to no object.
     pub fn leave(&mut self) {
         self.object = None;
-        self.is_strict = false;
-        self.is_refused = false;
+        self.mistakes = Mistakes::default();
     }
 
-    /// From now on, an error in any field makes the object invalid.
-    pub fn be_strict(&mut self) {
-        self.is_strict = true;
-    }
-
-    /// Whether an error in strict mode made the object invalid.
-    pub fn is_refused(&self) -> bool {
-        self.is_refused
-    }
-
+    /// Reports what an API server would refuse too. That makes the object invalid.
     pub fn error(&mut self, field: &Field<'_>, reason: Reason, message: impl Into<String>) {
-        self.is_refused |= self.is_strict;
-        let effect = if self.is_strict {
-            Effect::Refused
-        } else {
-            Effect::Unstated
-        };
-        self.add(field, Finding::error(reason, message).with_effect(effect));
+        let message = message.into();
+        self.mistakes
+            .add(field, Problem::Reported(reason, message.clone()));
+        self.failure(field, reason, message);
+    }
+
+    /// Reports an error that does not make the object invalid: a value that only the gateway cannot
+    /// use, or the consequence of other mistakes.
+    pub(super) fn failure(
+        &mut self,
+        field: &Field<'_>,
+        reason: Reason,
+        message: impl Into<String>,
+    ) {
+        self.add(field, Finding::error(reason, message));
+    }
+
+    /// Whether the decoder has reported an error since `mark`, or the table of the kind does not
+    /// allow its `spec`. A policy is then unusable, because any part of it could narrow it.
+    pub(super) fn has_doubts(&self, mark: Mark) -> bool {
+        let mut since = self.list.iter().skip(mark.0);
+        since.any(|found| found.severity == Severity::Error)
+            || !self.has_room()
+            || self.mistakes.closes_anything()
     }
 
     pub fn warning(&mut self, field: &Field<'_>, reason: Reason, message: impl Into<String>) {
@@ -376,6 +373,15 @@ impl Diagnostics {
         }
     }
 
+    /// Corrects the effect of the errors with this reason since `mark`.
+    pub(super) fn revise_reason(&mut self, mark: Mark, reason: Reason, effect: Effect) {
+        for found in self.since(mark) {
+            if found.severity == Severity::Error && found.reason == reason {
+                found.set_effect(effect);
+            }
+        }
+    }
+
     /// Sets the effect of the errors since `mark`. The reader of a value cannot know what becomes
     /// of the part around it, so the decision about the outermost part counts.
     pub(super) fn decide(&mut self, mark: Mark, effect: Effect) {
@@ -386,66 +392,89 @@ impl Diagnostics {
         }
     }
 
+    /// Ends the search for mistakes, and reports those that the decoder has not. They come first,
+    /// because they often cause the decoder's errors.
+    pub(super) fn take_mistakes(&mut self, start: Mark) -> Mistakes {
+        let mistakes = std::mem::take(&mut self.mistakes);
+        let of_decoder = self.list.split_off(start.0);
+        for (field, finding) in mistakes.unreported() {
+            if self.has_room() && of_decoder.iter().all(|found| found.field != field) {
+                self.list.push(
+                    finding
+                        .clone()
+                        .located(self.object.clone(), field.to_owned()),
+                );
+            }
+        }
+
+        self.list.extend(of_decoder);
+        mistakes
+    }
+
+    /// The diagnostics of an edit that is refused for these `mistakes`.
+    pub(super) fn reasons_for_refusal(&self, mistakes: &Mistakes) -> Vec<Diagnostic> {
+        let mut reasons = Vec::new();
+        for (field, finding) in mistakes.reasons() {
+            reasons.push(
+                finding
+                    .clone()
+                    .located(self.object.clone(), field.to_owned()),
+            );
+        }
+        if let Some(last) = reasons.last_mut() {
+            last.detail
+                .append("; this version of the object is not used");
+        }
+        reasons
+    }
+
+    /// Says in the errors since `start` that nothing of the object is served. `denial` is what is
+    /// left of a policy.
+    pub(super) fn refuse(&mut self, start: Mark, denial: Option<&Object>) {
+        match denial {
+            // Without a last good version, the policy closes nothing.
+            Some(Object::UnreadablePolicy(..)) => {
+                self.decide(start, Effect::Unstated);
+                let message = "the selector is invalid, so the policy is ignored";
+                let finding = Finding::error(Reason::LeftOut, message);
+                self.list
+                    .push(finding.located(self.object.clone(), "spec.selector".to_owned()));
+            }
+            Some(_) => {
+                self.decide(start, Effect::Refused);
+                // Only one of the targets is closed.
+                self.revise_reason(start, Reason::ConflictingTargets, Effect::Unstated);
+            }
+            None => {
+                self.decide(start, Effect::Refused);
+                self.explain_unusable_object(start);
+            }
+        }
+    }
+
     /// Adds to the last error that the whole object is unusable.
-    pub(super) fn explain_unusable_object(&mut self) {
-        let Some(last) = self.list.last_mut() else {
+    fn explain_unusable_object(&mut self, start: Mark) {
+        let Some(kind) = self.object.as_ref().map(|object| object.kind) else {
             return;
         };
-        if last.severity != Severity::Error || last.object != self.object {
+        let errors = self
+            .since(start)
+            .filter(|found| found.severity == Severity::Error);
+        let Some(last) = errors.last() else {
             return;
-        }
+        };
 
         last.detail
             .append("; the last valid version of the object stays in use, if there is one");
-        if let Some(object) = &self.object
-            && matches!(
-                object.kind,
-                Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute
-            )
-        {
+        if matches!(kind, Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute) {
             last.detail
                 .append(". Otherwise the paths that it names get 503");
         }
     }
 
-    /// Reports a value of the wrong type, with a repair for the usual mistakes in YAML.
     fn wrong_type(&mut self, field: &Field<'_>, expected: Expected) {
-        let is_secret = self
-            .object
-            .as_ref()
-            .is_some_and(|object| object.kind == Kind::Secret);
-        let advice = match (field.element, expected) {
-            (Element::Integer(_), Expected::Text) if is_secret => ": put the value in quotes",
-            (Element::String(text), Expected::Port) if text.parse::<u16>().is_ok() => {
-                ": remove the quotes"
-            }
-            (Element::Bool(_) | Element::Number(_), Expected::Text) => ": put the value in quotes",
-            (Element::Map(_) | Element::String(_), Expected::List) => {
-                ": start each item with a dash and a space"
-            }
-            (Element::List(_), Expected::Mapping) => ": remove the dashes in front of its entries",
-            _ => "",
-        };
-        let expected = match (expected, field.element) {
-            (Expected::Text, Element::Integer(number)) if !is_secret => {
-                &format!("a string (\"{number}\" in quotes)")
-            }
-            (Expected::Text, _) => "a string",
-            (Expected::Port, _) => "a number from 1 to 65535",
-            (Expected::Switch, _) => "true or false",
-            (Expected::List, _) => "a list",
-            (Expected::Mapping, _) => "a mapping",
-        };
-
-        let message = format!(
-            "expected {expected}, found {}{advice}",
-            field.element.shape()
-        );
-        let reason = if self.is_strict {
-            Reason::InvalidValue
-        } else {
-            Reason::WrongType
-        };
+        let kind = self.object.as_ref().map(|object| object.kind);
+        let (reason, message) = expected.mismatch(field.element, kind);
         self.error(field, reason, message);
     }
 

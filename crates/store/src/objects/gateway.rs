@@ -1,5 +1,7 @@
 //! Decoding of GatewayClasses, Gateways and ListenerSets.
 
+mod covering;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,8 +10,6 @@ use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::closure::Cause;
 
-pub use super::gateway_fields::DEFAULT_CERTIFICATE;
-use super::gateway_fields::{self as fields, check, check_object};
 use super::gateway_route::{annotated, auth_filter};
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
@@ -19,6 +19,12 @@ use crate::annotations::of_gateway;
 use crate::routes::gateway::{AuthFilterRef, GROUP};
 use crate::routes::guards::NamedGuard;
 use crate::routes::{Owner, RouteSet};
+
+/// In `tls.options` of a listener without `certificateRefs`.
+pub const DEFAULT_CERTIFICATE: &str = "portcullis.dev/default-certificate";
+
+/// A mistake in one of its items closes only that.
+const LISTENERS: &str = "spec.listeners";
 
 /// `gateway.networking.k8s.io/v1 GatewayClass`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,7 +210,7 @@ impl Decode for GatewayClass {
             generation: generation(object),
             controller,
             has_parameters: spec.get("parametersRef").is_some(),
-            not_understood: check_object(object, &fields::GATEWAY_CLASS),
+            not_understood: diagnostics.mistakes.outside_of(&[]),
         })
     }
 }
@@ -225,9 +231,23 @@ impl Gateway {
 }
 
 impl Decode for Gateway {
-    /// Unknown fields are no error here. They set `not_understood`, which closes the Gateway.
+    /// A mistake outside of its listeners sets `not_understood`, which closes the Gateway.
     fn decode(
         metadata: Metadata,
+        object: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
+        let spec = object.member("spec");
+        let listeners = decode_listeners(&spec, &metadata.name.namespace, None, diagnostics);
+        Self::with_listeners(metadata, listeners, object, diagnostics)
+    }
+}
+
+impl Gateway {
+    /// Decodes the rest of a Gateway.
+    fn with_listeners(
+        metadata: Metadata,
+        listeners: Box<[Arc<ListenerSpec>]>,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
@@ -237,7 +257,6 @@ impl Decode for Gateway {
             .some_text(diagnostics)?
             .to_owned();
         let namespace = metadata.name.namespace.clone();
-        let listeners = decode_listeners(&spec, &namespace, None, diagnostics);
 
         let requested = spec.list_of("addresses", diagnostics, RequestedAddress::decode);
         let status = object.member("status");
@@ -271,7 +290,7 @@ impl Decode for Gateway {
                 .and_then(|field| decode_referent(&field, "Secret", &namespace, diagnostics)),
             service_labels: decode_map(&infrastructure, "labels", diagnostics),
             service_annotations: decode_map(&infrastructure, "annotations", diagnostics),
-            not_understood: check_object(object, &fields::GATEWAY),
+            not_understood: diagnostics.mistakes.outside_of(&[LISTENERS]),
         })
     }
 }
@@ -290,7 +309,7 @@ impl Decode for ListenerSet {
             &namespace,
             diagnostics,
         )?;
-        let not_understood = check_object(object, &fields::LISTENER_SET);
+        let not_understood = diagnostics.mistakes.outside_of(&[LISTENERS]);
         let listeners = decode_listeners(&spec, &namespace, not_understood.as_deref(), diagnostics);
         Some(Self {
             metadata,
@@ -319,6 +338,17 @@ impl ListenerSpec {
         let name = item.member("name").some_text(diagnostics)?.to_owned();
         let port = item.member("port").port(diagnostics)?;
         let protocol = item.member("protocol").some_text(diagnostics)?.to_owned();
+        Self::decode_rest(name, port, protocol, item, namespace, diagnostics)
+    }
+
+    fn decode_rest(
+        name: String,
+        port: u16,
+        protocol: String,
+        item: &Field<'_>,
+        namespace: &str,
+        diagnostics: &mut Diagnostics,
+    ) -> Option<Self> {
         // TCP and UDP carry no name, so their hostname is ignored.
         let host = match item.get("hostname") {
             Some(field) if !matches!(&*protocol, "TCP" | "UDP") => {
@@ -348,7 +378,7 @@ impl ListenerSpec {
         // An invalid filter closes the listener, like an unknown field.
         let filters = auth_filter::of_listener(item, namespace);
         let phases = item.member("filters");
-        for filter in phases.member("requests").items(&mut Diagnostics::new()) {
+        for filter in phases.member("requests").items_or_none() {
             auth_filter::check_size(&filter, diagnostics);
         }
 
@@ -360,7 +390,10 @@ impl ListenerSpec {
             tls,
             namespaces,
             kinds,
-            not_understood: check(item, &fields::LISTENER).or(filters.as_ref().err().cloned()),
+            not_understood: diagnostics
+                .mistakes
+                .within(item)
+                .or(filters.as_ref().err().cloned()),
             filters: filters.unwrap_or_default(),
         })
     }

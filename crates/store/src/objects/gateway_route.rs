@@ -14,17 +14,21 @@ mod sessions;
 mod solver;
 mod values;
 
+use std::sync::Arc;
+
+pub(super) use attempts::parse_duration;
+pub(super) use filters::{FILTER_FIELDS, services_of_guards};
 use filters::{FilterContext, decode_backend, decode_filters};
-pub use filters::{is_harmless_filter_type, services_of_guards};
 use matches::PatternText;
+pub(super) use matches::path_problem;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::paths::PathMatch;
 use solver::is_solver;
 use values::list;
 
+use super::entries::MAX_PARENTS;
 use super::gateway::{decode_host, generation};
-use super::gateway_fields::{self as fields, check, check_object};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::near_misses::words::literal_path;
 use crate::routes::Owner;
@@ -76,13 +80,12 @@ impl RouteObject {
         let annotated = annotated::read(&owner, &metadata, &[]);
         let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
 
-        if let Some(problems) = check_object(object, fields::route(kind)) {
+        if let Some(problems) = diagnostics.mistakes.outside_of(&["spec.rules"]) {
             // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would
             // then close too little.
             let is_guarded = has_guard || rules.iter().any(|rule| rule.filters.guard.is_some());
-            // `spec` itself is never null here, because a route without one was rejected above.
-            if spec.is_null() || is_guarded && (parents.is_empty() || rules.is_empty()) {
-                diagnostics.error(&spec, Reason::UnsupportedValue, problems);
+            if is_guarded && (parents.is_empty() || rules.is_empty()) {
+                diagnostics.failure(&spec, Reason::UnsupportedValue, problems);
                 return None;
             }
 
@@ -91,7 +94,7 @@ impl RouteObject {
             let message = format!(
                 "{problems}; the route forwards nothing, and other routes may get its requests"
             );
-            diagnostics.error(&spec, Reason::UnsupportedValue, message);
+            diagnostics.failure(&spec, Reason::UnsupportedValue, message);
             close_all_rules(&mut rules, &problems);
         }
 
@@ -116,6 +119,53 @@ impl RouteObject {
             pattern_text: patterns.length().max(covered.length()),
         };
         Some(Self { metadata, route })
+    }
+
+    /// The requests that a route names, with their guards. No regular expression is parsed.
+    pub(super) fn covering(
+        kind: Kind,
+        metadata: Metadata,
+        object: &Field<'_>,
+        lists_paths: bool,
+    ) -> Self {
+        let unused = &mut Diagnostics::new();
+        let spec = object.member("spec");
+        let owner = Owner {
+            kind,
+            name: metadata.name.clone(),
+            created: metadata.created,
+        };
+        let annotated = annotated::read(&owner, &metadata, &[]);
+        let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
+
+        let mut parents = Vec::new();
+        for item in list(&spec.member("parentRefs")) {
+            if let Some(parent) = decode_parent(&item, unused).map(Arc::new)
+                && parents.len() < MAX_PARENTS
+                && !parents.contains(&parent)
+            {
+                parents.push(parent);
+            }
+        }
+
+        let route = GatewayRoute {
+            generation: generation(object),
+            parents: parents.into(),
+            hosts: decode_hostnames(&spec, unused).unwrap_or_default().into(),
+            rules: covering::rules(kind, &spec.member("rules"), has_guard, lists_paths).into(),
+            annotated,
+            owner,
+            pattern_text: 0,
+            is_solver: false,
+        };
+        Self { metadata, route }
+    }
+
+    pub(super) fn has_unreadable_hostname(object: &Field<'_>) -> bool {
+        let spec = object.member("spec");
+        let hostnames = spec.member("hostnames");
+        !hostnames.is_null() && !hostnames.is_list()
+            || list(&hostnames).any(|host| decode_host(&host, &mut Diagnostics::new()).is_none())
     }
 
     /// The route with annotations that can read `shared`, the variables of other snippets.
@@ -279,7 +329,7 @@ fn decode_rule(
     }
     rule.filters = filters.shared();
 
-    rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
+    rule.unsupported = rule.unsupported.or(diagnostics.mistakes.within(item));
     if let Some(unsupported) = &rule.unsupported {
         diagnostics.unsupported(item, &**unsupported);
     } else {

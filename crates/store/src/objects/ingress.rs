@@ -5,6 +5,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::is_subdomain;
 
 use super::field::quoted;
+use super::mistakes::Problem;
 use super::{Decode, Diagnostics, Element, Field, Kind, Metadata, ServicePortRef};
 use crate::routes::PathType;
 
@@ -153,17 +154,7 @@ impl Ingress {
             .get("defaultBackend")
             .and_then(|field| IngressBackend::decode(&field, diagnostics));
 
-        let mut tls = Vec::new();
-        if let Some(list) = spec.get("tls") {
-            tls = list.list(diagnostics, |item, diagnostics| {
-                Some(IngressTls::decode(item, diagnostics))
-            });
-            // TLS was asked for, so a section of the wrong type must not count as absent.
-            if !list.is_list() {
-                tls.push(IngressTls::unusable(0));
-            }
-        }
-
+        let tls = decode_tls(spec, diagnostics);
         let rules = spec.list_of("rules", diagnostics, IngressRule::decode);
         Self {
             metadata,
@@ -183,10 +174,6 @@ impl Decode for Ingress {
     ) -> Option<Self> {
         let missing = "the Ingress has no spec: check its spelling and indentation";
         let spec = object.require("spec", missing, diagnostics)?;
-        spec.only(
-            &["ingressClassName", "defaultBackend", "tls", "rules"],
-            diagnostics,
-        );
 
         // A class that is not text makes this version unusable. Treating it as missing could make
         // the gateway serve an Ingress that is meant for another controller.
@@ -197,6 +184,7 @@ impl Decode for Ingress {
 
         let start = diagnostics.mark();
         let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
+        require_backends(&spec, &ingress.metadata, diagnostics);
         // Annotations are read later, and these two can take the requests away from its paths.
         let mut keys = ingress.metadata.annotations.keys();
         if keys.any(|key| key.ends_with("/canary") || key.ends_with("/ssl-passthrough")) {
@@ -222,12 +210,53 @@ impl Decode for Ingress {
     }
 }
 
+pub(super) fn decode_tls(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IngressTls> {
+    let Some(list) = spec.get("tls") else {
+        return Vec::new();
+    };
+    let mut tls = list.list(diagnostics, |item, diagnostics| {
+        Some(IngressTls::decode(item, diagnostics))
+    });
+    // TLS was asked for, so a section of the wrong type must not count as absent.
+    if !list.is_list() {
+        tls.push(IngressTls::unusable(0));
+    }
+    tls
+}
+
+/// Records the paths without a backend, unless an annotation responds in its place.
+fn require_backends(spec: &Field<'_>, metadata: &Metadata, diagnostics: &mut Diagnostics) {
+    const RESPONDING: [&str; 4] = [
+        "/permanent-redirect",
+        "/temporal-redirect",
+        "/fixed-response-status",
+        "/fixed-response-body",
+    ];
+    let responds = |key: &String| RESPONDING.iter().any(|name| key.ends_with(name));
+    if metadata.annotations.keys().any(responds) {
+        return;
+    }
+
+    let rules = spec.member("rules");
+    for rule in rules.items_or_none() {
+        let http = rule.member("http");
+        let paths = http.member("paths");
+        for path in paths
+            .items_or_none()
+            .filter(|path| path.get("backend").is_none())
+        {
+            diagnostics
+                .mistakes
+                .add(&path.member("backend"), Problem::Missing);
+        }
+    }
+}
+
 impl IngressTls {
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         if !item.is_mapping(diagnostics) {
             return Self::unusable(item.index());
         }
-        item.only(&["hosts", "secretName"], diagnostics);
         let hosts = item.list_of("hosts", diagnostics, TlsHost::decode);
         let secret = item
             .get("secretName")
@@ -284,7 +313,6 @@ impl IngressRule {
         if !item.is_mapping(diagnostics) {
             return None;
         }
-        item.only(&["host", "http"], diagnostics);
         // A rule with an invalid host is dropped with its paths, because without a host it would
         // match all hosts. The other rules of the Ingress are still served.
         let host = match item.get("host") {
@@ -293,7 +321,6 @@ impl IngressRule {
         };
         let mut paths = Vec::new();
         if let Some(http) = item.get("http") {
-            http.only(&["paths"], diagnostics);
             paths = http.list_of("paths", diagnostics, IngressPath::decode);
         }
         Some(Self {
@@ -333,7 +360,6 @@ impl IngressPath {
         if !item.is_mapping(diagnostics) {
             return None;
         }
-        item.only(&["path", "pathType", "backend"], diagnostics);
 
         let start = diagnostics.mark();
         let declared = PathType::decode(item, diagnostics);
@@ -349,6 +375,15 @@ impl IngressPath {
                     is_valid = false;
                 }
                 path
+            }
+            // An empty value is more likely a variable that is not set than a wish for all paths.
+            None if kind != PathType::ImplementationSpecific
+                && item.all_entries().any(|(key, _)| key == "path") =>
+            {
+                let message = "the path is empty: for all paths, write path: /";
+                diagnostics.error(&item.member("path"), Reason::InvalidPath, message);
+                is_valid = false;
+                ""
             }
             None => "",
         };
@@ -384,25 +419,34 @@ impl PathType {
             diagnostics.warning(item, Reason::MissingField, message);
             return Some(Self::ImplementationSpecific);
         };
-        match field.text(diagnostics)? {
+
+        let text = field.text(diagnostics)?;
+        let kind = Self::parse(text);
+        if kind.is_none() {
+            let message = format!(
+                "{} is not Exact, Prefix or ImplementationSpecific",
+                quoted(text)
+            );
+            diagnostics.error(&field, Reason::InvalidPathType, message);
+        }
+        kind
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        match text {
             "Exact" => Some(Self::Exact),
             "Prefix" => Some(Self::Prefix),
             "ImplementationSpecific" => Some(Self::ImplementationSpecific),
-            other => {
-                let message = format!(
-                    "{} is not Exact, Prefix or ImplementationSpecific",
-                    quoted(other)
-                );
-                diagnostics.error(&field, Reason::InvalidPathType, message);
-                None
-            }
+            _ => None,
         }
     }
 }
 
+/// In bytes.
+pub(super) const MAX_PATH_LENGTH: usize = 4096;
+
 /// The validation rules of the Kubernetes API, so that files and clusters accept the same paths.
 fn check_path(path: &str, kind: PathType) -> Result<(), &'static str> {
-    const MAX_PATH_LENGTH: usize = 4096;
     if path.is_empty() {
         return Ok(());
     }
@@ -438,7 +482,6 @@ fn check_path(path: &str, kind: PathType) -> Result<(), &'static str> {
 impl IngressBackend {
     /// Decodes a `service` or `resource` backend. `None` after an error was reported.
     fn decode(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
-        field.only(&["service", "resource"], diagnostics);
         let Some(service) = field.get("service") else {
             if field.get("resource").is_some() {
                 return Some(Self::Resource);
@@ -449,7 +492,6 @@ impl IngressBackend {
             return None;
         };
 
-        service.only(&["name", "port"], diagnostics);
         let field = service.require("name", "the backend service has no name", diagnostics)?;
         let name = field.text(diagnostics)?;
         if !is_subdomain(name) {
@@ -483,7 +525,6 @@ fn decode_backend_port(
         return None;
     }
 
-    port.only(&["name", "number"], diagnostics);
     if let Some(number) = port.get("number") {
         return number.port(diagnostics).map(ServicePortRef::Number);
     }

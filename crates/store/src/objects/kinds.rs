@@ -1,19 +1,34 @@
-//! Decoding of a document by its `apiVersion` and `kind`.
+//! Decoding of a document by its `apiVersion` and `kind`. All kinds take this one way.
 
 use portcullis_base::diagnostics::{Effect, Reason, quoted};
 
-use super::written_hosts;
+use super::coverage::{Covered, Reading};
+use super::field::Mark;
+use super::mistakes::Mistakes;
+use super::schema;
 use super::{
-    Diagnostics, Element, Field, Kind, Metadata, Object, ObjectName, entries, near_misses,
+    Diagnostics, Element, Field, Invalid, Kind, Metadata, Object, Syntax, entries, near_misses,
+    written_hosts,
 };
 
 /// Result of decoding one document.
 pub enum Decoded {
-    Object(Object),
-    /// The object is invalid as a whole, and has this name if that is readable. Sources neither
-    /// apply nor delete it, but can send a stand-in.
-    Unusable(Kind, Option<ObjectName>),
+    /// It can still have parts that are not supported, each of which closes only itself.
+    Valid(Object),
+    /// An API server would refuse it, or nothing in it can be used.
+    Invalid(Box<Invalid>),
     Unknown(Unknown),
+}
+
+impl Decoded {
+    /// What is served if the object has no earlier version.
+    pub fn sound(self) -> Option<Object> {
+        match self {
+            Self::Valid(object) => Some(object),
+            Self::Invalid(invalid) => invalid.sound,
+            Self::Unknown(_) => None,
+        }
+    }
 }
 
 /// An unsupported kind.
@@ -23,128 +38,200 @@ pub struct Unknown {
     pub kind: String,
 }
 
+/// Where a document comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Provenance<'a> {
+    /// Nobody has checked it. Objects without a namespace are in this one.
+    File(&'a str),
+    /// It was accepted, so a field that the gateway does not know is a newer one.
+    ApiServer,
+}
+
+impl Provenance<'_> {
+    pub const FILE: Self = Self::File("default");
+
+    fn namespace(&self) -> &str {
+        match self {
+            Self::File(namespace) => namespace,
+            Self::ApiServer => "default",
+        }
+    }
+}
+
 impl Object {
-    /// Problems in single fields are reported, and the rest of the object is used.
+    /// Decodes a document of a file. The diagnostics describe what becomes of it if the object has
+    /// no earlier version.
     pub fn decode(
         api_version: &str,
         kind: &str,
         element: &Element<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Decoded {
-        Self::decode_within("default", api_version, kind, element, diagnostics)
+        Self::decode_from(Provenance::FILE, api_version, kind, element, diagnostics)
     }
 
-    /// Like [`decode`](Self::decode), with the namespace for objects without one.
-    pub fn decode_within(
-        namespace: &str,
+    /// Like [`decode`](Self::decode), for a document of any provenance.
+    pub fn decode_from(
+        provenance: Provenance<'_>,
         api_version: &str,
         kind: &str,
         element: &Element<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Decoded {
-        let start = diagnostics.mark();
-        let decoded = Self::decode_by_type(namespace, api_version, kind, element, diagnostics);
-        if let Decoded::Unusable(..) = decoded {
-            diagnostics.decide(start, Effect::Refused);
-        }
-        for found in diagnostics.since(start) {
-            written_hosts::add(found, element);
-        }
-        decoded
-    }
-
-    fn decode_by_type(
-        namespace: &str,
-        api_version: &str,
-        kind: &str,
-        element: &Element<'_>,
-        diagnostics: &mut Diagnostics,
-    ) -> Decoded {
-        let root = Field::root(element);
-        let Some(kind) = Kind::with_api().find(|known| known.as_str() == kind) else {
+        let Some(known) = known_kind(api_version, kind) else {
             return Decoded::Unknown(Unknown {
                 api_version: api_version.into(),
                 kind: kind.into(),
             });
         };
 
-        let versions = kind.api_versions();
-        let known = versions.first().copied().unwrap_or_default();
-        if !versions.contains(&api_version) {
-            // Another API can have a kind of the same name, such as Knative's Service. An Ingress
-            // once belonged to the group `extensions`.
-            if group(known) != group(api_version) && kind != Kind::Ingress {
-                return Decoded::Unknown(Unknown {
-                    api_version: api_version.into(),
-                    kind: kind.to_string(),
-                });
-            }
-
-            let message = format!(
-                "unsupported API version {} of {kind}: use {known}",
-                quoted(api_version)
-            );
-            return unsupported_version(kind, namespace, &root, message, diagnostics);
-        }
-
-        let Some(metadata) = Metadata::decode(kind, namespace, &root, diagnostics) else {
-            return unusable(kind, None, diagnostics);
+        let start = diagnostics.mark();
+        let document = Document {
+            kind: known,
+            element,
+            provenance,
         };
-        let name = metadata.name.clone();
-        // Routes must not be served if one of their guards may have been lost.
-        if (kind == Kind::Ingress || kind.is_route())
-            && super::metadata::has_unreadable_annotations(&root, diagnostics)
-        {
-            return unusable(kind, Some(name), diagnostics);
-        }
-        if let Some(message) = entries::excess(kind, element) {
-            diagnostics.error(&root.member("spec"), Reason::OverBudget, message);
-            return unusable(kind, Some(name), diagnostics);
-        }
+        let sound = if known.is_read_in(api_version) {
+            document.decode_sound(diagnostics)
+        } else {
+            document.report_version(api_version, diagnostics);
+            None
+        };
+        let decoded = document.judge(sound, start, diagnostics);
 
-        // These policies fail to decode only if their selector is invalid. They still reach the
-        // store, which keeps the last good version and marks it as outdated, so that it is
-        // reported.
-        let is_policy = matches!(kind, Kind::AuthorizationPolicy | Kind::PeerAuthentication);
-        let unreadable = is_policy.then(|| Self::UnreadablePolicy(kind, metadata.clone()));
-        match Self::decode_as(kind, metadata, &root, diagnostics).or(unreadable) {
-            Some(object) => {
-                diagnostics.leave();
-                diagnostics.extend(near_misses::of_object(&object, element));
-                Decoded::Object(object)
-            }
-            None => unusable(kind, Some(name), diagnostics),
+        for found in diagnostics.since(start) {
+            written_hosts::add(found, element);
         }
+        diagnostics.leave();
+        decoded
     }
 }
 
-/// Reports an object in an API version that is not supported. Only its name is read.
-fn unsupported_version(
-    kind: Kind,
-    namespace: &str,
-    root: &Field<'_>,
-    message: String,
-    diagnostics: &mut Diagnostics,
-) -> Decoded {
-    let metadata = Metadata::decode(kind, namespace, root, &mut Diagnostics::new());
-    let name = metadata.map(|metadata| metadata.name);
-    if let Some(name) = &name {
-        diagnostics.enter(kind, name);
-    }
-
-    let field = root.get("apiVersion").unwrap_or(*root);
-    diagnostics.error(&field, Reason::UnsupportedVersion, message);
-    unusable(kind, name, diagnostics)
-}
-
-fn unusable(kind: Kind, name: Option<ObjectName>, diagnostics: &mut Diagnostics) -> Decoded {
-    if name.is_some() {
-        diagnostics.explain_unusable_object();
-    }
-    diagnostics.leave();
-    Decoded::Unusable(kind, name)
+/// Another API can have a kind of the same name, such as Knative's Service.
+fn known_kind(api_version: &str, name: &str) -> Option<Kind> {
+    let kind = Kind::with_api().find(|known| known.as_str() == name)?;
+    let is_own_group = group(kind.api_versions().first()?) == group(api_version);
+    // An Ingress once belonged to the group `extensions`.
+    (is_own_group || kind == Kind::Ingress).then_some(kind)
 }
 
 fn group(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)
+}
+
+struct Document<'a> {
+    kind: Kind,
+    element: &'a Element<'a>,
+    provenance: Provenance<'a>,
+}
+
+impl Document<'_> {
+    /// Reports an API version that is not read.
+    fn report_version(&self, api_version: &str, diagnostics: &mut Diagnostics) {
+        let kind = self.kind;
+        let root = Field::root(self.element);
+        let namespace = self.provenance.namespace();
+        if let Some(metadata) = Metadata::decode(kind, namespace, &root, &mut Diagnostics::new()) {
+            diagnostics.enter(kind, &metadata.name);
+        }
+
+        let message = format!(
+            "unsupported API version {} of {kind}: use {}",
+            quoted(api_version),
+            kind.api_versions().first().copied().unwrap_or_default(),
+        );
+        let field = root.get("apiVersion").unwrap_or(root);
+        diagnostics.error(&field, Reason::UnsupportedVersion, message);
+    }
+
+    /// Checks the document against its table, and decodes the parts that can be served.
+    fn decode_sound(&self, diagnostics: &mut Diagnostics) -> Option<Object> {
+        let shape = schema::of(self.kind);
+        let mut mistakes = Mistakes::of(self.kind);
+        schema::check(shape, &Field::root(self.element), &mut mistakes);
+
+        // Without a field that selects, the object would apply to more than its author meant.
+        let mut corrected = None;
+        if self.provenance == Provenance::ApiServer {
+            mistakes.trust_api_server();
+        } else if mistakes.may_have_slips() && entries::excess(self.kind, self.element).is_none() {
+            let mended = schema::mend(shape, self.element, Syntax::WellFormed);
+            // The parts that mistakes close are those of the document as it is written.
+            if mended.has_other_selection && !mistakes.closes_anything() {
+                corrected = Some(mended.document);
+            }
+            for slip in mended.slips {
+                mistakes.add_slip(slip, corrected.is_some());
+            }
+        }
+
+        diagnostics.mistakes = mistakes;
+        self.decode_typed(corrected.as_ref().unwrap_or(self.element), diagnostics)
+    }
+
+    fn decode_typed(&self, element: &Element<'_>, diagnostics: &mut Diagnostics) -> Option<Object> {
+        let kind = self.kind;
+        let root = Field::root(element);
+        let metadata = Metadata::decode(kind, self.provenance.namespace(), &root, diagnostics)?;
+
+        // Routes must not be served if one of their guards may have been lost.
+        if (kind == Kind::Ingress || kind.is_route())
+            && super::metadata::has_unreadable_annotations(&root, diagnostics)
+        {
+            return None;
+        }
+        if let Some(message) = entries::excess(kind, element) {
+            diagnostics.error(&root.member("spec"), Reason::OverBudget, message);
+            return None;
+        }
+
+        let object = Object::decode_as(kind, metadata, &root, diagnostics)?;
+        near_misses::report(kind, &root, diagnostics);
+        Some(object)
+    }
+
+    /// Reports the remaining mistakes, and says what an invalid object covers.
+    fn judge(
+        &self,
+        mut sound: Option<Object>,
+        start: Mark,
+        diagnostics: &mut Diagnostics,
+    ) -> Decoded {
+        let mistakes = diagnostics.take_mistakes(start);
+        let mut problems = diagnostics.reasons_for_refusal(&mistakes);
+        let errors = mistakes.into_errors();
+
+        // An API server has accepted the object, so its faulty parts count as unsupported.
+        let is_valid = errors.is_empty() || self.provenance == Provenance::ApiServer;
+        if let Some(object) = sound.take_if(|_| is_valid) {
+            return Decoded::Valid(object);
+        }
+
+        let mut covers = None;
+        if sound.is_none() || !errors.are_all_tolerated() {
+            let namespace = self.provenance.namespace();
+            covers = Covered::read(self.kind, self.element, namespace, Reading::WELL_FORMED);
+        }
+        if let Some(Covered::Named(coverage)) = &covers {
+            sound = coverage.limit(sound);
+            // The store may close the sound parts for what they leave out.
+            if coverage.has_guarded_routes() {
+                diagnostics.revise_reason(start, Reason::UnknownField, Effect::Unstated);
+            }
+        }
+
+        if !sound.as_ref().is_some_and(Object::is_served) {
+            diagnostics.refuse(start, sound.as_ref());
+        }
+        for problem in &mut problems {
+            problem.set_effect(Effect::Refused);
+            written_hosts::add(problem, self.element);
+        }
+        Decoded::Invalid(Box::new(Invalid {
+            sound,
+            covers,
+            errors,
+            problems,
+        }))
+    }
 }

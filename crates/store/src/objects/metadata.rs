@@ -1,4 +1,4 @@
-//! Decoding of `metadata`, and the search for guards that a typo has displaced from it.
+//! Decoding of `metadata`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,6 @@ use super::field::quoted;
 use super::secret::{ACCEPT, ACCEPT_ISSUER, CERTIFICATE_NAME};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::{crl_urls, may_restrict};
-use crate::guard_annotations;
 use crate::near_misses::words::nearest;
 
 /// A copy of the whole object, which only `kubectl apply` reads.
@@ -64,25 +63,50 @@ impl Metadata {
         };
         let name = decode_name(kind, default_namespace, &metadata, diagnostics)?;
         diagnostics.enter(kind, &name);
+        Some(Self::decode_named(kind, name, &metadata, diagnostics))
+    }
 
-        Some(Self {
+    /// Decodes the rest of `metadata`.
+    pub(super) fn decode_named(
+        kind: Kind,
+        name: ObjectName,
+        metadata: &Field<'_>,
+        diagnostics: &mut Diagnostics,
+    ) -> Self {
+        Self {
             name,
             created: metadata
                 .get("creationTimestamp")
                 .and_then(|field| decode_time(&field, diagnostics)),
-            labels: decode_map(&metadata, "labels", diagnostics),
+            labels: decode_labels(metadata, diagnostics),
             // kubectl stores a copy of a Secret in an annotation, including the private key.
             annotations: match kind {
-                Kind::Secret => of_secret(&metadata, diagnostics),
+                Kind::Secret => of_secret(metadata, diagnostics),
                 _ => {
-                    let all = decode_map(&metadata, "annotations", diagnostics).into_iter();
-                    all.chain(structured_annotations(&metadata))
+                    let all = decode_map(metadata, "annotations", diagnostics).into_iter();
+                    all.chain(structured_annotations(metadata))
                         .filter(|(key, _)| key != LAST_APPLIED)
                         .collect()
                 }
             },
-        })
+        }
     }
+}
+
+/// The prefix of a key is a DNS name. An API server refuses capitals in it, but ignoring the label
+/// could bypass a waypoint or a policy.
+fn decode_labels(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::new();
+    let written = metadata.member("labels");
+    for (key, value) in written.entries(diagnostics) {
+        if let Some(text) = value.text(diagnostics) {
+            let mut key = key.to_owned();
+            let prefix = key.find('/').unwrap_or(0);
+            key[..prefix].make_ascii_lowercase();
+            labels.insert(key, text.to_owned());
+        }
+    }
+    labels
 }
 
 /// The only annotations of a Secret that are read.
@@ -195,10 +219,6 @@ pub(super) fn has_unreadable_annotations(
     diagnostics: &mut Diagnostics,
 ) -> bool {
     let metadata = object.member("metadata");
-    if has_stray_guard(object, diagnostics) || has_stray_guard(&metadata, diagnostics) {
-        return true;
-    }
-
     let annotations = metadata.member("annotations");
     let entries = match annotations.element() {
         Element::Map(entries) => entries,
@@ -218,37 +238,6 @@ pub(super) fn has_unreadable_annotations(
         quoted(key)
     );
     diagnostics.error(&annotations, Reason::InvalidName, message);
-    true
-}
-
-/// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation.
-/// Reports that.
-fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
-    let is_guard = |key: &str| {
-        key.split_once('/')
-            .is_some_and(|(_, name)| guard_annotations::named(name).is_some())
-    };
-
-    // `parent` is either the whole object or its `metadata`.
-    let is_top = parent.get("metadata").is_some();
-    let mut entries = parent.entries(&mut Diagnostics::new());
-    let stray = entries.find(|(key, field)| match field.element() {
-        // The whole mapping is misspelled, or is at the top level.
-        Element::Map(inner) => {
-            (is_top || *key != "annotations")
-                && inner.iter().any(|(key, _)| is_guard(key))
-                && nearest(key, ["annotations"]).is_some()
-        }
-        // A single annotation is not indented enough.
-        _ => is_guard(key),
-    });
-
-    let Some((_, field)) = stray else {
-        return false;
-    };
-    let message = "access rules are only read in metadata.annotations: correct the spelling or \
-                   the indentation";
-    diagnostics.error(&field, Reason::UnknownField, message);
     true
 }
 

@@ -1,79 +1,21 @@
-//! Warnings about fields that the decoders ignore. They never change what is served.
+//! Warnings about valid values that are probably not what their author meant. They never change
+//! what is served.
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
+use portcullis_base::diagnostics::{Reason, quoted};
 
-use super::{Diagnostics, Element, Field, Kind, Object};
-use crate::near_misses::words::{field_advice, nearest};
+use super::{Diagnostics, Element, Field, Kind};
+use crate::near_misses::words::nearest;
 
-/// The fields of `ObjectMeta`.
-const METADATA: &str = "name namespace annotations labels creationTimestamp \
-                        deletionGracePeriodSeconds deletionTimestamp finalizers generateName \
-                        generation managedFields ownerReferences resourceVersion selfLink uid";
-
-const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalancerNodePorts clusterIP clusterIPs \
-     externalIPs externalTrafficPolicy healthCheckNodePort internalTrafficPolicy ipFamilies \
-     ipFamilyPolicy loadBalancerClass loadBalancerIP loadBalancerSourceRanges \
-     publishNotReadyAddresses sessionAffinity sessionAffinityConfig trafficDistribution";
-
-/// The warnings about `document`, from which `object` was decoded.
-pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnostic> {
-    let root = Field::root(document);
-    let mut found = Diagnostics::new();
-    found.enter(object.kind(), &object.metadata().name);
-    match object.kind() {
-        Kind::ConfigMap => check_top_level(&root, &["data", "binaryData", "immutable"], &mut found),
-        Kind::EndpointSlice => {
-            check_top_level(&root, &["addressType", "endpoints", "ports"], &mut found)
-        }
-        Kind::Ingress => check_top_level(&root, &["spec", "status"], &mut found),
-        Kind::Secret => check_secret(&root, &mut found),
-        Kind::Service => check_service(&root, &mut found),
-        kind if kind.is_route() => check_route(&root, &mut found),
+pub(super) fn report(kind: Kind, root: &Field<'_>, found: &mut Diagnostics) {
+    match kind {
+        Kind::Secret => check_secret(root, found),
+        Kind::Service => check_service(root, found),
+        _ if kind.is_route() => check_route(root, found),
         _ => {}
     }
-    found.into_list()
-}
-
-/// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML
-/// anchors.
-fn check_spelling<'a>(
-    mapping: &Field<'_>,
-    known: impl Iterator<Item = &'a str> + Clone,
-    found: &mut Diagnostics,
-) {
-    let entries = mapping.entries(&mut Diagnostics::new());
-    for (key, field) in entries
-        .filter(|(key, _)| known.clone().all(|name| name != *key))
-        .take(MAX_UNKNOWN)
-    {
-        if let Some(advice) = field_advice(key, &known.clone().collect::<Vec<_>>()) {
-            found.ignored(
-                &field,
-                Reason::UnknownField,
-                format!("unknown field, which is ignored; {advice}"),
-            );
-        }
-    }
-}
-
-/// Limit for the entries of one mapping that are compared with all known names.
-const MAX_UNKNOWN: usize = 20;
-
-/// Checks the top level, which has the fields `own`, and the metadata.
-fn check_top_level(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
-    check_spelling(
-        root,
-        ["apiVersion", "kind", "metadata"]
-            .iter()
-            .chain(own)
-            .copied(),
-        found,
-    );
-    check_spelling(&root.member("metadata"), METADATA.split(' '), found);
 }
 
 fn check_route(root: &Field<'_>, found: &mut Diagnostics) {
-    check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
     if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
         let message = "the route is not served: name its Gateway in spec.parentRefs";
@@ -81,13 +23,11 @@ fn check_route(root: &Field<'_>, found: &mut Diagnostics) {
     }
 }
 
-/// Warns about misspelled fields, types and protocols of a Service.
+/// Warns about misspelled types and protocols of a Service.
 fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
     const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 
-    check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
-    check_spelling(&spec, SERVICE_SPEC.split(' '), found);
 
     let kind = spec.element().get_str("type").unwrap_or_default();
     if kind != "ExternalName" && spec.get("externalName").is_some() {
@@ -99,13 +39,7 @@ fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
     }
 
     let ports = spec.member("ports");
-    for port in ports.items(&mut Diagnostics::new()) {
-        check_spelling(
-            &port,
-            "name port targetPort protocol appProtocol nodePort".split(' '),
-            found,
-        );
-
+    for port in ports.items_or_none() {
         if let Some(given) = port.element().get_str("appProtocol")
             && let Some(meant) = meant_app_protocol(given)
         {
@@ -159,7 +93,7 @@ fn meant_app_protocol(given: &str) -> Option<&'static str> {
     }
 }
 
-/// Warns about misspelled fields of a Secret, and about PEM that is encoded once too often.
+/// Warns about PEM that is encoded once too often.
 fn check_secret(root: &Field<'_>, found: &mut Diagnostics) {
     // Each entry has a map, `-----BEGIN` as that mistake encodes it there, and the message.
     const ENCODED: [(&str, &str, &str); 2] = [
@@ -175,7 +109,6 @@ fn check_secret(root: &Field<'_>, found: &mut Diagnostics) {
         ),
     ];
 
-    check_top_level(root, &["type", "data", "stringData", "immutable"], found);
     for (map, start, message) in ENCODED {
         let map = root.member(map);
         for field in ["tls.crt", "tls.key", "ca.crt", "ca.crl"]

@@ -29,43 +29,45 @@ pub enum MtlsMode {
 }
 
 impl Decode for PeerAuthentication {
-    /// `None` if the selector is invalid: its workloads are then unknown, and STRICT for the whole
-    /// namespace would be too much.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        diagnostics.be_strict();
+        let start = diagnostics.mark();
         let spec = object.member("spec");
-        let selector = selector::decode(&spec, diagnostics)?;
-        spec.only(&["selector", "mtls", "portLevelMtls"], diagnostics);
+        let selector = selector::decode(&spec, diagnostics);
 
         let mode = MtlsMode::decode(&spec.member("mtls"), diagnostics);
         let ports = spec
             .get("portLevelMtls")
             .map(|ports| decode_ports(&ports, !selector.is_empty(), diagnostics));
 
-        // An invalid policy must not let clients without an identity in.
-        let refused = diagnostics.is_refused();
-        let (mode, ports) = if refused {
-            (MtlsMode::Strict, BTreeMap::new())
-        } else {
-            (mode, ports.unwrap_or_default())
-        };
-        Some(Self {
+        (!diagnostics.has_doubts(start)).then_some(Self {
             metadata,
             selector,
             mode,
-            ports,
-            refused,
+            ports: ports.unwrap_or_default(),
+            refused: false,
         })
+    }
+}
+
+impl PeerAuthentication {
+    /// An invalid policy, which must not let clients without an identity in.
+    pub(super) fn denying(metadata: Metadata, selector: BTreeMap<String, String>) -> Self {
+        Self {
+            metadata,
+            selector,
+            mode: MtlsMode::Strict,
+            ports: BTreeMap::new(),
+            refused: true,
+        }
     }
 }
 
 impl MtlsMode {
     fn decode(mtls: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
-        mtls.only(&["mode"], diagnostics);
         let Some(field) = mtls.get("mode") else {
             return Self::Unset;
         };
@@ -101,7 +103,7 @@ fn decode_ports(
 
     let mut ports = BTreeMap::new();
     let mut is_empty = true;
-    for (port, mtls) in field.entries(diagnostics) {
+    for (port, mtls) in field.all_entries() {
         is_empty = false;
         let mode = MtlsMode::decode(&mtls, diagnostics);
         match port_number(port) {

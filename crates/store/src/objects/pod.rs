@@ -194,7 +194,7 @@ fn decode_address(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Ip
 mod tests {
     use serde_json::json;
 
-    use super::super::{Decoded, Object};
+    use super::super::Object;
     use super::*;
 
     #[test]
@@ -202,8 +202,8 @@ mod tests {
         let hbone = |metadata: serde_json::Value| {
             let text = json!({ "metadata": metadata }).to_string();
             let element: Element<'_> = serde_json::from_str(&text).unwrap();
-            match Object::decode("v1", "Pod", &element, &mut Diagnostics::new()) {
-                Decoded::Object(Object::Pod(pod)) => pod.hbone,
+            match Object::decode("v1", "Pod", &element, &mut Diagnostics::new()).sound() {
+                Some(Object::Pod(pod)) => pod.hbone,
                 _ => panic!("not decoded: {text}"),
             }
         };

@@ -101,11 +101,16 @@ impl RawSecret {
     ) -> Result<Self, String> {
         let root = Field::root(document);
         let mut found = Diagnostics::new();
-        found.be_strict();
-        let values = decode_values(&root, &mut found).into_iter();
-        let data = values
-            .map(|(key, value)| (key, SecretBytes(value)))
-            .collect();
+        let mut data = BTreeMap::new();
+        // Go writes an empty value as null.
+        for map in ["data", "stringData"].map(|key| root.member(key)) {
+            for (key, _) in map.all_entries() {
+                data.insert(key.to_owned(), SecretBytes::from(""));
+            }
+        }
+        for (key, value) in decode_values(&root, &mut found) {
+            data.insert(key, SecretBytes(value));
+        }
         if let Some(first) = found.into_list().first() {
             return Err(format!("{} is not base64", first.field));
         }

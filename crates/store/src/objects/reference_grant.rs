@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
 
-use super::gateway_fields::{GRANT_FROM, GRANT_TO, REFERENCE_GRANT, check, check_object};
 use super::{Decode, Diagnostics, Field, Kind, Metadata, ObjectName};
 
 /// `gateway.networking.k8s.io/v1beta1 ReferenceGrant`.
@@ -109,7 +108,7 @@ fn understood(
     };
     let message =
         format!("{problems}; this permits nothing until the field is corrected or removed");
-    diagnostics.error(field, Reason::UnsupportedValue, message);
+    diagnostics.failure(field, Reason::UnsupportedValue, message);
     None
 }
 
@@ -138,8 +137,8 @@ impl Decode for ReferenceGrant {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let spec = object.member("spec");
-        // An empty grant replaces the earlier version, so that this permits nothing.
-        if understood(&spec, check_object(object, &REFERENCE_GRANT), diagnostics).is_none() {
+        let problems = diagnostics.mistakes.outside_of(&["spec.from", "spec.to"]);
+        if understood(&spec, problems, diagnostics).is_none() {
             return Some(Self {
                 metadata,
                 from: Vec::new(),
@@ -148,7 +147,7 @@ impl Decode for ReferenceGrant {
         }
 
         let mut from = spec.list_of("from", diagnostics, |item, diagnostics| {
-            understood(item, check(item, &GRANT_FROM), diagnostics)?;
+            understood(item, diagnostics.mistakes.within(item), diagnostics)?;
             // The empty group is the core API group, not a wildcard.
             let group = item.text_of("group", diagnostics).unwrap_or_default();
             Some(Referrer {
@@ -159,7 +158,7 @@ impl Decode for ReferenceGrant {
         });
 
         let mut to = spec.list_of("to", diagnostics, |item, diagnostics| {
-            understood(item, check(item, &GRANT_TO), diagnostics)?;
+            understood(item, diagnostics.mistakes.within(item), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
 
             // Without a name, the entry covers all objects of the kind. An empty name is more likely

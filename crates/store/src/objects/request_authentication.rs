@@ -22,22 +22,6 @@ const CA_SECRET: &str = "portcullis.dev/jwt-ca-secret";
 /// Entries in each list of a rule.
 const MAX_ENTRIES: usize = 32;
 
-const RULE_FIELDS: [&str; 13] = [
-    "audiences",
-    "forwardOriginalToken",
-    "fromCookies",
-    "fromHeaders",
-    "fromParams",
-    "issuer",
-    "jwks",
-    "jwksUri",
-    "jwks_uri",
-    "outputClaimToHeaders",
-    "outputPayloadToHeader",
-    "spaceDelimitedClaims",
-    "timeout",
-];
-
 /// `security.istio.io RequestAuthentication` (v1, v1beta1).
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestAuthentication {
@@ -50,28 +34,36 @@ pub struct RequestAuthentication {
 }
 
 impl RequestAuthentication {
+    /// An invalid object, which closes its targets.
+    pub(super) fn denying(metadata: Metadata, object: &Field<'_>) -> Self {
+        let spec = object.member("spec");
+        let namespace = &metadata.name.namespace;
+        let targets = decode_targets(&spec, namespace, false, &mut Diagnostics::new());
+        Self {
+            metadata,
+            targets: targets.unwrap_or_default(),
+            rules: Vec::new(),
+            refused: true,
+        }
+    }
+
     pub fn ca_secret(&self) -> Option<ObjectName> {
         ca_secret(&self.metadata)?.ok()
     }
 }
 
 impl Decode for RequestAuthentication {
-    /// An invalid object is kept as `refused`, without rules, so that it closes its targets.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        diagnostics.be_strict();
+        let start = diagnostics.mark();
         let spec = object.member("spec");
         let targets = decode_targets(
             &spec,
             &metadata.name.namespace,
             spec.get("selector").is_some(),
-            diagnostics,
-        );
-        spec.only(
-            &["selector", "targetRef", "targetRefs", "jwtRules"],
             diagnostics,
         );
 
@@ -82,7 +74,6 @@ impl Decode for RequestAuthentication {
             |rule, diagnostics| {
                 // The rules for sidecars are neither used nor checked.
                 targets.as_ref()?;
-                rule.only(&RULE_FIELDS, diagnostics);
                 let provider = provider(rule, &metadata, diagnostics);
                 let usage = usage(rule, diagnostics);
                 // A rule without a provider has reported an error. That refuses the whole object
@@ -108,13 +99,11 @@ impl Decode for RequestAuthentication {
             );
         }
 
-        let refused = diagnostics.is_refused();
-        let rules = if refused { Vec::new() } else { rules };
-        Some(Self {
+        (!diagnostics.has_doubts(start)).then_some(Self {
             metadata,
             targets: targets.unwrap_or_default(),
             rules,
-            refused,
+            refused: false,
         })
     }
 }
@@ -190,7 +179,6 @@ fn spellings(audience: &str) -> impl Iterator<Item = Box<str>> {
 
 /// An entry of `fromHeaders`.
 fn header_source(entry: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<TokenSource> {
-    entry.only(&["name", "prefix"], diagnostics);
     let prefix = optional_text(&entry.member("prefix"), diagnostics).unwrap_or_default();
     let name = header(&entry.member("name"), diagnostics)?;
     Some(TokenSource::Field(name, prefix.into()))
@@ -201,7 +189,6 @@ fn claim_output(
     entry: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<(HeaderName, ClaimName)> {
-    entry.only(&["header", "claim"], diagnostics);
     let field = entry.member("claim");
     let claim = parsed(&field, "the name of a claim", diagnostics, ClaimName::parse);
     let name = header(&entry.member("header"), diagnostics);

@@ -464,7 +464,7 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
                     .filter_map(|map| object.get(map));
                 for map in maps {
                     if let Some(field) = map.get(name) {
-                        diagnostics.error(&field, Reason::InvalidTicketKey, error.to_string());
+                        diagnostics.failure(&field, Reason::InvalidTicketKey, error.to_string());
                         break;
                     }
                 }
@@ -565,12 +565,7 @@ pub(super) fn decode_values(
     for (map, decode) in MAPS.into_iter().rev() {
         let Some(map) = object.get(map) else { continue };
         for (key, field) in map.entries(diagnostics) {
-            // Go writes an empty value as null.
-            if field.is_null() {
-                values.entry(key.to_owned()).or_default();
-            } else {
-                values.insert(key.to_owned(), decode(&field, diagnostics));
-            }
+            values.insert(key.to_owned(), decode(&field, diagnostics));
         }
     }
     values

@@ -3,7 +3,6 @@ mod secrets;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use portcullis_base::diagnostics::ObjectRef;
 use portcullis_certs::keys::KeyPairError;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,9 +17,8 @@ fn decode(value: &Value) -> (Option<Object>, Vec<String>) {
     let text = |key| element.get_str(key).unwrap_or_default();
     let object = match Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics)
     {
-        Decoded::Object(object) => Some(object),
-        Decoded::Unusable(..) => None,
         Decoded::Unknown(unknown) => panic!("{unknown:?}"),
+        known => known.sound(),
     };
     let diagnostics = diagnostics
         .into_list()
@@ -174,13 +172,10 @@ fn invalid_objects_are_identified_by_name() {
         let element = Element::deserialize(&value).unwrap();
         let text = |key| element.get_str(key).unwrap_or_default();
         let mut diagnostics = Diagnostics::new();
-        match Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics) {
-            Decoded::Unusable(kind, name) => (
-                name.map(|name| ObjectRef::new(kind, &name)),
-                diagnostics.into_list(),
-            ),
-            _ => panic!("{value} can be used"),
-        }
+        let decoded = Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics);
+        assert!(decoded.sound().is_none(), "{value} can be used");
+        let diagnostics = diagnostics.into_list();
+        (diagnostics[0].object.clone(), diagnostics)
     };
     let mut beta = ingress(json!({"rules": [{"host": "a.test"}]}));
     beta["apiVersion"] = json!("networking.k8s.io/v1beta1");
@@ -197,10 +192,7 @@ fn invalid_objects_are_identified_by_name() {
         let [diagnostic] = &diagnostics[..] else {
             panic!("{diagnostics:?}")
         };
-        assert_eq!(
-            (diagnostic.object.as_ref(), &*diagnostic.field),
-            (object.as_ref(), field)
-        );
+        assert_eq!(diagnostic.field, field);
         assert_eq!(
             object.map(|it| it.to_string().ends_with(" shop/web")),
             Some(true)

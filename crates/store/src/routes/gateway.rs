@@ -94,6 +94,24 @@ impl GatewayRoute {
         }
     }
 
+    pub(crate) fn add_hostnames(&mut self, more: &[HostPattern]) {
+        let mut hosts = [&*self.hosts, more].concat();
+        hosts.sort();
+        hosts.dedup();
+        if hosts.contains(&HostPattern::Any) {
+            hosts.clear();
+        }
+        self.hosts = hosts.into();
+    }
+
+    /// Whether an annotation or a filter may restrict access.
+    pub(crate) fn has_guard(&self) -> bool {
+        self.annotated
+            .as_ref()
+            .is_some_and(|set| !set.guards.is_empty())
+            || self.rules.iter().any(|rule| rule.filters.guard.is_some())
+    }
+
     pub fn effects(&self) -> &Arc<Effects> {
         static NONE: LazyLock<Arc<Effects>> = LazyLock::new(Arc::default);
         self.annotated.as_ref().map_or(&NONE, |set| &set.effects)

@@ -36,7 +36,7 @@ impl NamedGuard {
     }
 }
 
-/// An invalid value with the digest of `text`, for a stand-in that cannot hold that.
+/// An invalid value with the digest of `text`, for an abridged coverage.
 pub fn abbreviated(text: &str) -> String {
     format!("{ABBREVIATED}{:x}", digest(text))
 }

@@ -14,9 +14,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::choices::{self, TlsVersion};
 use portcullis_settings::value::{Raw, Unit, Value as _};
 use portcullis_snapshot::routing::gateways::SiteKey;
-use portcullis_store::objects::{
-    Decoded, Diagnostics, Element, Kind, Metadata, Object, ObjectName, Secret,
-};
+use portcullis_store::objects::{Diagnostics, Element, Kind, Metadata, Object, ObjectName, Secret};
 use portcullis_store::{Event as StoreEvent, Store};
 use portcullis_tls::accept::{Hello, TlsPort};
 use portcullis_tls::policy::TlsPolicy;
@@ -355,8 +353,8 @@ fn file(name: ObjectName, certificate: &Certificate) -> Secret {
 fn decode(object: &Value) -> Object {
     let [version, kind] = ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap());
     let element = Element::deserialize(object).unwrap();
-    match Object::decode(version, kind, &element, &mut Diagnostics::new()) {
-        Decoded::Object(object) => object,
+    match Object::decode(version, kind, &element, &mut Diagnostics::new()).sound() {
+        Some(object) => object,
         _ => panic!("an invalid {kind}"),
     }
 }

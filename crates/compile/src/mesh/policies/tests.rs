@@ -14,7 +14,7 @@ use std::net::IpAddr;
 
 use portcullis_snapshot::mesh::policies::ConnectionAttributes;
 use portcullis_store::objects::policy_document::{self, DocumentError};
-use portcullis_store::objects::{Decoded, Diagnostics, Element, Object};
+use portcullis_store::objects::{Diagnostics, Element, Object};
 use portcullis_tls::spiffe::SpiffeId;
 use serde::Deserialize;
 use serde_json::Value;
@@ -51,10 +51,10 @@ fn decode_value(
     diagnostics: &mut Vec<Diagnostic>,
 ) {
     let (element, mut decoding) = (Element::deserialize(value).unwrap(), Diagnostics::new());
-    match Object::decode("security.istio.io/v1", kind, &element, &mut decoding) {
-        Decoded::Object(Object::PeerAuthentication(policy)) => peer.push(policy),
-        Decoded::Object(Object::AuthorizationPolicy(policy)) => authorization.push(policy),
-        Decoded::Object(Object::UnreadablePolicy(..)) | Decoded::Unusable(..) => {}
+    match Object::decode("security.istio.io/v1", kind, &element, &mut decoding).sound() {
+        Some(Object::PeerAuthentication(policy)) => peer.push(policy),
+        Some(Object::AuthorizationPolicy(policy)) => authorization.push(policy),
+        Some(Object::UnreadablePolicy(..)) | None => {}
         _ => panic!("unexpected kind {kind}"),
     }
     diagnostics.extend(decoding.into_list());

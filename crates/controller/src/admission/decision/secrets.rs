@@ -8,7 +8,7 @@ use portcullis_compile::Compiled;
 use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
 use portcullis_store::Store;
-use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, Secret};
+use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, Provenance, Secret};
 
 use super::{is_watched, sentence};
 
@@ -18,13 +18,14 @@ const INCOMPLETE_CHAIN: &str = "tls.crt lacks an intermediate certificate, which
 
 /// `None` for Secrets without a certificate.
 pub(super) fn decode(element: &Element<'_>) -> Option<Secret> {
-    match Object::decode(
+    match Object::decode_from(
+        Provenance::ApiServer,
         "v1",
         Kind::Secret.as_str(),
         element,
         &mut Diagnostics::new(),
     ) {
-        Decoded::Object(Object::Secret(secret)) => secret.pair.is_some().then_some(secret),
+        Decoded::Valid(Object::Secret(secret)) => secret.pair.is_some().then_some(secret),
         _ => None,
     }
 }

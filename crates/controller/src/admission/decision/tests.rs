@@ -51,7 +51,7 @@ impl World {
     fn apply(&mut self, api_version: &str, kind: &str, object: &Value) {
         let (text, mut diagnostics) = (object.to_string(), Diagnostics::new());
         let element: Element = serde_json::from_str(&text).unwrap();
-        let Decoded::Object(object) = Object::decode(api_version, kind, &element, &mut diagnostics)
+        let Some(object) = Object::decode(api_version, kind, &element, &mut diagnostics).sound()
         else {
             panic!("{:?}", diagnostics.into_list())
         };

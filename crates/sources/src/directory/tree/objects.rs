@@ -12,14 +12,15 @@ use portcullis_base::crash_marks::{self, RefusedVersion};
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
 use portcullis_snapshot::backends::clusters::hash;
 use portcullis_store::Event;
-use portcullis_store::budget::{SharedFile, has_unknown_hosts, is_compared_with_last_good};
-use portcullis_store::objects::{Kind, Object, ObjectName, Unknown};
+use portcullis_store::budget::SharedFile;
+use portcullis_store::objects::{Coverage, Kind, ObjectName, Unknown};
 
 use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;
 use super::super::folders::Watches;
 use super::super::read::{FileProblem, ReadError, Stamps};
 use super::super::schedule::Attempts;
+use super::edits::Flawed;
 use super::{Findings, Loaded, ObjectId, Place, Tree, object_ref};
 
 impl Tree {
@@ -62,14 +63,17 @@ impl Tree {
             return;
         }
 
-        let objects = self.replace_objects(place, &mut content, &before);
+        let covered = take_covered(place, &mut content, &before);
+        let covered_ids: Vec<_> = covered.iter().map(|(coverage, _)| coverage.id()).collect();
+        let flawed = self.flawed_after(place, &content, covered_ids.iter());
+        let objects = self.replace_objects(place, &mut content, covered, &before);
         self.note_unknown(place, &content.unknown);
         if content.broken {
             self.schedule.retry(place, Attempts::Limited, now);
         } else {
             self.schedule.clear_problem(place);
         }
-        self.record_unit(place, content, objects, stamps, digest);
+        self.record_unit(place, content, objects, flawed, stamps, digest);
     }
 
     /// Creates the events that lead from the objects `before` to those of `content`. Returns the
@@ -78,15 +82,17 @@ impl Tree {
         &mut self,
         place: &Arc<Place>,
         content: &mut Content,
+        covered: Vec<(Coverage, u64)>,
         before: &[(ObjectId, u64)],
     ) -> Vec<(ObjectId, u64)> {
-        let stand_ins = stand_ins(place, content, before);
-        let defined: Vec<_> = content
+        let of_objects = content
             .objects
             .iter()
-            .chain(&stand_ins)
-            .map(|defined| (defined.id(), defined.digest))
-            .collect();
+            .map(|defined| (defined.id(), defined.digest));
+        let of_covered = covered
+            .iter()
+            .map(|(coverage, digest)| (coverage.id(), *digest));
+        let defined: Vec<_> = of_objects.chain(of_covered).collect();
 
         // The objects of one file share a budget, so the store must know which they are.
         self.events
@@ -109,10 +115,18 @@ impl Tree {
         objects.extend(defined);
 
         for defined in take(&mut content.objects) {
-            self.define(place, defined, Event::Apply);
+            if self.define(place, &defined.id(), defined.digest) {
+                self.events.push(Event::Apply(defined.object));
+                let guarded = defined
+                    .invalid
+                    .and_then(|invalid| invalid.guarded_coverage());
+                self.events.extend(guarded.map(Event::Close));
+            }
         }
-        for stand_in in stand_ins {
-            self.define(place, stand_in, Event::Close);
+        for (coverage, digest) in covered {
+            if self.define(place, &coverage.id(), digest) {
+                self.events.push(Event::Close(coverage));
+            }
         }
         for (id, _) in gone {
             self.withdraw(place, &id);
@@ -128,6 +142,7 @@ impl Tree {
         place: &Arc<Place>,
         content: Content,
         objects: Vec<(ObjectId, u64)>,
+        flawed: Flawed,
         stamps: Stamps,
         digest: u64,
     ) {
@@ -139,16 +154,20 @@ impl Tree {
         let findings = Findings {
             invalid_digest: (content.broken && place.unit.is_manifest()).then_some(digest),
             is_over_budget: content.is_over_budget,
+            flawed: (!flawed.is_empty()).then_some(flawed),
             unknown: content.unknown,
             diagnostics: content.diagnostics,
         };
+        let has_findings = content.broken
+            || content.is_over_budget
+            || findings.flawed.is_some()
+            || findings.has_reports();
         let loaded = Loaded {
             stamps,
             digest: (!content.broken).then_some(digest),
             text,
             objects: objects.into(),
-            findings: (content.broken || content.is_over_budget || findings.has_reports())
-                .then(|| findings.into()),
+            findings: has_findings.then(|| findings.into()),
         };
 
         let was_reported = place.unit.files().any(|file| self.reported.contains(file));
@@ -183,25 +202,23 @@ impl Tree {
         }
     }
 
-    /// Records that `place` defines an object, and sends that if this file wins and it has changed.
-    fn define(&mut self, place: &Arc<Place>, defined: Defined, event: fn(Object) -> Event) {
-        let id = defined.id();
-        let before = self.objects.add(&id, place);
-        if self.objects.first(&id) != Some(place) {
+    /// Records that `place` defines an object. Returns whether that must be sent, because this file
+    /// wins and the version is new.
+    fn define(&mut self, place: &Arc<Place>, id: &ObjectId, digest: u64) -> bool {
+        let before = self.objects.add(id, place);
+        if self.objects.first(id) != Some(place) {
             self.dirty.insert(place.clone());
-            return;
+            return false;
         }
 
         if before.as_ref() != Some(place) {
             self.origins
-                .push((object_ref(&id), Some(place.unit.path.clone())));
+                .push((object_ref(id), Some(place.unit.path.clone())));
             if before.is_some() {
-                self.update_duplicates(&id);
+                self.update_duplicates(id);
             }
         }
-        if self.objects.set_version(&id, defined.digest) {
-            self.events.push(event(defined.object));
-        }
+        self.objects.set_version(id, digest)
     }
 
     /// Records that `place` no longer defines an object. The next file with it takes over, if any.
@@ -378,50 +395,47 @@ fn secrets(objects: &[(ObjectId, u64)]) -> Vec<ObjectName> {
         .collect()
 }
 
-/// Takes the stand-ins that the store needs. `before` are the previous objects of the file.
-fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -> Vec<Defined> {
-    let mut all = take(&mut content.stand_ins);
+/// Takes the coverages that the store needs. `before` are the previous objects of the file.
+fn take_covered(
+    place: &Place,
+    content: &mut Content,
+    before: &[(ObjectId, u64)],
+) -> Vec<(Coverage, u64)> {
+    let mut all = take(&mut content.covered);
     let unnamed = take(&mut content.unnamed);
     if all.is_empty() && unnamed.is_empty() {
         return all;
     }
 
-    let named: AHashSet<_> = content
-        .objects
-        .iter()
-        .chain(&all)
-        .map(Defined::id)
-        .collect();
+    let mut seen: AHashSet<_> = content.objects.iter().map(Defined::id).collect();
+    let named: AHashSet<_> = all.iter().map(|(coverage, _)| coverage.id()).collect();
     let mut missing = AHashMap::<_, VecDeque<_>>::new();
-    for (kind, name) in ids(before).filter(|id| !named.contains(id)) {
+    for (kind, name) in ids(before).filter(|id| !seen.contains(id) && !named.contains(id)) {
         missing.entry(*kind).or_default().push_back(name);
     }
 
-    for (number, (stand_in, digest)) in unnamed.into_iter().enumerate() {
-        // A stand-in without a name is most likely an object that the file has lost.
-        let object = match missing
-            .get_mut(&stand_in.kind)
+    for (number, (document, digest)) in unnamed.into_iter().enumerate() {
+        // A document without a name is most likely an object that the file has lost.
+        let coverage = match missing
+            .get_mut(&document.kind)
             .and_then(VecDeque::pop_front)
         {
-            Some(name) => stand_in.named(Some(&name.namespace), &name.name),
+            Some(name) => document.named(Some(&name.namespace), &name.name),
             None => {
                 let file = hash(&[&place.unit.path.to_string_lossy()]);
-                stand_in.named(None, &format!("unreadable-{file:016x}-{number}"))
+                document.named(None, &format!("unreadable-{file:016x}-{number}"))
             }
         };
-        all.extend(object.map(|object| Defined { object, digest }));
+        all.extend(coverage.map(|coverage| (coverage, digest)));
     }
 
     let known: AHashSet<_> = ids(before).collect();
-    let mut seen: AHashSet<_> = content.objects.iter().map(Defined::id).collect();
-    all.retain(|stand_in| {
-        let is_needed = if known.contains(&stand_in.id()) {
-            is_compared_with_last_good(stand_in.object.kind())
-        } else {
-            // A patch would otherwise take the place of the object in another file.
-            !has_unknown_hosts(&stand_in.object)
-        };
-        is_needed && seen.insert(stand_in.id())
+    all.retain(|(coverage, _)| {
+        // A patch, which names no host, would otherwise take the place of the object in another
+        // file.
+        let is_needed =
+            known.contains(&coverage.id()) || coverage.has_hosts() || coverage.has_unplaced_guard();
+        is_needed && seen.insert(coverage.id())
     });
     all
 }

@@ -208,7 +208,7 @@ fn outcome(tree: &mut Tree) -> (Option<bool>, Vec<&'static str>) {
     let forwards = match &*batch.events {
         [Event::Apply(Object::Ingress(_))]
         | [Event::Apply(Object::Ingress(_)), Event::Close(_)] => Some(true),
-        [Event::Close(Object::Ingress(_))] => Some(false),
+        [Event::Close(coverage)] if coverage.id().0 == Kind::Ingress => Some(false),
         _ => None,
     };
     (
@@ -306,7 +306,7 @@ fn a_route_that_crashed_the_parser_is_closed() {
     tree.scan(Instant::now());
     assert!(matches!(
         &*tree.take_batch().unwrap().events,
-        [Event::Close(Object::GatewayRoute(_))]
+        [Event::Close(coverage)] if coverage.id().0.is_route()
     ));
 }
 

@@ -70,7 +70,7 @@ impl Feed {
             }
         }
 
-        // The store must get the last good versions before their stand-ins.
+        // The store must get the last good versions before the coverages.
         self.listing.delta.events.splice(..0, restored);
     }
 

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_store::objects::{Decoded, Diagnostics, Element};
+use portcullis_store::objects::{Diagnostics, Element};
 
 use super::references::{NamedObject, References};
 use super::*;
@@ -33,8 +33,8 @@ fn decoded(kind: Kind, object: &Value) -> Object {
     let version = Resource::of(kind).unwrap().api_version();
     let text = object.to_string();
     let element: Element = serde_json::from_str(&text).unwrap();
-    match Object::decode(version, kind.as_str(), &element, &mut Diagnostics::new()) {
-        Decoded::Object(object) => object,
+    match Object::decode(version, kind.as_str(), &element, &mut Diagnostics::new()).sound() {
+        Some(object) => object,
         _ => panic!("{text}"),
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>,
 }
 
 /// Numbers of up to five digits with the units `h`, `m`, `s` and `ms`, such as `1m30s`.
-fn parse_duration(text: &str) -> Option<Duration> {
+pub(in crate::objects) fn parse_duration(text: &str) -> Option<Duration> {
     const MAX_DIGITS: usize = 5;
 
     let mut rest = text;

@@ -9,7 +9,7 @@ use portcullis_snapshot::routing::paths::configured_path;
 
 use super::values::{Unsupported, header_names, list, number, text};
 use crate::objects::reference_grant::decode_referent;
-use crate::objects::{Diagnostics, Field};
+use crate::objects::{Diagnostics, Field, Kind, ObjectName};
 use crate::routes::gateway::{AuthFilterRef, BackendRef, Filters};
 
 /// The limits of the Gateway API, which a folder of manifests does not enforce.
@@ -79,6 +79,28 @@ pub(super) fn add(
         filter: filter.into(),
     });
     Ok(())
+}
+
+/// A filter of which only the Service is known, for a listener that is closed.
+pub fn of_service(namespace: &str, service: &str) -> AuthFilterRef {
+    let filter = AuthFilter {
+        protocol: AuthProtocol::Grpc,
+        request_fields: Box::default(),
+        edits: Box::default(),
+        max_body: 0,
+    };
+    AuthFilterRef {
+        backend: BackendRef {
+            group: "".into(),
+            kind: Kind::Service.as_str().into(),
+            name: ObjectName::shared(namespace, service),
+            port: None,
+            weight: 1,
+            filters: Filters::default().shared(),
+            unsupported: None,
+        },
+        filter: filter.into(),
+    }
 }
 
 /// Warns if the gateway holds less of a body than the filter `item` allows.

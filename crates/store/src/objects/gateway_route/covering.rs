@@ -1,4 +1,4 @@
-//! The matches of an invalid rule with a guard. They cover the requests that the rule could have
+//! The matches of invalid rules. Those with a guard cover the requests that the rule could have
 //! matched, with the precedence that it would have had, so that no open rule gets them.
 
 use std::collections::HashSet;
@@ -7,14 +7,54 @@ use portcullis_snapshot::routing::conditions::{Conditions, ValueMatch};
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snapshot::routing::paths::{PathMatch, covering_path};
 
+use super::filters::guard_of;
 use super::matches::{self, PatternText, with_pattern};
-use super::values::header_name;
-use crate::near_misses::words::nearest;
-use crate::objects::{Element, Kind};
-use crate::routes::gateway::{RuleMatch, Specificity};
+use super::or_all_paths;
+use super::values::{header_name, items, list, meant};
+use crate::objects::{Element, Field, Kind};
+use crate::routes::gateway::{Filters, GatewayRule, RuleMatch, Specificity};
 
 /// Stands for a path that cannot be read.
 const ANY_PATH: &str = "/.*";
+
+/// The rules of a coverage: only their matches and guards. `has_guard` is about the annotations.
+pub(super) fn rules(
+    kind: Kind,
+    written: &Field<'_>,
+    has_guard: bool,
+    lists_paths: bool,
+) -> Vec<GatewayRule> {
+    let closed = |guard, matches| GatewayRule {
+        matches: or_all_paths(matches),
+        filters: Filters {
+            guard,
+            ..Filters::default()
+        }
+        .shared(),
+        ..GatewayRule::default()
+    };
+
+    let elements = written.element().items_at([]);
+    if elements.is_empty() || !lists_paths {
+        return vec![closed(elements.iter().find_map(guard_of), Vec::new())];
+    }
+
+    let patterns = PatternText::used_up();
+    let mut rules = Vec::new();
+    for rule in list(written) {
+        let guard = guard_of(rule.element());
+        let matches = if has_guard || guard.is_some() {
+            of_rule(kind, rule.element(), &patterns)
+        } else {
+            let listed = rule.member("matches");
+            list(&listed)
+                .map(|item| matches::unparsed(kind, &item))
+                .collect()
+        };
+        rules.push(closed(guard, matches));
+    }
+    rules
+}
 
 /// Empty if the rule has no matches.
 pub(super) fn of_rule(kind: Kind, rule: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
@@ -36,32 +76,8 @@ pub(super) fn of_rule(kind: Kind, rule: &Element<'_>, patterns: &PatternText) ->
     all
 }
 
-/// The value of `key`, or of a misspelling of it.
-fn meant<'a>(map: &'a Element<'a>, key: &str) -> Option<&'a Element<'a>> {
-    let Element::Map(entries) = map else {
-        return None;
-    };
-    let misspelled = || {
-        entries
-            .iter()
-            .find(|(name, _)| nearest(name, [key]).is_some())
-            .map(|(_, value)| value)
-    };
-    map.get(key)
-        .or_else(misspelled)
-        .filter(|value| **value != Element::Null)
-}
-
 fn text<'a>(map: &'a Element<'a>, key: &str) -> Option<&'a str> {
     meant(map, key)?.text_at([])
-}
-
-/// A single value counts as a list.
-fn items<'a>(list: Option<&'a Element<'a>>) -> &'a [Element<'a>] {
-    match list {
-        Some(Element::List(items)) => items,
-        single => single.map_or(&[], std::slice::from_ref),
-    }
 }
 
 fn covering(source: &str) -> RuleMatch {

@@ -13,15 +13,14 @@ use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::request_text::RequestText;
 
 use super::auth_filter;
-use super::values::{Unsupported, header_name, header_names, list, number, text};
-use crate::near_misses::words::nearest;
+use super::values::{Unsupported, header_name, header_names, items, list, meant, number, text};
 use crate::objects::reference_grant::decode_referent;
 use crate::objects::{Diagnostics, Element, Field};
 use crate::routes::gateway::{BackendRef, Filters, MirrorFilter, PathFilter, RedirectFilter};
 use crate::routes::guards::NamedGuard;
 
 /// The types of filters, each with the field for its values.
-const FILTER_FIELDS: [(&str, &str); 8] = [
+pub(in crate::objects) const FILTER_FIELDS: [(&str, &str); 8] = [
     ("CORS", "cors"),
     ("ExtensionRef", "extensionRef"),
     ("ExternalAuth", "externalAuth"),
@@ -188,51 +187,43 @@ fn decode_response_modifier(
     Ok(())
 }
 
-/// Whether this type of filter is known, and cannot deny a request.
-pub fn is_harmless_filter_type(name: &str) -> bool {
-    let is_known = FILTER_FIELDS.iter().any(|(kind, _)| *kind == name);
-    is_known && !["ExtensionRef", "ExternalAuth"].contains(&name)
-}
-
+/// Whether a filter cannot deny a request. If its type is unknown, its options tell.
 fn is_harmless(filter: &Element<'_>) -> bool {
-    filter.get_str("type").is_some_and(is_harmless_filter_type)
-        && filter.get("externalAuth").is_none()
+    let given = filter.get_str("type");
+    let mut is_known = false;
+    for (kind, key) in FILTER_FIELDS {
+        if given == Some(kind) || filter.get(key).is_some() {
+            if matches!(kind, "ExtensionRef" | "ExternalAuth") {
+                return false;
+            }
+            is_known = true;
+        }
+    }
+    is_known
 }
 
 /// Stands for all filters of a rule and of its backends that may restrict access, also if they are
 /// invalid.
 pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
-    let services = services_of_guards(rule);
+    let mut services = Vec::new();
+    for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
+        // A misspelled key or a missing dash must not hide a guard.
+        let filters = items(meant(owner, "filters"));
+        services.extend(services_of_guards(filters));
+    }
     (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
 }
 
-/// The name of the Service of each filter that may restrict access, in a rule or its backends.
-pub fn services_of_guards<'a>(rule: &'a Element<'_>) -> Vec<&'a str> {
-    let mut services = Vec::new();
-    for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
-        let Element::Map(entries) = owner else {
-            continue;
-        };
-        for (key, listed) in entries {
-            // A misspelled key or a missing dash must not hide a guard.
-            if key != "filters" && nearest(key, ["filters"]).is_none() {
-                continue;
-            }
-            let filters = match listed {
-                Element::List(filters) => filters,
-                Element::Null => continue,
-                single => std::slice::from_ref(single),
-            };
-
-            for filter in filters.iter().filter(|filter| !is_harmless(filter)) {
-                // A filter without a readable Service counts too, with an empty name.
-                let service = filter.text_at(["externalAuth", "backendRef", "name"]);
-                services.push(service.unwrap_or_default());
-            }
-        }
-    }
-
-    services
+/// The name of the Service of each filter that may restrict access. It is empty if it cannot be
+/// read.
+pub(in crate::objects) fn services_of_guards<'a>(
+    filters: &'a [Element<'a>],
+) -> impl Iterator<Item = &'a str> {
+    let guards = filters.iter().filter(|filter| !is_harmless(filter));
+    guards.map(|filter| {
+        let service = filter.text_at(["externalAuth", "backendRef", "name"]);
+        service.unwrap_or_default()
+    })
 }
 
 fn about_extension(reference: &Field<'_>) -> Unsupported {

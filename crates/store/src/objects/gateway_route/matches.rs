@@ -12,7 +12,7 @@ use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snapshot::routing::paths::{PathMatch, canonical_path, covering_path};
 
 use super::values::{Unsupported, header_name, list, text};
-use crate::objects::{Field, Kind};
+use crate::objects::{Element, Field, Kind};
 use crate::routes::gateway::RuleMatch;
 use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 
@@ -22,6 +22,11 @@ use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 pub(super) struct PatternText(Cell<usize>);
 
 impl PatternText {
+    /// For a route of which no expression is to be parsed.
+    pub fn used_up() -> Self {
+        Self(Cell::new(MAX_PATTERN_TEXT + 1))
+    }
+
     pub fn length(&self) -> usize {
         self.0.get()
     }
@@ -91,6 +96,29 @@ pub(super) fn decode(
         Err(message) => *unsupported = Some(message),
     }
     matched
+}
+
+/// Like [`decode`], but a regular expression stands for its literal start.
+pub(super) fn unparsed(kind: Kind, item: &Field<'_>) -> RuleMatch {
+    let matched = decode(kind, item, &PatternText::used_up(), &mut None);
+    if matched.kind != PathMatch::Pattern {
+        return matched;
+    }
+
+    let wider = wider_path(Some("RegularExpression"), &matched.path);
+    RuleMatch {
+        conditions: matched.conditions,
+        ..wider
+    }
+}
+
+/// Why an API server would refuse the `path` of a match.
+pub(in crate::objects) fn path_problem(path: &Element<'_>) -> Option<String> {
+    if path.get_str("type") == Some("RegularExpression") {
+        return None;
+    }
+    let error = canonical_path(path.get_str("value")?).err()?;
+    Some(format!("the path is invalid: {error}"))
 }
 
 /// A match for the valid start of an invalid path.

@@ -3,19 +3,44 @@
 use http::HeaderName;
 use portcullis_base::diagnostics::quoted;
 
-use crate::objects::{Diagnostics, Element, Field};
+use crate::near_misses::words::nearest;
+use crate::objects::{Element, Field};
 
 /// Message about a value that closes its rule.
 pub type Unsupported = Box<str>;
 
 pub(super) fn list<'a>(field: &'a Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
-    // A value that is not a list yields no items. It needs no diagnostic here, because the check in
-    // `gateway_fields` reports it and closes the rule or listener.
-    field.items(&mut Diagnostics::new())
+    // A value that is not a list yields no items. The table of the kind does not allow it, which
+    // closes the rule or listener.
+    field.items_or_none()
 }
 
 pub(super) fn text<'a>(field: &Field<'a>, key: &str) -> Option<&'a str> {
     field.element().text_at([key])
+}
+
+/// The value of `key`, or of a misspelling of it.
+pub(super) fn meant<'a>(map: &'a Element<'a>, key: &str) -> Option<&'a Element<'a>> {
+    let Element::Map(entries) = map else {
+        return None;
+    };
+    let misspelled = || {
+        entries
+            .iter()
+            .find(|(name, _)| nearest(name, [key]).is_some())
+            .map(|(_, value)| value)
+    };
+    map.get(key)
+        .or_else(misspelled)
+        .filter(|value| **value != Element::Null)
+}
+
+/// A single value counts as a list.
+pub(super) fn items<'a>(list: Option<&'a Element<'a>>) -> &'a [Element<'a>] {
+    match list {
+        Some(Element::List(items)) => items,
+        single => single.map_or(&[], std::slice::from_ref),
+    }
 }
 
 pub(super) fn header_name(text: &str) -> Result<HeaderName, Unsupported> {

@@ -41,7 +41,6 @@ const ABOUT_DOCUMENT: [&str; 3] = ["apiVersion", "kind", "@type"];
 /// The first problem in the document.
 pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
     let mut diagnostics = Diagnostics::new();
-    diagnostics.be_strict();
     let policy = policy(&Field::root(document), &mut diagnostics);
     match diagnostics.into_list().into_iter().next() {
         Some(first) => Err(DocumentError {
@@ -60,8 +59,6 @@ pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     // An invalid `dryRun` must not hide the scope, so its errors are kept apart.
     let mut diagnostics = Diagnostics::new();
     let mut of_dry_run = Diagnostics::new();
-    diagnostics.be_strict();
-    of_dry_run.be_strict();
 
     let root = Field::root(document);
     let mut message = Message::open(&root, &mut diagnostics);
@@ -73,7 +70,10 @@ pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
 
     let scope = message.scope(&mut diagnostics);
     let dry_run = message.flag("dryRun", &mut of_dry_run);
-    (!diagnostics.is_refused()).then_some((scope, dry_run))
+    diagnostics
+        .into_list()
+        .is_empty()
+        .then_some((scope, dry_run))
 }
 
 /// Decodes the top-level message. The result is only usable if no error was reported.
@@ -270,6 +270,15 @@ fn list<T>(
 ) -> Box<[T]> {
     field
         .list(diagnostics, |item, diagnostics| {
+            // An empty rule would match everything.
+            if item.is_null() {
+                diagnostics.error(
+                    item,
+                    Reason::InvalidAuthorization,
+                    "the item must not be null",
+                );
+                return None;
+            }
             Some(entry(item, diagnostics))
         })
         .into()
@@ -287,10 +296,7 @@ impl<'a> Message<'a> {
         if !field.is_mapping(diagnostics) {
             return Self { fields };
         }
-        for (name, field) in field
-            .entries(diagnostics)
-            .filter(|(_, field)| !field.is_null())
-        {
+        for (name, field) in field.entries(diagnostics) {
             if fields.insert(lower_camel_case(name), field).is_some() {
                 diagnostics.error(&field, Reason::InvalidAuthorization, "duplicate field");
             }

@@ -1,7 +1,5 @@
-use portcullis_store::objects::Object;
-use proptest::prelude::*;
+//! What can be read from text that is not valid YAML.
 
-use super::super::{Salvaged, salvage_text};
 use super::*;
 
 const INGRESS: &str = "apiVersion: networking.k8s.io/v1
@@ -27,13 +25,9 @@ spec:
       - backend: {}
 ";
 
-/// Kind, name, annotations and what each stand-in closes.
+/// Kind, name, annotations and what each coverage closes.
 fn closed(text: &str) -> Vec<String> {
-    let describe = |stand_in| {
-        let object = match stand_in {
-            Salvaged::Named(object) => object,
-            Salvaged::Unnamed(unnamed) => unnamed.named(None, "unnamed").unwrap(),
-        };
+    let describe = |object: Object| {
         let mut parts = vec![format!("{} {}", object.kind(), object.metadata().name)];
         parts.extend(
             object
@@ -72,7 +66,10 @@ fn closed(text: &str) -> Vec<String> {
         }
         parts.join(" ")
     };
-    salvage_text(text).into_iter().map(describe).collect()
+    objects_of_text(text, Extent::Whole)
+        .into_iter()
+        .map(describe)
+        .collect()
 }
 
 const CLOSED: &str =
@@ -130,20 +127,18 @@ fn an_unreadable_host_is_not_taken_for_all_hosts() {
     let text = INGRESS
         .replace("a.test", "{{ .Values.host }}")
         .replace("b.test", "b..test");
-    assert!(
-        closed(&text)[0].ends_with(&format!("login/ {UNKNOWN_HOST}[]")),
-        "{:?}",
-        closed(&text)
-    );
     let route = "kind: HTTPRoute\nmetadata: {name: web}\nspec:\n  hostnames: [a..test\n";
-    assert_eq!(
-        closed(route),
-        [format!("HTTPRoute default/web {UNKNOWN_HOST} /")]
-    );
+    for (text, is_guarded) in [(&*text, true), (route, false)] {
+        let [Covered::Named(coverage)] = &covered_by_text(text, Extent::Whole)[..] else {
+            panic!("{text}")
+        };
+        assert!(!coverage.has_hosts());
+        assert_eq!(coverage.has_unplaced_guard(), is_guarded);
+    }
 }
 
 #[test]
-fn other_kinds_have_stand_ins_if_their_absence_would_allow_more() {
+fn other_kinds_have_a_coverage_if_their_absence_would_allow_more() {
     let of = |kind: &str, spec: &str| {
         closed(&format!(
             "kind: {kind}\nmetadata:\n  name: a: b\nspec:\n  {spec}\n"
@@ -189,10 +184,7 @@ fn aliases_are_expanded_within_a_limit() {
         )
     };
     assert_eq!(closed(&text(5)), [r#"Ingress default/web a.test["/a"]"#]);
-    assert_eq!(
-        closed(&text(25)),
-        ["Ingress default/web portcullis.dev/<refused>=true *[] a.test[]"]
-    );
+    assert_eq!(closed(&text(25)), ["Ingress default/web a.test[]"]);
 }
 
 proptest! {
@@ -200,6 +192,6 @@ proptest! {
     fn any_damage_is_read_without_a_panic(at in 0..INGRESS.len(), length in 0..40_usize, with in "[-\\[\\]{}:,&*|'\"\\\\é \n\t#u]{0,6}") {
         let rest = INGRESS.get(at + length..).unwrap_or_default();
         let text = format!("{}{with}{rest}", &INGRESS[..at]);
-        prop_assert!(salvage_text(&text).len() <= 1);
+        prop_assert!(covered_by_text(&text, Extent::Whole).len() <= 1);
     }
 }

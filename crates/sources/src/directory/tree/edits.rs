@@ -1,0 +1,130 @@
+//! Edits that add an error to an object. They take the way of broken YAML: the manifest counts as
+//! invalid, and the running version stays.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Instant;
+
+use ahash::{AHashMap, AHashSet};
+use portcullis_store::objects::{Effective, Errors, effective};
+
+use super::super::content::Content;
+use super::super::diagnostics::Capped;
+use super::{ObjectId, Place, Tree};
+
+/// The objects of a unit of which no valid version runs, with the errors of the one that does.
+/// `None` if only a coverage is known.
+pub(super) type Flawed = AHashMap<ObjectId, Option<Errors>>;
+
+impl Tree {
+    /// Replaces each object of `content` that has a new error with what it covers.
+    pub(super) fn refuse_new_errors(
+        &mut self,
+        place: &Arc<Place>,
+        content: &mut Content,
+        now: Instant,
+    ) {
+        if content
+            .objects
+            .iter()
+            .all(|defined| defined.invalid.is_none())
+        {
+            return;
+        }
+
+        // At a start, the running versions are the stored ones.
+        let is_edited = match (&self.cache, &content.text) {
+            (Some(cache), Some(text)) => cache.has_other_version(&place.unit.path, text),
+            _ => content.broken,
+        };
+        if is_edited {
+            self.restore_cached(place, None, now);
+        }
+        let Some(known) = self.units.get(place) else {
+            return;
+        };
+
+        let before: AHashSet<_> = known.objects.iter().map(|(id, _)| id).collect();
+        let no_errors = Some(Errors::default());
+        let mut refused = AHashSet::new();
+        let mut problems = Vec::new();
+        for mut defined in take(&mut content.objects) {
+            let id = defined.id();
+            let running = match known
+                .findings()
+                .flawed
+                .as_ref()
+                .and_then(|flawed| flawed.get(&id))
+            {
+                Some(errors) => errors,
+                None if before.contains(&id) => &no_errors,
+                None => &None,
+            };
+
+            let is_refused =
+                |errors: &Errors| effective(running.as_ref(), errors) == Effective::Running;
+            let Some(invalid) = defined
+                .invalid
+                .take_if(|invalid| is_refused(&invalid.errors))
+            else {
+                content.objects.push(defined);
+                continue;
+            };
+
+            let (coverage, reasons) = invalid.refuse(defined.object);
+            let digest = self.hasher.hash_one(("refused", defined.digest));
+            content
+                .covered
+                .extend(coverage.map(|coverage| (coverage, digest)));
+            problems.extend(reasons);
+            refused.insert(id);
+        }
+
+        if !refused.is_empty() {
+            content.broken = true;
+            // The other diagnostics of these objects say what would become of their sound parts.
+            content.diagnostics.retain(|diagnostic| {
+                let about = diagnostic.object.as_ref();
+                about.is_none_or(|about| !refused.contains(&(about.kind, about.id.clone())))
+            });
+
+            let mut capped = Capped::default();
+            for problem in problems {
+                capped.push(problem);
+            }
+            content.diagnostics.extend(capped.into_list());
+        }
+    }
+
+    /// The flawed objects of a unit after `content` is applied. `covered` have no version in it.
+    pub(super) fn flawed_after<'a>(
+        &self,
+        place: &Arc<Place>,
+        content: &Content,
+        covered: impl Iterator<Item = &'a ObjectId>,
+    ) -> Flawed {
+        let known = self.units.get(place);
+        let mut flawed = Flawed::new();
+        if content.broken {
+            // Objects that the manifest no longer defines stay as they are.
+            flawed = known
+                .and_then(|known| known.findings().flawed.clone())
+                .unwrap_or_default();
+
+            let objects = known.iter().flat_map(|known| known.objects.iter());
+            let before: AHashSet<_> = objects.map(|(id, _)| id).collect();
+            for id in covered.filter(|id| !before.contains(id)) {
+                flawed.insert(id.clone(), None);
+            }
+        }
+
+        for defined in &content.objects {
+            if let Some(invalid) = &defined.invalid {
+                flawed.insert(defined.id(), Some(invalid.errors.clone()));
+            } else if !flawed.is_empty() {
+                flawed.remove(&defined.id());
+            }
+        }
+        flawed
+    }
+}

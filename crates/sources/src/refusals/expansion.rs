@@ -1,0 +1,256 @@
+//! Turns the nodes of a text that was not parsed into one document for each object. Aliases are
+//! expanded, so the work has a limit.
+
+use std::collections::HashSet;
+
+use portcullis_store::objects::{Element, Extent};
+
+use super::lenient::{self, Node};
+
+/// Work units for a value, besides one for each byte.
+const VALUE_COST: usize = 32;
+/// Work units for each byte of the text. Without aliases, no document needs more.
+const ALLOWANCE: usize = 20;
+/// An object that needs more units is read without its paths.
+const MAX_OBJECT: usize = 8 << 20;
+const MAX_DEPTH: usize = 32;
+
+/// The keys of an object that is read without its paths.
+#[rustfmt::skip]
+const OUTLINE: [&str; 33] = [
+    "action", "annotations", "apiVersion", "backendRef", "backendRefs", "creationTimestamp",
+    "externalAuth", "filters", "gatewayClassName", "group", "host", "hostname", "hostnames", "http",
+    "ingressClassName", "kind", "listeners", "matchLabels", "metadata", "name", "namespace",
+    "parentRef", "parentRefs", "port", "protocol", "requests", "rules", "sectionName", "selector",
+    "spec", "targetRef", "targetRefs", "type",
+];
+
+/// A key, which damaged text may lack, and the node of its value.
+type Entry<'a> = (&'a str, usize);
+
+/// One object of a text.
+pub(super) struct Expanded<'a> {
+    pub document: Element<'a>,
+    /// The kind that its list implies.
+    pub implied: Option<&'a str>,
+    pub has_paths: bool,
+}
+
+impl Expanded<'_> {
+    pub fn extent(&self, at_most: Extent) -> Extent {
+        if self.has_paths {
+            at_most
+        } else {
+            Extent::WithoutPaths
+        }
+    }
+}
+
+/// Passes each object to `visit`. One that exceeds the limits even without its paths is left out:
+/// without its namespace or some of its hosts, it would close something else.
+pub(super) fn objects<'a>(
+    nodes: &'a [Node<'a>],
+    length: usize,
+    mut visit: impl FnMut(Expanded<'a>),
+) {
+    let allowance = ALLOWANCE * length + (1 << 20);
+    let mut whole = Expander::new(nodes, allowance, Keys::All);
+    let mut outline = Expander::new(nodes, allowance, Keys::Outline);
+
+    let (objects, implied) = outline.find_objects();
+    for entries in objects {
+        let (document, has_paths) = match whole.object(&entries, MAX_OBJECT) {
+            Some(document) => (Some(document), true),
+            None => (outline.object(&entries, usize::MAX), false),
+        };
+        if let Some(document) = document {
+            visit(Expanded {
+                document,
+                implied,
+                has_paths,
+            });
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    All,
+    Outline,
+}
+
+struct Expander<'a> {
+    /// There can be cycles.
+    nodes: &'a [Node<'a>],
+    allowance: usize,
+    keys: Keys,
+}
+
+impl<'a> Expander<'a> {
+    fn new(nodes: &'a [Node<'a>], allowance: usize, keys: Keys) -> Self {
+        Self {
+            nodes,
+            allowance,
+            keys,
+        }
+    }
+
+    /// The entries of each object, and the kind that a list such as `IngressList` implies.
+    fn find_objects(&mut self) -> (Vec<Vec<Entry<'a>>>, Option<&'a str>) {
+        let mut top = Vec::new();
+        for root in lenient::roots(self.nodes) {
+            match self.nodes.get(root) {
+                Some(Node::Map(_)) => top.extend(self.entries(root).unwrap_or_default()),
+                _ => top.push(("", root)),
+            }
+        }
+
+        let Some(start) = top.iter().position(|(key, _)| *key == "items") else {
+            return (separate(top), None);
+        };
+        let kind = top.iter().find(|(key, _)| *key == "kind");
+        let implied = kind
+            .and_then(|(_, node)| self.text(*node)?.strip_suffix("List"))
+            .filter(|kind| !kind.is_empty());
+
+        // A line that lacks indentation ends the list. The lines after it continue the last item,
+        // and further dashes start another list.
+        let mut objects: Vec<Vec<Entry<'a>>> = Vec::new();
+        let mut seen = HashSet::new();
+        for (key, node) in top.into_iter().skip(start) {
+            match (key, self.nodes.get(node), objects.last_mut()) {
+                ("items" | "", Some(Node::List(items)), _) => {
+                    for item in items.iter().filter(|item| seen.insert(**item)) {
+                        objects.extend(separate(self.entries(*item).unwrap_or_default()));
+                    }
+                }
+                ("apiVersion" | "kind" | "metadata", ..) | (_, _, None) => {}
+                (_, _, Some(last)) => last.push((key, node)),
+            }
+        }
+        (objects, implied)
+    }
+
+    /// `None` if it needs more than `limit` units, or than are left.
+    fn object(&mut self, entries: &[Entry<'a>], limit: usize) -> Option<Element<'a>> {
+        let reserved = self.allowance.saturating_sub(limit);
+        self.allowance -= reserved;
+        let object = self.mapping(entries, "", 0);
+        self.allowance += reserved;
+        object
+    }
+
+    fn mapping(
+        &mut self,
+        entries: &[Entry<'a>],
+        own_key: &str,
+        depth: usize,
+    ) -> Option<Element<'a>> {
+        let has_free_keys = matches!(own_key, "annotations" | "matchLabels");
+        let mut expanded = Vec::new();
+        for &(key, node) in entries {
+            let is_wanted = has_free_keys || key.is_empty() || OUTLINE.contains(&key);
+            if is_wanted || self.keys == Keys::All {
+                self.spend(key.len())?;
+                expanded.push((key.into(), self.value(node, key, depth + 1)?));
+            }
+        }
+        expanded.shrink_to_fit();
+        Some(Element::Map(expanded))
+    }
+
+    fn value(&mut self, node: usize, key: &str, depth: usize) -> Option<Element<'a>> {
+        self.spend(VALUE_COST)?;
+        if depth > MAX_DEPTH {
+            return (self.keys == Keys::Outline).then_some(Element::Null);
+        }
+
+        Some(match self.nodes.get(node) {
+            None | Some(Node::Null) => Element::Null,
+            Some(Node::Text(text)) => {
+                self.spend(text.len())?;
+                Element::String((&**text).into())
+            }
+            // No field is a list of lists, and they are the cheapest way to make a text explode.
+            Some(Node::List(_)) if self.keys == Keys::Outline && key.is_empty() && depth > 1 => {
+                Element::Null
+            }
+            Some(Node::List(items)) => {
+                let items = items.iter().map(|item| self.value(*item, "", depth + 1));
+                Element::List(items.collect::<Option<_>>()?)
+            }
+            Some(Node::Map(_)) => {
+                let entries = self.entries(node)?;
+                self.mapping(&entries, key, depth)?
+            }
+        })
+    }
+
+    /// The entries of a mapping, then those that it merges (`<<`) and does not override.
+    fn entries(&mut self, map: usize) -> Option<Vec<Entry<'a>>> {
+        let mut entries = Vec::new();
+        let mut pending = vec![map];
+        let mut seen = HashSet::new();
+        let mut overriding: Option<HashSet<&str>> = None;
+
+        while let Some(node) = pending.pop() {
+            let children = match self.nodes.get(node) {
+                Some(Node::Map(children)) if seen.insert(node) => children,
+                Some(Node::List(maps)) if seen.insert(node) => {
+                    self.spend(maps.len())?;
+                    pending.extend(maps.iter().rev());
+                    continue;
+                }
+                _ => continue,
+            };
+            self.spend(children.len())?;
+
+            if node != map && overriding.is_none() {
+                overriding = Some(entries.iter().map(|(key, _)| *key).collect());
+            }
+            for [key, value] in children.as_chunks().0 {
+                let key = self.text(*key).unwrap_or_default();
+                if key == "<<" {
+                    pending.push(*value);
+                } else if overriding.as_mut().is_none_or(|keys| keys.insert(key)) {
+                    entries.push((key, *value));
+                }
+            }
+        }
+        Some(entries)
+    }
+
+    fn text(&self, node: usize) -> Option<&'a str> {
+        match self.nodes.get(node)? {
+            Node::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// `None` once the allowance is used up.
+    fn spend(&mut self, units: usize) -> Option<()> {
+        let left = self.allowance.checked_sub(units);
+        self.allowance = left.unwrap_or(0);
+        left.map(drop)
+    }
+}
+
+/// Splits objects that lack the `---` between them: a second type after the metadata starts the
+/// next one.
+fn separate(entries: Vec<Entry<'_>>) -> Vec<Vec<Entry<'_>>> {
+    let mut objects = Vec::new();
+    let mut current = Vec::new();
+    let mut seen = HashSet::new();
+    for (key, node) in entries {
+        if matches!(key, "apiVersion" | "kind") && seen.contains(key) && seen.contains("metadata") {
+            objects.push(std::mem::take(&mut current));
+            seen.clear();
+        }
+        if matches!(key, "apiVersion" | "kind" | "metadata") {
+            seen.insert(key);
+        }
+        current.push((key, node));
+    }
+    objects.push(current);
+    objects
+}

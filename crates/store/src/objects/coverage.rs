@@ -1,0 +1,302 @@
+//! What an invalid or refused version of an object covers: its guards, and the hosts, paths,
+//! listeners or workloads that it names. A coverage is never served. It can only close.
+
+mod ingress;
+mod policies;
+
+use portcullis_base::names::HostPattern;
+
+use super::schema;
+use super::{
+    Decode, Diagnostics, Element, Field, Gateway, IngressPath, Kind, ListenerSet, Metadata, Object,
+    ObjectName, Pod, RouteObject, is_label, is_subdomain,
+};
+use crate::guard_annotations;
+use crate::routes::guards::abbreviated;
+
+/// An object with more closes all paths of its namespace on its hosts.
+const MAX_PATHS: usize = 10_000;
+const MAX_ANNOTATIONS: usize = 1000;
+/// In bytes. An abridged coverage has only the digest of a longer annotation.
+const MAX_ANNOTATION: usize = 512;
+
+/// Whether a document was parsed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Syntax {
+    WellFormed,
+    /// It was read from the indentation of a text that was not parsed. All scalars are strings.
+    Damaged,
+}
+
+/// How much of a document is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Extent {
+    Whole,
+    /// The object is too large or has caused a crash, so its long values are not parsed again.
+    Abridged,
+    /// Like `Abridged`, for a document from which the paths were left out.
+    WithoutPaths,
+}
+
+/// How to read a document.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Reading {
+    pub syntax: Syntax,
+    pub extent: Extent,
+}
+
+impl Reading {
+    pub const WELL_FORMED: Self = Self {
+        syntax: Syntax::WellFormed,
+        extent: Extent::Whole,
+    };
+    pub const ABRIDGED: Self = Self {
+        syntax: Syntax::WellFormed,
+        extent: Extent::Abridged,
+    };
+}
+
+#[derive(Clone, Debug)]
+pub struct Coverage {
+    /// Without backends. A policy denies.
+    object: Object,
+    gaps: Gaps,
+}
+
+/// The places that a coverage cannot name.
+#[derive(Clone, Debug, Default)]
+struct Gaps {
+    /// A host cannot be read.
+    has_unknown_host: bool,
+    /// The paths of an Ingress on such hosts.
+    paths_without_host: Vec<IngressPath>,
+    /// There are too many paths, or a guarded one cannot be read. All paths of its namespace on its
+    /// hosts are covered.
+    has_unknown_paths: bool,
+}
+
+/// The coverage of a document, which may lack a name.
+pub enum Covered {
+    Named(Coverage),
+    Unnamed(Unnamed),
+}
+
+/// A document whose name or namespace cannot be read.
+pub struct Unnamed {
+    pub kind: Kind,
+    document: Element<'static>,
+    extent: Extent,
+}
+
+impl Covered {
+    /// Reads what `document` probably means. `namespace` is the default one.
+    ///
+    /// `None` if nothing can be read, or if the absence of such an object allows nothing.
+    pub fn read(
+        kind: Kind,
+        document: &Element<'_>,
+        namespace: &str,
+        reading: Reading,
+    ) -> Option<Self> {
+        if !has_coverage(kind) {
+            return None;
+        }
+
+        // A parsed document that is refused for its size is not copied.
+        let mut mended = None;
+        if reading != Reading::ABRIDGED {
+            let shape = schema::of(kind);
+            let mut meant = schema::mend(shape, document, reading.syntax).document;
+            schema::guess_values(shape, &mut meant, reading.syntax);
+            mended = Some(meant);
+        }
+
+        let meant = mended.as_ref().unwrap_or(document);
+        let root = Field::root(meant);
+        match Metadata::decode(kind, namespace, &root, &mut Diagnostics::new()) {
+            Some(metadata) => Coverage::of(kind, metadata, &root, reading.extent).map(Self::Named),
+            None => Some(Self::Unnamed(Unnamed {
+                kind,
+                document: mended?.into_owned(),
+                extent: reading.extent,
+            })),
+        }
+    }
+}
+
+/// Whether more is allowed without an object of this kind.
+pub fn has_coverage(kind: Kind) -> bool {
+    has_routes(kind) || is_policy(kind) || kind == Kind::Pod
+}
+
+fn has_routes(kind: Kind) -> bool {
+    matches!(kind, Kind::Ingress | Kind::Gateway | Kind::ListenerSet) || kind.is_route()
+}
+
+fn is_policy(kind: Kind) -> bool {
+    kind.is_mesh_policy() || kind == Kind::BackendTlsPolicy
+}
+
+impl Unnamed {
+    /// Without `namespace`, it has its own or the default one.
+    pub fn named(self, namespace: Option<&str>, name: &str) -> Option<Coverage> {
+        let own = self.document.text_at(["metadata", "namespace"]);
+        let namespace = namespace.or(own.filter(|own| is_label(own)));
+        let name = ObjectName::new(namespace.unwrap_or("default"), name);
+
+        let root = Field::root(&self.document);
+        let about = root.member("metadata");
+        let metadata = Metadata::decode_named(self.kind, name, &about, &mut Diagnostics::new());
+        Coverage::of(self.kind, metadata, &root, self.extent)
+    }
+}
+
+impl Coverage {
+    fn of(kind: Kind, mut metadata: Metadata, root: &Field<'_>, extent: Extent) -> Option<Self> {
+        if extent != Extent::Whole {
+            abridge(&mut metadata);
+        }
+
+        let mut gaps = Gaps {
+            has_unknown_paths: extent == Extent::WithoutPaths || has_many_paths(root.element()),
+            ..Gaps::default()
+        };
+        let object = match kind {
+            Kind::Ingress => Object::Ingress(ingress::read(metadata, root, &mut gaps)),
+            Kind::Gateway => Object::Gateway(Gateway::covering(metadata, root)?.into()),
+            Kind::ListenerSet => Object::ListenerSet(ListenerSet::covering(metadata, root)?),
+            // Policies apply to an address through its Pod. Only files have such mistakes, and may
+            // list policies.
+            Kind::Pod if extent == Extent::Whole => {
+                let unused = &mut Diagnostics::new();
+                let mut pod = Pod::decode(metadata, root, unused)?;
+                pod.read_listed(root.element(), unused);
+                Object::Pod(pod)
+            }
+            _ if kind.is_route() => {
+                gaps.has_unknown_host = RouteObject::has_unreadable_hostname(root);
+                let lists_paths = !gaps.has_unknown_paths;
+                Object::GatewayRoute(
+                    RouteObject::covering(kind, metadata, root, lists_paths).into(),
+                )
+            }
+            _ => policies::denying(kind, metadata, root)?,
+        };
+        Some(Self { object, gaps })
+    }
+
+    /// The coverage of an Ingress, a route or a parent that could be read completely.
+    pub fn of_routes(mut object: Object) -> Option<Self> {
+        // An invalid name moves it to no other controller.
+        if let Object::Ingress(ingress) = &mut object {
+            ingress.class.take_if(|class| !is_subdomain(class));
+        }
+        has_routes(object.kind()).then(|| Self {
+            object,
+            gaps: Gaps::default(),
+        })
+    }
+
+    pub fn object(&self) -> &Object {
+        &self.object
+    }
+
+    pub fn id(&self) -> (Kind, ObjectName) {
+        (self.object.kind(), self.object.metadata().name.clone())
+    }
+
+    /// What may be served of the version with these `sound` parts, without a better one.
+    pub(super) fn limit(&self, sound: Option<Object>) -> Option<Object> {
+        // With a misspelled `namespace`, the sound parts would be another object.
+        let mut sound = sound.filter(|sound| sound.metadata().name == self.object.metadata().name);
+        if let (Some(Object::BackendTlsPolicy(policy)), Object::BackendTlsPolicy(meant)) =
+            (&mut sound, &self.object)
+        {
+            policy.targets.clone_from(&meant.targets);
+        }
+        if is_policy(self.object.kind()) {
+            return sound.or_else(|| Some(self.object.clone()));
+        }
+
+        // The store could not tell whether they have the guard wherever it is meant.
+        let has_gaps = self.gaps.has_unknown_host || self.gaps.has_unknown_paths;
+        sound.filter(|_| !(has_gaps && self.has_guarded_routes()))
+    }
+
+    /// Whether an Ingress, a route or a parent may state a guard.
+    pub fn has_guarded_routes(&self) -> bool {
+        match &self.object {
+            Object::Ingress(ingress) => {
+                guard_annotations::may_be_among(&ingress.metadata.annotations)
+            }
+            Object::GatewayRoute(object) => object.route.has_guard(),
+            Object::Gateway(_) | Object::ListenerSet(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether it names a host. Otherwise it can only close the last good version, or the hosts of
+    /// its namespace.
+    pub fn has_hosts(&self) -> bool {
+        match &self.object {
+            Object::Ingress(ingress) => {
+                let is_catch_all = ingress.default_backend.is_some() && !self.gaps.has_unknown_host;
+                !ingress.rules.is_empty() || is_catch_all
+            }
+            Object::GatewayRoute(object) => {
+                !object.route.hosts.is_empty() || !self.gaps.has_unknown_host
+            }
+            _ => true,
+        }
+    }
+
+    /// Whether it has a guard for a host that cannot be read.
+    pub fn has_unplaced_guard(&self) -> bool {
+        self.gaps.has_unknown_host && self.has_guarded_routes()
+    }
+
+    pub(crate) fn has_unknown_paths(&self) -> bool {
+        self.gaps.has_unknown_paths
+    }
+
+    /// Takes `hosts` for those that cannot be read.
+    pub(crate) fn assume_hosts(&mut self, hosts: &[HostPattern]) {
+        if hosts.is_empty() {
+            return;
+        }
+
+        match &mut self.object {
+            Object::Ingress(ingress) => ingress::add_hosts(ingress, hosts, &mut self.gaps),
+            Object::GatewayRoute(object) => object.route.add_hostnames(hosts),
+            _ => {}
+        }
+        self.gaps.has_unknown_host = false;
+    }
+
+    pub(crate) fn into_object(self) -> Object {
+        self.object
+    }
+}
+
+/// Annotations stay, because some restrict other objects of the host.
+fn abridge(metadata: &mut Metadata) {
+    metadata.labels.clear();
+    while metadata.annotations.len() > MAX_ANNOTATIONS {
+        metadata.annotations.pop_last();
+    }
+    for value in metadata.annotations.values_mut() {
+        if value.len() > MAX_ANNOTATION {
+            *value = abbreviated(value);
+        }
+    }
+}
+
+/// Whether the paths of an Ingress or a route are too many to be closed one by one.
+fn has_many_paths(object: &Element<'_>) -> bool {
+    let mut count = 0;
+    for rule in object.items_at(["spec", "rules"]) {
+        let paths = rule.items_at(["http", "paths"]).len();
+        count += paths.max(rule.items_at(["matches"]).len()).max(1);
+    }
+    count > MAX_PATHS
+}

@@ -1,0 +1,123 @@
+//! The hosts and paths that an Ingress names.
+
+use std::collections::HashSet;
+
+use portcullis_base::names::HostPattern;
+
+use super::{Gaps, MAX_PATHS};
+use crate::guard_annotations;
+use crate::objects::ingress::{MAX_PATH_LENGTH, decode_tls};
+use crate::objects::{
+    Diagnostics, Element, Field, Ingress, IngressBackend, IngressPath, IngressRule, Metadata,
+    PathType, is_subdomain,
+};
+
+/// In bytes. A larger `spec.tls` may be why the Ingress is refused.
+const MAX_TLS_SIZE: usize = 16 << 10;
+
+/// Reads an Ingress whose backends are all invalid.
+pub(super) fn read(metadata: Metadata, root: &Field<'_>, gaps: &mut Gaps) -> Ingress {
+    let is_guarded = guard_annotations::may_be_among(&metadata.annotations);
+    let lists_paths = !gaps.has_unknown_paths;
+    let spec = root.member("spec");
+
+    let mut rules = Vec::new();
+    let mut bare_hosts = HashSet::new();
+    for (index, rule) in spec.element().items_at(["rules"]).iter().enumerate() {
+        let written = rule.items_at(["http", "paths"]);
+        let mut paths = Vec::new();
+        if lists_paths {
+            paths.extend(written.iter().enumerate().filter_map(path));
+            gaps.has_unknown_paths |= is_guarded && paths.len() < written.len();
+        }
+
+        let host = match rule.get("host") {
+            None if rule.get("http").is_none() => continue,
+            None => None,
+            Some(Element::String(host)) if HostPattern::parse(host).is_ok() => Some(&**host),
+            // Without a host, the rule would cover all hosts.
+            Some(_) => {
+                gaps.has_unknown_host = true;
+                gaps.paths_without_host.append(&mut paths);
+                continue;
+            }
+        };
+        if !paths.is_empty() || bare_hosts.insert(host) {
+            let host = host.map(Into::into);
+            rules.push(IngressRule { index, host, paths });
+        }
+    }
+    // A default backend serves all hosts only if there are no rules.
+    gaps.has_unknown_host |= rules.is_empty() && !spec.element().items_at(["rules"]).is_empty();
+
+    // The hosts keep their certificates, so that clients get the 503 and no TLS error.
+    let mut tls = Vec::new();
+    if spec.member("tls").element().size() <= MAX_TLS_SIZE {
+        tls = decode_tls(&spec, &mut Diagnostics::new());
+    }
+
+    let class = spec.element().get_str("ingressClassName");
+    Ingress {
+        metadata,
+        class: class
+            .map(str::to_ascii_lowercase)
+            .filter(|class| is_subdomain(class)),
+        default_backend: spec.get("defaultBackend").map(|_| IngressBackend::Invalid),
+        tls,
+        rules,
+    }
+}
+
+/// `None` if the path cannot be read.
+fn path((index, entry): (usize, &Element<'_>)) -> Option<IngressPath> {
+    let mut kind = entry.get_str("pathType").and_then(PathType::parse);
+    let mut path = match entry.get("path") {
+        Some(path) => path.text_at([])?,
+        None if entry.get("backend").is_some() => "/",
+        None => return None,
+    };
+    if path.len() > MAX_PATH_LENGTH {
+        path = literal_folder(path);
+        kind = Some(PathType::Prefix);
+    }
+
+    Some(IngressPath {
+        index,
+        path: path.to_owned(),
+        kind: kind.unwrap_or(PathType::ImplementationSpecific),
+        backend: IngressBackend::Invalid,
+    })
+}
+
+/// A short folder that contains `path`, which may be a regular expression.
+fn literal_folder(path: &str) -> &str {
+    const MAX_LENGTH: usize = 512;
+    const OPERATORS: [char; 11] = ['\\', '+', '*', '?', '(', ')', '[', ']', '{', '^', '$'];
+
+    if path.contains('|') {
+        return "/";
+    }
+    let literal = path.split(OPERATORS).next().unwrap_or_default();
+    let slashes = literal.match_indices('/').map(|(at, _)| at);
+    let end = slashes.take_while(|at| *at <= MAX_LENGTH).last();
+    end.and_then(|end| literal.get(..end))
+        .filter(|folder| folder.starts_with('/'))
+        .unwrap_or("/")
+}
+
+/// Gives `hosts` the paths whose own host cannot be read.
+pub(super) fn add_hosts(ingress: &mut Ingress, hosts: &[HostPattern], gaps: &mut Gaps) {
+    let mut paths = std::mem::take(&mut gaps.paths_without_host);
+    if paths.len().saturating_mul(hosts.len()) > MAX_PATHS {
+        gaps.has_unknown_paths = true;
+        paths.clear();
+    }
+
+    for host in hosts {
+        ingress.rules.push(IngressRule {
+            index: 0,
+            host: (*host != HostPattern::Any).then(|| host.to_string()),
+            paths: paths.clone(),
+        });
+    }
+}

@@ -1,0 +1,221 @@
+//! The fields of each kind, as an API server knows them, and what each means to the gateway.
+//!
+//! Both walks over a document follow these tables: `check` lists its mistakes, and `mend` finds
+//! what its author probably meant. A test in the cluster suite compares the tables with the schemas
+//! of a real API server.
+
+mod check;
+mod formats;
+mod gateway_api;
+mod istio;
+mod kubernetes;
+mod mend;
+mod values;
+
+pub(super) use check::check;
+pub(super) use mend::mend;
+pub(super) use values::guess_values;
+
+use super::{Element, Kind, Syntax};
+
+/// The type of a field.
+#[derive(Clone, Copy)]
+pub(super) enum Shape {
+    /// Not checked here.
+    Any,
+    Bool,
+    /// With its lowest and highest value.
+    Integer(i64, i64),
+    Text,
+    Word(&'static Format),
+    OneOf(&'static [&'static str]),
+    List(&'static Shape),
+    Map(&'static Map),
+    /// A mapping whose keys are the author's choice, such as labels.
+    Entries(&'static Entries),
+}
+
+/// What an API server requires of a string.
+pub(super) struct Format {
+    /// Completes "expected …".
+    expected: &'static str,
+    accepts: fn(&str) -> bool,
+}
+
+pub(super) struct Entries {
+    key: &'static Format,
+    value: Shape,
+    /// Whether an unknown key directly after this mapping is probably one of its entries.
+    claims: fn(&str) -> bool,
+}
+
+/// A mapping with fixed keys.
+pub(super) struct Map {
+    members: &'static [Member],
+    /// Fields that no decoder reads. Their content is not checked.
+    harmless: &'static [&'static str],
+    strays: Strays,
+    /// A rule about several members. Returns how the mapping breaks it.
+    rule: Option<fn(&Element<'_>) -> Option<String>>,
+}
+
+/// What an unknown key means, if it is no misspelled or misplaced field.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Strays {
+    /// It may be newer than the table, or hold a YAML anchor.
+    Ignore,
+    Warn,
+    /// It could restrict access, so it closes the part of the object that it is in.
+    Close,
+}
+
+pub(super) struct Member {
+    name: &'static str,
+    shape: Shape,
+    role: Role,
+    /// An API server requires it, and the object means something else without it.
+    is_required: bool,
+}
+
+/// What a field means to the gateway.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Used,
+    /// Without it, the object would apply to other or more things than its author meant. So it is
+    /// read as it was meant, unless a mistake closes the object anyway.
+    Selects,
+    /// No request is routed or restricted by it.
+    Harmless,
+    /// Known, but not implemented. Unless it is empty, it closes the part that it is in.
+    Unsupported,
+    /// Like `Unsupported`, except for this entry with the value `"true"` or `"false"`.
+    UnsupportedExcept(&'static str),
+}
+
+const fn member(name: &'static str, shape: Shape, role: Role) -> Member {
+    Member {
+        name,
+        shape,
+        role,
+        is_required: false,
+    }
+}
+
+const fn used(name: &'static str, shape: Shape) -> Member {
+    member(name, shape, Role::Used)
+}
+
+const fn required(name: &'static str, shape: Shape) -> Member {
+    used(name, shape).required()
+}
+
+const fn selects(name: &'static str, shape: Shape) -> Member {
+    member(name, shape, Role::Selects)
+}
+
+const fn harmless(name: &'static str, shape: Shape) -> Member {
+    member(name, shape, Role::Harmless)
+}
+
+const fn unsupported(name: &'static str) -> Member {
+    member(name, Shape::Any, Role::Unsupported)
+}
+
+impl Member {
+    const fn required(self) -> Self {
+        Self {
+            is_required: true,
+            ..self
+        }
+    }
+}
+
+impl Map {
+    const fn new(strays: Strays, members: &'static [Member]) -> Self {
+        Self {
+            members,
+            harmless: &[],
+            strays,
+            rule: None,
+        }
+    }
+
+    const fn with_harmless(self, harmless: &'static [&'static str]) -> Self {
+        Self { harmless, ..self }
+    }
+
+    const fn with_rule(self, rule: fn(&Element<'_>) -> Option<String>) -> Self {
+        Self {
+            rule: Some(rule),
+            ..self
+        }
+    }
+
+    fn member(&self, name: &str) -> Option<&'static Member> {
+        self.members.iter().find(|member| member.name == name)
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'static str> + Clone + use<> {
+        let members = self.members.iter().map(|member| member.name);
+        members.chain(self.harmless.iter().copied())
+    }
+}
+
+impl Shape {
+    fn is_scalar(self) -> bool {
+        !matches!(
+            self,
+            Self::Any | Self::List(_) | Self::Map(_) | Self::Entries(_)
+        )
+    }
+
+    /// The fields of this mapping, or of the items of this list.
+    fn fields(self) -> Option<&'static Map> {
+        match self {
+            Self::Map(map) => Some(map),
+            Self::List(item) => item.fields(),
+            _ => None,
+        }
+    }
+}
+
+/// Defines a mapping: `map!(Close: MEMBER, …)`, optionally followed by `; .METHOD(…)` of [`Map`].
+macro_rules! map {
+    ($strays:ident: $($member:expr),* $(,)? $(; $($rest:tt)+)?) => {
+        Shape::Map(&const { Map::new(Strays::$strays, &const { [$($member),*] })$($($rest)+)? })
+    };
+}
+use map;
+
+/// The table of a whole document of this kind.
+pub(super) fn of(kind: Kind) -> Shape {
+    kubernetes::of(kind)
+        .or_else(|| gateway_api::of(kind))
+        .or_else(|| istio::of(kind))
+        .unwrap_or(Shape::Any)
+}
+
+/// The `apiVersion` and the `kind` of a document in which these keys are misspelled or misplaced.
+pub fn mend_type<'a>(document: &'a Element<'a>, syntax: Syntax) -> Element<'a> {
+    const UNTYPED: Shape = map!(Ignore:
+        used("apiVersion", Shape::Text), used("kind", Shape::Text);
+        .with_harmless(&["metadata", "spec", "status"])
+    );
+    mend(UNTYPED, document, syntax).document
+}
+
+/// The mappings in the table of a kind, each with its path, such as `spec.rules.http`, and the
+/// names of its fields.
+pub fn known_fields(kind: Kind) -> Vec<(String, Vec<&'static str>)> {
+    let mut all = Vec::new();
+    let mut pending = vec![(String::new(), of(kind))];
+    while let Some((path, shape)) = pending.pop() {
+        let Some(map) = shape.fields() else { continue };
+        for member in map.members {
+            let separator = if path.is_empty() { "" } else { "." };
+            pending.push((format!("{path}{separator}{}", member.name), member.shape));
+        }
+        all.push((path, map.names().collect()));
+    }
+    all
+}

@@ -1,0 +1,189 @@
+//! Compares a document with the table of its kind. It allocates nothing for a valid one.
+
+use super::{Entries, Map, Role, Shape, Strays};
+use crate::near_misses::words::field_advice;
+use crate::objects::mistakes::{Expected, Mistakes, Problem};
+use crate::objects::{Element, Field};
+
+/// How much a mistake in a part of the document matters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Harmless,
+    Used,
+    /// It closes the part.
+    Closing,
+}
+
+/// Adds the deviations of `document` from `shape` to `found`.
+pub fn check(shape: Shape, document: &Field<'_>, found: &mut Mistakes) {
+    value(shape, document, Part::Used, found);
+}
+
+fn value(shape: Shape, field: &Field<'_>, part: Part, found: &mut Mistakes) {
+    let problem = match (shape, field.element()) {
+        (Shape::Any, _) | (_, Element::Null) => return,
+        (Shape::Bool, Element::Bool(_)) | (Shape::Text, Element::String(_)) => return,
+
+        (Shape::Integer(low, high), Element::Integer(number)) => {
+            if (low..=high).contains(number) {
+                return;
+            }
+            Problem::Tolerated("the number is out of range".into())
+        }
+        (Shape::Word(format), Element::String(text)) => {
+            if (format.accepts)(text) {
+                return;
+            }
+            Problem::Tolerated(format!("expected {}", format.expected))
+        }
+        (Shape::OneOf(values), Element::String(text)) => {
+            if values.contains(&&**text) {
+                return;
+            }
+            Problem::NotOneOf(values)
+        }
+
+        (Shape::List(item), Element::List(_)) => return items(*item, field, part, found),
+        (Shape::Map(map), Element::Map(_)) => return members(map, field, part, found),
+        (Shape::Entries(shape), Element::Map(_)) => return entries(shape, field, part, found),
+
+        (Shape::Bool, _) => Problem::WrongType(Expected::Switch),
+        (Shape::Integer(1, 65535), _) => Problem::WrongType(Expected::Port),
+        (Shape::Integer(..), _) => Problem::WrongType(Expected::Number),
+        (Shape::Text | Shape::Word(_) | Shape::OneOf(_), _) => Problem::WrongType(Expected::Text),
+        (Shape::List(_), _) => Problem::WrongType(Expected::List),
+        (Shape::Map(map), _) if map.strays == Strays::Close => {
+            return found.add_closing(field, Problem::WrongType(Expected::Mapping));
+        }
+        (Shape::Map(_) | Shape::Entries(_), _) => Problem::WrongType(Expected::Mapping),
+    };
+    add(field, problem, part, found);
+}
+
+fn add(field: &Field<'_>, problem: Problem, part: Part, found: &mut Mistakes) {
+    match part {
+        // The value may have swallowed a field that is used.
+        Part::Harmless => found.add(field, Problem::Tolerated("the value is invalid".into())),
+        Part::Used => found.add(field, problem),
+        Part::Closing => found.add_closing(field, problem),
+    }
+}
+
+fn items(shape: Shape, list: &Field<'_>, part: Part, found: &mut Mistakes) {
+    for item in list.items_or_none() {
+        // A null field counts as missing, but a null item would be decoded as an empty one. An
+        // empty match, for example, matches all requests.
+        if item.is_null() {
+            add(&item, Problem::Null, part, found);
+        }
+        value(shape, &item, part, found);
+    }
+}
+
+fn entries(shape: &Entries, mapping: &Field<'_>, part: Part, found: &mut Mistakes) {
+    for (key, entry) in mapping.all_entries() {
+        if !(shape.key.accepts)(key) {
+            let message = format!("the key is invalid: expected {}", shape.key.expected);
+            found.add(&entry, Problem::Tolerated(message));
+        }
+        // Without this label, a selector would select more.
+        if entry.is_null() && part == Part::Closing && matches!(shape.value, Shape::Word(_)) {
+            found.add_closing(&entry, Problem::WrongType(Expected::Text));
+        }
+        value(shape.value, &entry, part, found);
+    }
+}
+
+fn members(map: &Map, mapping: &Field<'_>, outer: Part, found: &mut Mistakes) {
+    let part = match (outer, map.strays) {
+        (Part::Harmless, _) => Part::Harmless,
+        (_, Strays::Close) => Part::Closing,
+        _ => Part::Used,
+    };
+
+    for (key, field) in mapping.all_entries() {
+        let Some(member) = map.member(key) else {
+            if !map.harmless.contains(&key) {
+                unknown_key(map, mapping, key, &field, found);
+            }
+            continue;
+        };
+
+        match member.role {
+            Role::Used | Role::Selects => value(member.shape, &field, part, found),
+            Role::Harmless => value(member.shape, &field, Part::Harmless, found),
+            Role::UnsupportedExcept(key) if is_only_switch(field.element(), key) => {}
+            Role::Unsupported | Role::UnsupportedExcept(_) => {
+                if !is_empty(field.element()) {
+                    found.add_closing(&field, Problem::Unsupported);
+                }
+            }
+        }
+    }
+
+    for member in map.members.iter().filter(|member| member.is_required) {
+        let is_missing = match mapping.element().get(member.name) {
+            Some(Element::List(items)) => items.is_empty(),
+            value => value.is_none(),
+        };
+        if is_missing {
+            found.add(&mapping.member(member.name), Problem::Missing);
+        }
+    }
+
+    if let Some(message) = map.rule.and_then(|rule| rule(mapping.element())) {
+        found.add(mapping, Problem::Tolerated(message));
+    }
+}
+
+fn unknown_key(map: &Map, mapping: &Field<'_>, key: &str, field: &Field<'_>, found: &mut Mistakes) {
+    if !found.note_unknown_key() {
+        if map.strays == Strays::Close {
+            found.add_closing(field, Problem::Unknown(String::new()));
+        }
+        return;
+    }
+
+    let known: Vec<_> = map.names().collect();
+    let advice = field_advice(key, &known);
+    let expected = || format!("expected one of {}", known.join(", "));
+    match (map.strays, advice) {
+        (Strays::Close, advice) => {
+            found.add_closing(field, Problem::Unknown(advice.unwrap_or_else(expected)));
+        }
+        (Strays::Ignore, None) => {}
+        (Strays::Ignore | Strays::Warn, advice) => {
+            found.add(field, Problem::Stray(advice.unwrap_or_else(expected)));
+        }
+    }
+
+    // A rule without a host matches all hosts, and this key may be the host under another name.
+    if mapping.is_item()
+        && matches!(field.element(), Element::String(_))
+        && let Some(missing) = map.members.iter().find(|member| {
+            member.role == Role::Selects && mapping.element().get(member.name).is_none()
+        })
+    {
+        let message = format!(
+            "unknown field: if it is not meant as {}, remove it",
+            missing.name
+        );
+        found.add(field, Problem::Tolerated(message));
+    }
+}
+
+fn is_only_switch(element: &Element<'_>, key: &str) -> bool {
+    matches!(element, Element::Map(entries) if entries.len() == 1)
+        && matches!(element.get_str(key), Some("true" | "false"))
+}
+
+/// Whether a value has no content. That includes a mapping of empty lists.
+fn is_empty(element: &Element<'_>) -> bool {
+    let is_nothing =
+        |element: &Element<'_>| *element == Element::Null || *element == Element::List(Vec::new());
+    match element {
+        Element::String(text) => text.is_empty(),
+        Element::Map(entries) => entries.iter().all(|(_, value)| is_nothing(value)),
+        other => is_nothing(other),
+    }
+}

@@ -1,0 +1,407 @@
+//! Rebuilds a document as its author probably meant it.
+//!
+//! A wrong indentation or dash moves a field in the tree, but not in the order of the text. So the
+//! keys are taken in that order, and each is put into the nearest mapping that has such a field and
+//! lacks it so far. Values stay as they are.
+
+mod places;
+
+use std::borrow::Cow;
+use std::ops::{Index, IndexMut};
+
+use super::{Map, Member, Role, Shape};
+use crate::objects::mistakes::{Problem, Slip};
+use crate::objects::{Element, Field, Syntax};
+
+/// Limits the time for a document with very many unknown keys. Further ones stay unknown.
+const MAX_SEARCHES: usize = 10_000;
+
+pub struct Mended<'a> {
+    pub document: Element<'a>,
+    pub slips: Vec<Slip>,
+    /// A field that selects differs from what is written.
+    pub has_other_selection: bool,
+}
+
+pub fn mend<'a>(shape: Shape, document: &'a Element<'a>, syntax: Syntax) -> Mended<'a> {
+    let mut mender = Mender {
+        nodes: Nodes(vec![Node::new(shape, None)]),
+        last: ROOT,
+        syntax,
+        searches: 0,
+        slips: Vec::new(),
+        has_other_selection: false,
+    };
+    mender.fill(ROOT, document, &Field::root(document));
+    Mended {
+        document: mender.nodes.take(ROOT),
+        slips: mender.slips,
+        has_other_selection: mender.has_other_selection,
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct NodeId(usize);
+
+const ROOT: NodeId = NodeId(0);
+
+/// A value of the mended document.
+struct Node<'a> {
+    shape: Shape,
+    parent: Option<NodeId>,
+    /// Empty for an item.
+    key: Cow<'a, str>,
+    role: Role,
+    /// Its key is written where it belongs.
+    is_in_place: bool,
+    /// The mapping as it is written, whose fields may be still to come.
+    written: Option<&'a Element<'a>>,
+    children: Vec<NodeId>,
+    /// A scalar, or a value that does not fit the shape.
+    value: Option<Element<'a>>,
+}
+
+impl Node<'_> {
+    fn new(shape: Shape, parent: Option<NodeId>) -> Self {
+        Self {
+            shape,
+            parent,
+            key: Cow::Borrowed(""),
+            role: Role::Used,
+            is_in_place: false,
+            written: None,
+            children: Vec::new(),
+            value: None,
+        }
+    }
+}
+
+/// Nodes are only added, so each ID stays valid.
+struct Nodes<'a>(Vec<Node<'a>>);
+
+impl<'a> Index<NodeId> for Nodes<'a> {
+    type Output = Node<'a>;
+
+    fn index(&self, id: NodeId) -> &Node<'a> {
+        &self.0[id.0]
+    }
+}
+
+impl<'a> IndexMut<NodeId> for Nodes<'a> {
+    fn index_mut(&mut self, id: NodeId) -> &mut Node<'a> {
+        &mut self.0[id.0]
+    }
+}
+
+impl<'a> Nodes<'a> {
+    fn add(&mut self, parent: NodeId, shape: Shape, key: Cow<'a, str>) -> NodeId {
+        let id = NodeId(self.0.len());
+        self.0.push(Node {
+            key,
+            role: self[parent].role,
+            ..Node::new(shape, Some(parent))
+        });
+        self[parent].children.push(id);
+        id
+    }
+
+    /// Adds an item to a list, or an entry to a mapping of free keys.
+    fn add_to_collection(&mut self, collection: NodeId, key: Cow<'a, str>) -> NodeId {
+        let shape = match self[collection].shape {
+            Shape::List(item) => *item,
+            Shape::Entries(entries) => entries.value,
+            _ => Shape::Any,
+        };
+        self.add(collection, shape, key)
+    }
+
+    /// Unknown keys come last, so that a mapping with thousands of them is searched quickly.
+    fn child(&self, parent: NodeId, member: &Member) -> Option<NodeId> {
+        let known = self[parent]
+            .shape
+            .fields()
+            .map_or(0, |map| map.members.len());
+        let mut children = self[parent].children.iter().take(known).copied();
+        children.find(|child| self[*child].key == member.name)
+    }
+
+    fn child_or_new(&mut self, parent: NodeId, member: &'static Member) -> NodeId {
+        if let Some(child) = self.child(parent, member) {
+            return child;
+        }
+
+        let child = self.add(parent, member.shape, member.name.into());
+        self[child].role = member.role;
+        self[child].written = self[parent].written.and_then(|map| map.get(member.name));
+        self[parent].children.rotate_right(1);
+        child
+    }
+
+    /// `id` and the nodes that contain it, the innermost first.
+    fn chain(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+        std::iter::successors(Some(id), |id| self[*id].parent)
+    }
+
+    /// The list that `id` is an item of.
+    fn list_of(&self, id: NodeId) -> Option<NodeId> {
+        self[id]
+            .parent
+            .filter(|parent| matches!(self[*parent].shape, Shape::List(_)))
+    }
+
+    /// Moves a node with its content into an element.
+    fn take(&mut self, id: NodeId) -> Element<'a> {
+        let children = std::mem::take(&mut self[id].children);
+        if children.is_empty() {
+            return self[id].value.take().unwrap_or(Element::Null);
+        }
+
+        if let Shape::List(_) = self[id].shape {
+            return Element::List(children.into_iter().map(|item| self.take(item)).collect());
+        }
+        let entry = |child| (std::mem::take(&mut self[child].key), self.take(child));
+        Element::Map(children.into_iter().map(entry).collect())
+    }
+}
+
+struct Mender<'a> {
+    nodes: Nodes<'a>,
+    /// The node of the latest key or item.
+    last: NodeId,
+    syntax: Syntax,
+    searches: usize,
+    slips: Vec<Slip>,
+    has_other_selection: bool,
+}
+
+impl<'a> Mender<'a> {
+    /// Gives `node` the value `element`, which is written at `field`.
+    fn fill(&mut self, node: NodeId, element: &'a Element<'a>, field: &Field<'_>) {
+        self.last = node;
+        let shape = self.nodes[node].shape;
+        match (shape, element) {
+            (_, Element::Null) => {}
+            (Shape::Any, _) => self.nodes[node].value = Some(borrowed(element)),
+
+            (Shape::List(_), Element::List(_)) => {
+                self.nodes[node].value = Some(Element::List(Vec::new()));
+                self.add_items(node, element, field);
+            }
+            // The dash is missing.
+            (Shape::List(_), _) => {
+                self.note_repair(node);
+                self.add_items(node, element, field);
+            }
+
+            (Shape::Map(_) | Shape::Entries(_), Element::Map(_)) => {
+                self.nodes[node].value = Some(Element::Map(Vec::new()));
+                self.nodes[node].written = Some(element);
+                self.add_entries(node, element, field, true);
+            }
+            // There are dashes too many.
+            (Shape::Map(_) | Shape::Entries(_), Element::List(items)) if !items.is_empty() => {
+                self.note_repair(node);
+                for (at, item) in items.iter().enumerate() {
+                    self.fill(node, item, &field.item(at, item));
+                }
+            }
+            (_, Element::List(items)) if items.len() == 1 => {
+                self.note_repair(node);
+                self.fill(node, &items[0], &field.item(0, &items[0]));
+            }
+
+            // The colon after a key is missing, or the space after that.
+            (Shape::Map(_) | Shape::Entries(_), Element::String(text))
+                if split_joined(text).is_some() =>
+            {
+                self.add_entry(node, text, &Element::Null, field, true);
+            }
+            // The only key of the mapping is left out.
+            (
+                Shape::Map(Map {
+                    members: [only], ..
+                }),
+                Element::String(_),
+            ) if only.shape.is_scalar() => {
+                let member = self.nodes.child_or_new(node, only);
+                self.fill(member, element, field);
+            }
+            // The value is missing, and the next field is indented too far.
+            (_, Element::Map(_)) => {
+                self.nodes[node].value = Some(Element::Map(Vec::new()));
+                self.add_entries(node, element, field, false);
+            }
+            _ => self.nodes[node].value = Some(borrowed(element)),
+        }
+    }
+
+    /// Adds the items of a list, or a single one, that are written below `list`.
+    fn add_items(&mut self, list: NodeId, element: &'a Element<'a>, field: &Field<'_>) {
+        if let Element::List(items) = element {
+            for (at, item) in items.iter().enumerate() {
+                let place = field.item(at, item);
+                // After `- - key: value`, the other keys of that item look like further items.
+                if field.is_item() && at > 0 && !is_scalar(item) {
+                    self.add_entries(list, item, &place, false);
+                } else {
+                    self.add_items(list, item, &place);
+                }
+            }
+            return;
+        }
+
+        match self.place_item(list, element, field) {
+            Some(item) => self.fill(item, element, field),
+            None => self.add_entries(list, element, field, false),
+        }
+    }
+
+    /// Adds the entries of `element`, which is written below `home`. They are direct if nothing is
+    /// wrong with their indentation so far.
+    fn add_entries(
+        &mut self,
+        mut home: NodeId,
+        element: &'a Element<'a>,
+        field: &Field<'_>,
+        is_direct: bool,
+    ) {
+        match element {
+            Element::Map(entries) => {
+                for (key, value) in entries {
+                    home = self.add_entry(home, key, value, &field.entry(key, value), is_direct);
+                }
+            }
+            Element::List(_) => self.add_items(home, element, field),
+            Element::String(text) if split_joined(text).is_some() => {
+                self.add_entry(home, text, &Element::Null, field, false);
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds one entry. Returns the home of the next, which changes where a dash is missing.
+    fn add_entry(
+        &mut self,
+        mut home: NodeId,
+        written_key: &'a str,
+        value: &'a Element<'a>,
+        field: &Field<'_>,
+        is_direct: bool,
+    ) -> NodeId {
+        // Damaged text has values without a key.
+        if written_key.is_empty() {
+            self.add_entries(home, value, field, false);
+            return home;
+        }
+
+        let joined = split_joined(written_key).filter(|_| *value == Element::Null);
+        let key = joined.map_or(written_key, |(key, _)| key);
+        let joined_value = joined.map(|(_, text)| Element::String(text.into()));
+        let meant_value = joined_value.as_ref().unwrap_or(value);
+
+        if self.is_harmless(home, key) {
+            return home;
+        }
+
+        let mut node = None;
+        if is_direct {
+            node = self.place_as_written(&mut home, key, meant_value);
+        }
+        if let (Some(node), Some(_)) = (node, joined) {
+            self.record(field, node, "put a colon and a space after its name".into());
+        }
+        if node.is_none() && self.searches < MAX_SEARCHES {
+            self.searches += 1;
+            node = self.place_slip(home, key, meant_value, field);
+        }
+
+        match (node, joined_value) {
+            (Some(node), Some(text)) => {
+                self.nodes[node].value = Some(text);
+                self.last = node;
+            }
+            (Some(node), None) => self.fill(node, value, field),
+            (None, _) => self.keep_stray(home, written_key, value, field),
+        }
+        home
+    }
+
+    fn is_harmless(&self, home: NodeId, key: &str) -> bool {
+        matches!(self.nodes[home].shape, Shape::Map(map) if map.harmless.contains(&key))
+    }
+
+    /// Keeps an unknown key, so that its mapping does not look empty or complete.
+    fn keep_stray(
+        &mut self,
+        home: NodeId,
+        key: &'a str,
+        value: &'a Element<'a>,
+        field: &Field<'_>,
+    ) {
+        match self.nodes[home].shape {
+            Shape::Map(map) if map.member(key).is_none() => {
+                self.nodes.add(home, Shape::Any, key.into());
+            }
+            Shape::Entries(_) => {
+                let entry = self.nodes.add(home, Shape::Any, key.into());
+                self.nodes[entry].value = Some(borrowed(value));
+            }
+            _ => {}
+        }
+
+        // In damaged text, any line can look like the key of the following ones.
+        if self.syntax == Syntax::Damaged && !is_scalar(value) {
+            self.add_entries(home, value, field, false);
+        }
+    }
+
+    fn note_repair(&mut self, node: NodeId) {
+        self.has_other_selection |= self.nodes[node].role == Role::Selects;
+    }
+
+    /// Records that the key at `field` is meant as that of `node`.
+    fn record(&mut self, field: &Field<'_>, node: NodeId, advice: String) {
+        self.note_repair(node);
+        self.record_problem(field, node, Problem::Unknown(advice));
+    }
+
+    fn record_problem(&mut self, field: &Field<'_>, node: NodeId, problem: Problem) {
+        if self.slips.len() < MAX_SEARCHES {
+            let is_spec = |outer: NodeId| self.nodes[outer].key == "spec";
+            self.slips.push(Slip {
+                field: field.to_string(),
+                is_harmless: self.nodes[node].role == Role::Harmless,
+                is_in_spec: self.nodes.chain(node).any(is_spec),
+                problem,
+            });
+        }
+    }
+}
+
+/// Splits `key value`, `key:value` or `key=value`.
+fn split_joined(text: &str) -> Option<(&str, &str)> {
+    let (key, value) = text.split_once([':', ' ', '='])?;
+    let value = value.trim_start_matches([':', ' ']).trim();
+    (!key.is_empty()).then(|| (key, value.trim_matches(['"', '\''])))
+}
+
+fn is_scalar(element: &Element<'_>) -> bool {
+    !matches!(element, Element::List(_) | Element::Map(_))
+}
+
+/// A copy that borrows all strings, so that it leaves no copy of a key in memory.
+fn borrowed<'a>(element: &'a Element<'a>) -> Element<'a> {
+    match element {
+        Element::Null => Element::Null,
+        Element::Bool(value) => Element::Bool(*value),
+        Element::Integer(value) => Element::Integer(*value),
+        Element::Number(bits) => Element::Number(*bits),
+        Element::String(text) => Element::String(Cow::Borrowed(text)),
+        Element::List(items) => Element::List(items.iter().map(borrowed).collect()),
+        Element::Map(entries) => {
+            let entry =
+                |(key, value): &'a (Cow<'a, str>, _)| (Cow::Borrowed(&**key), borrowed(value));
+            Element::Map(entries.iter().map(entry).collect())
+        }
+    }
+}

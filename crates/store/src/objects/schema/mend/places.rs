@@ -1,0 +1,313 @@
+//! Where a key or an item belongs in the mended document.
+
+use super::super::{Map, Member, Role, Shape};
+use super::{Mender, NodeId, ROOT, is_scalar};
+use crate::near_misses::words::{is_abbreviation, misspells};
+use crate::objects::mistakes::{Problem, Slip};
+use crate::objects::{Element, Field, Syntax};
+
+/// In well-formed YAML, a key that lacks more levels of indentation is taken for a stray one.
+const MAX_MISSING_LEVELS: usize = 2;
+
+impl<'a> Mender<'a> {
+    /// The node of a key that is a field of `home`. A repeated one starts the next item of a list.
+    pub(super) fn place_as_written(
+        &mut self,
+        home: &mut NodeId,
+        key: &'a str,
+        value: &Element<'_>,
+    ) -> Option<NodeId> {
+        let map = match self.nodes[*home].shape {
+            Shape::Map(map) => map,
+            Shape::Entries(entries) => {
+                let fits = is_scalar(value) || !entries.value.is_scalar();
+                return fits.then(|| self.nodes.add_to_collection(*home, key.into()));
+            }
+            _ => return None,
+        };
+
+        let member = map.member(key)?;
+        let earlier = self.nodes.child(*home, member);
+        if earlier.is_some_and(|earlier| self.nodes[earlier].is_in_place) {
+            match self.nodes.list_of(*home) {
+                Some(list) => *home = self.nodes.add_to_collection(list, "".into()),
+                None if member.shape.is_scalar() => return None,
+                None => {}
+            }
+        }
+
+        let node = self.nodes.child_or_new(*home, member);
+        self.nodes[node].is_in_place = true;
+        Some(node)
+    }
+
+    /// The node of a key that is no field of `home`, if it is a misplaced or misspelled one.
+    pub(super) fn place_slip(
+        &mut self,
+        home: NodeId,
+        key: &'a str,
+        value: &Element<'_>,
+        field: &Field<'_>,
+    ) -> Option<NodeId> {
+        if let Some(node) = self.misplaced(home, key) {
+            return Some(self.record_misplaced(field, node));
+        }
+
+        if let Some(name) = self.misspelled_harmless(home, key) {
+            self.slips.push(Slip {
+                field: field.to_string(),
+                is_harmless: true,
+                is_in_spec: false,
+                problem: Problem::Unknown(format!("did you mean {name}?")),
+            });
+            return None;
+        }
+        if let Some(node) = self.misspelled(home, key, value) {
+            let advice = format!("did you mean {}?", self.nodes[node].key);
+            self.record(field, node, advice);
+            return Some(node);
+        }
+
+        let node = self
+            .in_missing_section(home, key)
+            .or_else(|| self.misplaced_entry(key, value))?;
+        Some(self.record_misplaced(field, node))
+    }
+
+    fn record_misplaced(&mut self, field: &Field<'_>, node: NodeId) -> NodeId {
+        let mut keys: Vec<_> = self
+            .nodes
+            .chain(node)
+            .skip(1)
+            .map(|outer| &*self.nodes[outer].key)
+            .filter(|key| !key.is_empty())
+            .collect();
+        keys.reverse();
+
+        let place = match keys[..] {
+            [] => "at the top level".to_owned(),
+            ["spec"] => "directly under spec".to_owned(),
+            _ => format!("under {}", keys.join(".")),
+        };
+        self.record(
+            field,
+            node,
+            format!("check the indentation: it belongs {place}"),
+        );
+        node
+    }
+
+    /// Whether a mapping lacks `member`, also further down in the text. Entries can always be added.
+    fn lacks(&self, mapping: NodeId, member: &Member) -> bool {
+        let written = self.nodes[mapping].written;
+        matches!(member.shape, Shape::Entries(_))
+            || self.nodes.child(mapping, member).is_none()
+                && written.is_none_or(|written| written.get(member.name).is_none())
+    }
+
+    /// A field of one of the mappings that are still open.
+    fn misplaced(&mut self, home: NodeId, key: &str) -> Option<NodeId> {
+        for open in self.open_nodes(home) {
+            let Some(member) = self.nodes[open]
+                .shape
+                .fields()
+                .and_then(|map| map.member(key))
+            else {
+                continue;
+            };
+
+            let mapping = match self.nodes[open].shape {
+                Shape::Map(_) if self.lacks(open, member) => open,
+                // The first dash is missing, or in damaged text any.
+                Shape::List(_)
+                    if self.nodes[open].children.is_empty() || self.syntax == Syntax::Damaged =>
+                {
+                    self.nodes.add_to_collection(open, "".into())
+                }
+                _ => continue,
+            };
+            return Some(self.nodes.child_or_new(mapping, member));
+        }
+        None
+    }
+
+    /// The nodes that the next line could continue, the innermost first.
+    fn open_nodes(&self, home: NodeId) -> Vec<NodeId> {
+        let levels = |node| {
+            let is_mapping = |outer: &NodeId| matches!(self.nodes[*outer].shape, Shape::Map(_));
+            self.nodes.chain(node).filter(is_mapping).count()
+        };
+        let deepest = match self.syntax {
+            Syntax::WellFormed => levels(home) + MAX_MISSING_LEVELS,
+            Syntax::Damaged => usize::MAX,
+        };
+
+        let open = self.nodes.chain(self.last);
+        open.filter(|node| levels(*node) <= deepest).collect()
+    }
+
+    fn map_of(&self, node: NodeId) -> Option<&'static Map> {
+        match self.nodes[node].shape {
+            Shape::Map(map) => Some(map),
+            _ => None,
+        }
+    }
+
+    fn misspelled_harmless(&self, home: NodeId, key: &str) -> Option<&'static str> {
+        let map = self.map_of(home)?;
+        misspells(key, map.names()).filter(|name| map.harmless.contains(name))
+    }
+
+    /// A missing field of `home` with a similar name, or else one with this content.
+    fn misspelled(&mut self, home: NodeId, key: &str, value: &Element<'_>) -> Option<NodeId> {
+        let map = self.map_of(home)?;
+        let missing: Vec<_> = map
+            .members
+            .iter()
+            .filter(|member| self.lacks(home, member))
+            .collect();
+
+        let by_name = misspells(key, missing.iter().map(|member| member.name));
+        let member = by_name.and_then(|name| map.member(name)).or_else(|| {
+            missing.iter().copied().find(|member| {
+                let has_same_type = is_scalar(value) == member.shape.is_scalar();
+                has_same_type && is_abbreviation(key, member.name) || has_content_of(member, value)
+            })
+        })?;
+        Some(self.nodes.child_or_new(home, member))
+    }
+
+    /// A field of a section that `home` must have, such as `spec`. Annotations are found from
+    /// anywhere, because they can be guards.
+    fn in_missing_section(&mut self, home: NodeId, key: &str) -> Option<NodeId> {
+        let outer = if key == "annotations" { ROOT } else { home };
+        for section in self.map_of(outer)?.members {
+            let Shape::Map(fields) = section.shape else {
+                continue;
+            };
+            let is_expected = section.is_required || section.name == "spec";
+            let Some(member) = fields.member(key).filter(|_| is_expected) else {
+                continue;
+            };
+
+            let mapping = self.nodes.child_or_new(outer, section);
+            if self.lacks(mapping, member) {
+                return Some(self.nodes.child_or_new(mapping, member));
+            }
+        }
+        None
+    }
+
+    /// An entry of the labels, annotations or data that precede it.
+    fn misplaced_entry(&mut self, key: &'a str, value: &Element<'_>) -> Option<NodeId> {
+        let claims = |node: &NodeId| match self.nodes[*node].shape {
+            Shape::Entries(entries) => {
+                let is_first =
+                    self.nodes[*node].children.is_empty() && self.nodes[*node].value.is_none();
+                is_scalar(value) == entries.value.is_scalar() && (is_first || (entries.claims)(key))
+            }
+            _ => false,
+        };
+
+        let preceding = self.nodes.chain(self.last).find(claims);
+        let entries = match preceding {
+            Some(entries) => entries,
+            None if key.contains('/') && is_scalar(value) => {
+                self.in_missing_section(ROOT, "annotations")?
+            }
+            None => return None,
+        };
+        Some(self.nodes.add_to_collection(entries, key.into()))
+    }
+
+    /// The node for an item that is written below `home`. `None` if it has the fields of no list.
+    pub(super) fn place_item(
+        &mut self,
+        home: NodeId,
+        item: &Element<'_>,
+        field: &Field<'_>,
+    ) -> Option<NodeId> {
+        let list = self.list_for(home, item)?;
+        let previous = self.nodes[list].children.last().copied();
+        let Some(first_half) = previous.filter(|previous| self.are_halves(*previous, item)) else {
+            return Some(self.nodes.add_to_collection(list, "".into()));
+        };
+
+        // Each half means something else than the whole, so the mistake is one of the list.
+        self.record_problem(
+            field.parent().unwrap_or(field),
+            list,
+            Problem::SplitItem(field.index()),
+        );
+        let members = self.map_of(first_half).map_or(&[][..], |map| map.members);
+        self.has_other_selection |= members.iter().any(|member| member.role == Role::Selects);
+        Some(first_half)
+    }
+
+    /// The dash of an item may be indented like that of another list, or stand before an ordinary
+    /// field.
+    fn list_for(&self, home: NodeId, item: &Element<'_>) -> Option<NodeId> {
+        let is_list = |node: NodeId| matches!(self.nodes[node].shape, Shape::List(_));
+        let takes_item = |list: NodeId| match (self.nodes[list].shape.fields(), first_key(item)) {
+            (Some(fields), Some(key)) => fields.names().any(|name| name == key),
+            (None, None) => true,
+            _ => false,
+        };
+        let continues_mapping = |node: NodeId| {
+            let member = first_key(item).and_then(|key| self.map_of(node)?.member(key));
+            member.is_some_and(|member| self.lacks(node, member))
+        };
+
+        // A key without a value directly before the item has the first claim.
+        let last = &self.nodes[self.last];
+        let waiting = (last.children.is_empty() && last.value.is_none()).then_some(self.last);
+        let open = || self.nodes.chain(self.last);
+        let mut candidates = waiting.into_iter().chain([home]).chain(open());
+
+        let fitting = candidates.find(|node| is_list(*node) && takes_item(*node));
+        fitting.or_else(|| (is_list(home) && !open().any(continues_mapping)).then_some(home))
+    }
+
+    /// Whether a dash too many has split one item: the two have no field in common, and one lacks a
+    /// required field that the other has.
+    fn are_halves(&self, previous: NodeId, item: &Element<'_>) -> bool {
+        let Some(map) = self.map_of(previous) else {
+            return false;
+        };
+
+        let mut completes = false;
+        for member in map.members {
+            let is_in_previous = self.nodes.child(previous, member).is_some();
+            let is_in_item = item.get(member.name).is_some();
+            if is_in_previous && is_in_item {
+                return false;
+            }
+            completes |= member.is_required && (is_in_previous || is_in_item);
+        }
+        completes
+    }
+}
+
+/// The first key of a mapping, or of the first item of a list.
+fn first_key<'a>(element: &'a Element<'_>) -> Option<&'a str> {
+    match element {
+        Element::Map(entries) => entries.first().map(|(key, _)| &**key),
+        Element::List(items) => first_key(items.first()?),
+        _ => None,
+    }
+}
+
+/// Whether `value` starts like a value of `member`.
+fn has_content_of(member: &Member, value: &Element<'_>) -> bool {
+    let Some(key) = first_key(value) else {
+        return false;
+    };
+    match member.shape {
+        Shape::Entries(_) => member.name == "annotations" && key.contains('/'),
+        shape => {
+            let is_list = matches!(value, Element::List(_));
+            is_list == matches!(shape, Shape::List(_))
+                && shape.fields().is_some_and(|map| map.member(key).is_some())
+        }
+    }
+}

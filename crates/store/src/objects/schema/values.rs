@@ -1,0 +1,95 @@
+//! The values that were probably meant where a document has invalid ones. They only tell what an
+//! invalid object covers, and are never served.
+
+use portcullis_base::names::HostPattern;
+
+use super::formats::{HOST_FORMAT, HOST_OR_EMPTY_FORMAT};
+use super::{Format, Shape};
+use crate::near_misses::words::misspells;
+use crate::objects::{Element, Syntax};
+
+/// Corrects the values of a mended document, as far as they can be guessed.
+pub fn guess_values(shape: Shape, element: &mut Element<'_>, syntax: Syntax) {
+    match (shape, &mut *element) {
+        (Shape::Map(map), Element::Map(entries)) => {
+            for (key, value) in entries {
+                if let Some(member) = map.member(key) {
+                    guess_values(member.shape, value, syntax);
+                }
+            }
+        }
+        (Shape::Entries(shape), Element::Map(entries)) => {
+            for (_, value) in entries {
+                guess_values(shape.value, value, syntax);
+            }
+        }
+        (Shape::List(item), Element::List(items)) => {
+            if matches!(item, Shape::Word(format) if is_host(format)) {
+                *items = std::mem::take(items).into_iter().flat_map(words).collect();
+            }
+            for value in items {
+                guess_values(*item, value, syntax);
+            }
+        }
+
+        // The quotes are missing. A host or a path is never a number.
+        (Shape::Text | Shape::Word(_), Element::Integer(_) | Element::Bool(_)) if !matches!(shape, Shape::Word(format) if is_host(format)) =>
+        {
+            *element = Element::String(serde_json::to_string(element).unwrap_or_default().into());
+        }
+        (_, Element::String(text)) => {
+            if let Some(value) = from_text(shape, text, syntax) {
+                *element = value;
+            }
+        }
+        _ => {}
+    }
+}
+
+fn from_text(shape: Shape, text: &str, syntax: Syntax) -> Option<Element<'static>> {
+    let meant = match shape {
+        Shape::Integer(..) => return first_word(text).parse().ok().map(Element::Integer),
+        Shape::Bool => return first_word(text).parse().ok().map(Element::Bool),
+        Shape::OneOf(values) => misspells(first_word(text), values.iter().copied())?,
+        Shape::Word(format) if is_host(format) => host(text)?,
+        Shape::Word(_) if syntax == Syntax::Damaged => first_word(text),
+        _ => return None,
+    };
+    (meant != text).then(|| Element::String(meant.to_owned().into()))
+}
+
+fn is_host(format: &Format) -> bool {
+    std::ptr::eq(format, &HOST_FORMAT) || std::ptr::eq(format, &HOST_OR_EMPTY_FORMAT)
+}
+
+/// Splits the items that a wrong indentation or a missing comma has joined.
+fn words(item: Element<'_>) -> Vec<Element<'_>> {
+    match item {
+        Element::String(text) if text.contains(char::is_whitespace) => text
+            .split_whitespace()
+            .filter(|word| *word != "-")
+            .map(|word| Element::String(word.to_owned().into()))
+            .collect(),
+        item => vec![item],
+    }
+}
+
+/// A value without what a missing quote or comma has joined to it.
+fn first_word(text: &str) -> &str {
+    let text = text.trim_start_matches(['"', '\'', ' ']);
+    match text.split_once([' ', '"', '\'', '\n']) {
+        Some((word, _)) => word.trim_end_matches([',', '}', ']']),
+        None => text,
+    }
+}
+
+/// A valid host, also from a URL or with a port.
+fn host(text: &str) -> Option<&str> {
+    let text = first_word(text);
+    let host = text
+        .split_once("://")
+        .map_or(text, |(_, rest)| rest)
+        .split(['/', ':', ',', ']', '}'])
+        .next()?;
+    (!host.is_empty() && HostPattern::parse(host).is_ok()).then_some(host)
+}

@@ -1,0 +1,182 @@
+//! Which edits of a manifest are applied, and what an invalid new file closes. `properties::slips`
+//! covers the edits that an API server refuses.
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::eventually;
+
+use crate::gateway::{Gateway, Setup};
+use crate::manifests::Ingress;
+
+const BACKEND: &str = "backend: {service: {name: web, port: {number: 80}}}";
+const GUARD: &str = "portcullis.dev/allowlist-source-range: 192.0.2.0/24";
+
+/// An Ingress with one rule, which has these fields and path entries.
+fn ingress(annotations: &str, rule: &str, paths: &[&str]) -> String {
+    let paths: Vec<_> = paths
+        .iter()
+        .map(|path| format!("{{{path}, {BACKEND}}}"))
+        .collect();
+    format!(
+        "apiVersion: networking.k8s.io/v1\nkind: Ingress\n\
+         metadata: {{name: app, annotations: {{{annotations}}}}}\n\
+         spec: {{rules: [{{{rule}, http: {{paths: [{}]}}}}]}}\n",
+        paths.join(", ")
+    )
+}
+
+fn start(web: &Backend, manifest: &str) -> Gateway {
+    Setup::new()
+        .setting("state-dir: state")
+        .service("web", &[web.address()])
+        .named("app.yaml", manifest)
+        .start()
+}
+
+fn status(gateway: &Gateway, host: &str, path: &str) -> u16 {
+    gateway.client().get(host, path).status
+}
+
+fn has(gateway: &Gateway, reason: &str) -> bool {
+    gateway.reasons().iter().any(|found| found == reason)
+}
+
+#[test]
+fn a_stray_key_blocks_no_edit() {
+    let web = Backend::echo();
+    let gateway = start(
+        &web,
+        &ingress("", "host: a.test", &["path: /a, pathType: Exact"]),
+    );
+
+    let edited = ingress(
+        "",
+        "host: a.test, comment: new",
+        &["path: /b, pathType: Exact"],
+    );
+    gateway.write("app.yaml", &format!("x-owner: shop\n{edited}"));
+    eventually("the edit is applied", || {
+        status(&gateway, "a.test", "/b") == 200
+    });
+    assert_eq!(gateway.reasons(), ["UnknownField"]);
+}
+
+#[test]
+fn only_an_error_that_is_new_blocks_an_edit() {
+    const INVALID: &str = "path: /old, pathType: Prefx";
+    let web = Backend::echo();
+    let gateway = start(&web, &ingress("", "host: a.test", &[INVALID]));
+    assert_eq!(status(&gateway, "a.test", "/old"), 503);
+
+    // The old error moves to another index.
+    let first = ingress("", "host: a.test", &["path: /a, pathType: Exact", INVALID]);
+    gateway.write("app.yaml", &first);
+    eventually("the edit is applied", || {
+        status(&gateway, "a.test", "/a") == 200
+    });
+
+    let second = ingress("", "host: a.test", &["path: b, pathType: Exact", INVALID]);
+    gateway.write("app.yaml", &second);
+    eventually("the edit is refused", || has(&gateway, "InvalidPath"));
+    assert_eq!(status(&gateway, "a.test", "/a"), 200);
+
+    let gateway = gateway.stop_and_start();
+    assert_eq!(status(&gateway, "a.test", "/a"), 200);
+    gateway.write("app.yaml", &first.replace("/a,", "/c,"));
+    eventually("the repair is applied", || {
+        status(&gateway, "a.test", "/c") == 200
+    });
+}
+
+#[test]
+fn a_missing_path_type_blocks_only_the_edit_that_introduces_it() {
+    let web = Backend::echo();
+    let gateway = start(&web, &ingress("", "host: a.test", &["path: /a"]));
+    gateway.write(
+        "app.yaml",
+        &ingress("", "host: a.test", &["path: /a", "path: /b"]),
+    );
+    eventually("the edit is applied", || {
+        status(&gateway, "a.test", "/b") == 200
+    });
+
+    gateway.write(
+        "app.yaml",
+        &ingress("", "host: a.test", &["path: /a, pathType: Exact"]),
+    );
+    eventually("the path is exact", || {
+        status(&gateway, "a.test", "/a/x") == 404
+    });
+    gateway.write("app.yaml", &ingress("", "host: a.test", &["path: /a"]));
+    eventually("the edit is refused", || has(&gateway, "MissingField"));
+    assert_eq!(status(&gateway, "a.test", "/a/x"), 404);
+}
+
+#[test]
+fn a_new_ingress_with_misspelled_selectors_serves_what_was_meant() {
+    let web = Backend::echo();
+    let gateway = start(
+        &web,
+        &ingress("", "hosts: a.test", &["path: /a, pathtype: Exact"]),
+    );
+    assert_eq!(status(&gateway, "a.test", "/a"), 200);
+    assert_eq!(status(&gateway, "a.test", "/a/x"), 404);
+    assert_eq!(status(&gateway, "b.test", "/a"), 404);
+    assert!(has(&gateway, "UnknownField"));
+}
+
+#[test]
+fn a_guard_with_an_unreadable_host_closes_its_path_in_its_own_namespace() {
+    let web = Backend::echo();
+    let gateway = start(
+        &web,
+        &ingress(GUARD, "host: a..test", &["path: /admin, pathType: Prefix"]),
+    );
+
+    // These hosts appear after the invalid object.
+    let open = |host| {
+        Ingress::new("open", host)
+            .path("Prefix", "/", "web")
+            .annotation("permanent-redirect", "https://new.test/")
+            .yaml()
+    };
+    let elsewhere = open("b.test").replace("namespace: default", "namespace: other");
+    gateway.write(
+        "open.yaml",
+        &format!("{}\n---\n{elsewhere}", open("a.test")),
+    );
+    eventually("the hosts are served", || {
+        status(&gateway, "a.test", "/") == 301
+    });
+    assert_eq!(status(&gateway, "a.test", "/admin"), 503);
+    assert_eq!(status(&gateway, "b.test", "/admin"), 301);
+
+    gateway.write(
+        "app.yaml",
+        &ingress(GUARD, "host: c.test", &["path: /admin, pathType: Prefix"]),
+    );
+    eventually("the guard applies", || {
+        status(&gateway, "c.test", "/admin") == 403
+    });
+    assert_eq!(status(&gateway, "a.test", "/admin"), 301);
+}
+
+#[test]
+fn older_versions_of_the_gateway_api_are_read_and_stored() {
+    const HEAD: &str = "---\napiVersion: gateway.networking.k8s.io/v1beta1";
+    let manifest = format!(
+        "{HEAD}\nkind: GatewayClass\nmetadata: {{name: portcullis}}\n\
+         spec: {{controllerName: portcullis.dev/gateway-controller}}\n\
+         {HEAD}\nkind: Gateway\nmetadata: {{name: edge}}\n\
+         spec: {{gatewayClassName: portcullis, listeners: [{{name: http, protocol: HTTP, port: 80}}]}}\n\
+         {HEAD}\nkind: HTTPRoute\nmetadata: {{name: app}}\n\
+         spec: {{parentRefs: [{{name: edge}}], rules: [{{backendRefs: [{{name: web, port: 80}}]}}]}}\n"
+    );
+    let web = Backend::echo();
+    let gateway = start(&web, &manifest);
+    assert_eq!(status(&gateway, "a.test", "/"), 200);
+    assert_eq!(gateway.reasons(), [""; 0]);
+
+    gateway.write("app.yaml", &manifest.replace("backendRefs", "backendRef"));
+    eventually("the edit is refused", || has(&gateway, "UnknownField"));
+    assert_eq!(status(&gateway.stop_and_start(), "a.test", "/"), 200);
+}
