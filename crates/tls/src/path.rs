@@ -170,11 +170,9 @@ impl Trust {
         }
 
         // A leaf that is itself an anchor is pinned: the operator trusts exactly this certificate.
-        // It has no path, so only its own dates and usages are checked.
+        // It has no path, so only its dates and its purpose are checked. Tools give self-signed
+        // certificates the key usages of a CA.
         if self.bundle.pins(&leaf) {
-            if !leaf.has_key_usage(purpose) {
-                return Err(refuse(ChainError::KeyUsage));
-            }
             if self.needs_lists {
                 // Revocation is required, and nothing could revoke this certificate.
                 return Err(refuse(ChainError::NoList));

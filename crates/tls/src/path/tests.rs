@@ -161,11 +161,9 @@ fn a_pinned_certificate_must_allow_its_purpose() {
         let purpose = encode(6, &[0x2b, 6, 1, 5, 5, 7, 3, arc]);
         extension(37, false, &sequence(&[purpose]))
     };
-    let only_enciphers = extension(15, true, &encode(3, &[5, 0x20]));
     for (usage, expected) in [
         (extended_usage(2), Ok(0)),
         (extended_usage(1), Err(ChainError::Purpose)),
-        (only_enciphers, Err(ChainError::KeyUsage)),
     ] {
         let pinned = [partner.certify(&partner, &Template::new(1, &[usage]))];
         assert_eq!(judge(&pinned, &[], &pinned), expected);
