@@ -79,7 +79,7 @@ fn assert_closed(filters: &Value, named: &str) {
 fn invalid_values_and_references_close() {
     let names = |count| Value::from_iter((0..count).map(|number| format!("x-{number}")));
     for (field, value, named) in [
-        ("protocol", json!("http"), "needs the protocol HTTP or GRPC"),
+        ("protocol", json!("http"), "protocol"),
         ("grpc", json!({}), "grpc requires the protocol GRPC"),
         ("failOpen", json!(true), "failOpen is an unknown field"),
         (

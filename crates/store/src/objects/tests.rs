@@ -340,7 +340,10 @@ fn an_ingress_without_valid_rules_does_not_match_all_hosts() {
         "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
         "rules": {"host": "a.example"},
     }));
-    assert!(without_dash.is_none());
+    assert_eq!(
+        without_dash.unwrap().rules[0].host.as_deref(),
+        Some("a.example")
+    );
     for spec in [
         json!({}),
         json!({"rules": []}),

@@ -38,6 +38,8 @@ fn services() {
     assert_eq!(
         diagnostics,
         [
+            // The last two errors could be one: a dash too many.
+            "InvalidValue spec.ports",
             "InvalidPort spec.ports[4].port",
             "MissingField spec.ports[5]"
         ]

@@ -403,7 +403,7 @@ fn policies_with_an_invalid_selector_are_ignored() {
             "InvalidValue",
         ),
         (
-            "selector: {matchLabels: {app: 1}}",
+            "selector: {matchLabels: {app: [a, b]}}",
             "spec.selector.matchLabels.app",
             "InvalidValue",
         ),

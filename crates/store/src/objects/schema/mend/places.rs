@@ -275,6 +275,11 @@ impl<'a> Mender<'a> {
             return false;
         };
 
+        let is_field = |key| map.member(key).is_some();
+        if self.nodes[previous].children.is_empty() || !first_key(item).is_some_and(is_field) {
+            return false;
+        }
+
         let mut completes = false;
         for member in map.members {
             let is_in_previous = self.nodes.child(previous, member).is_some();
