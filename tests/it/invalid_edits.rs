@@ -180,3 +180,74 @@ fn older_versions_of_the_gateway_api_are_read_and_stored() {
     eventually("the edit is refused", || has(&gateway, "UnknownField"));
     assert_eq!(status(&gateway.stop_and_start(), "a.test", "/"), 200);
 }
+
+#[test]
+fn a_document_that_is_split_cut_or_wrapped_wrongly_opens_nothing() {
+    const GUARDED: &str = "\
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: NAME
+  annotations:
+    portcullis.dev/allowlist-source-range: 192.0.2.0/24
+spec:
+  rules:
+  - host: NAME.test
+    http:
+      paths:
+      - path: /admin
+        pathType: Prefix
+        backend: {service: {name: web, port: {number: 80}}}
+";
+    let listed = |head: &str| format!("{head}\n- {}", GUARDED.replace('\n', "\n  "));
+    let conflict = "<<<<<<< HEAD\n    http:\n=======\n    http:\n>>>>>>> main\n";
+    // Each says whether the text still shows what it covers.
+    let versions = [
+        (GUARDED.replace("    http:", "---\n    http:"), true),
+        (GUARDED.replace("spec:\n", ""), true),
+        (GUARDED.replace("host:", "domain:"), true),
+        (GUARDED.replace("    http:\n", conflict), true),
+        (listed("apiVersion: v1\nkind: Lsit\nitems:"), true),
+        (listed("apiVersion: v1\nkind: List\nitem:"), true),
+        (listed("apiVersion: v1\nitems:"), true),
+        (GUARDED.replace("path: /admin\n        ", ""), false),
+        ("apiVersion: networking.k8s.io/v1\nkind: Ing".into(), false),
+    ];
+
+    let web = Backend::echo();
+    let open = |name: &str| {
+        let ingress = Ingress::new(&format!("open-{name}"), &format!("{name}.test"));
+        ingress.path("Prefix", "/", "web")
+    };
+    let mut setup = Setup::new()
+        .setting("state-dir: state")
+        .service("web", &[web.address()]);
+    for (number, (text, _)) in versions.iter().enumerate() {
+        let [edited, new] = ["edited", "new"].map(|name| format!("{name}{number}"));
+        setup = setup
+            .ingress(&open(&edited))
+            .ingress(&open(&new))
+            .named(&format!("{edited}.yaml"), &GUARDED.replace("NAME", &edited))
+            .named(&format!("{new}.yaml"), &text.replace("NAME", &new));
+    }
+
+    let gateway = setup.start();
+    for (number, (text, _)) in versions.iter().enumerate() {
+        let name = format!("edited{number}");
+        gateway.write(&format!("{name}.yaml"), &text.replace("NAME", &name));
+    }
+
+    let gateway = gateway.stop_and_start();
+    for (number, (text, is_readable)) in versions.iter().enumerate() {
+        let edited = format!("edited{number}.test");
+        assert_eq!(status(&gateway, &edited, "/admin"), 403, "{text}");
+        assert_eq!(status(&gateway, &edited, "/"), 200, "{text}");
+        if *is_readable {
+            assert_ne!(
+                status(&gateway, &format!("new{number}.test"), "/admin"),
+                200,
+                "{text}"
+            );
+        }
+    }
+}

@@ -107,7 +107,7 @@ fn coverage_after_crash(kind: Kind, element: &Element<'_>, content: Content) -> 
 
 fn abridged_coverage(kind: Kind, element: &Element<'_>) -> Option<Coverage> {
     match Covered::read(kind, element, "default", Reading::ABRIDGED)? {
-        Covered::Named(coverage) => Some(coverage),
+        Covered::Named(coverage) => Some(*coverage),
         Covered::Unnamed(_) => None,
     }
 }
@@ -169,10 +169,7 @@ pub(crate) fn content_of_text(text: &str) -> Content {
 /// What the objects of a text cover that is not parsed: it is damaged, too complex, or has crashed
 /// the parser.
 pub(crate) fn covered_by_text(text: &str, extent: Extent) -> Vec<Covered> {
-    // No-break spaces come from copying a web page. The copy is wiped, because it may be a Secret.
-    let cleaned = text
-        .contains('\u{a0}')
-        .then(|| Zeroizing::new(text.replace('\u{a0}', " ")));
+    let cleaned = cleaned(text);
     let text = cleaned.as_ref().map_or(text, |cleaned| cleaned.as_str());
 
     let mut all = Vec::new();
@@ -188,6 +185,28 @@ pub(crate) fn covered_by_text(text: &str, extent: Extent) -> Vec<Covered> {
         }
     });
     all
+}
+
+/// A copy without the no-break spaces from a web page, and without the marks of a merge conflict,
+/// whose two sides then both count. `None` if there are none.
+fn cleaned(text: &str) -> Option<Zeroizing<String>> {
+    const NO_BREAK_SPACE: char = '\u{a0}';
+    const MARKS: [&str; 4] = ["<<<<<<<", "|||||||", "=======", ">>>>>>>"];
+    if !text.contains(NO_BREAK_SPACE) && !text.contains(MARKS[0]) {
+        return None;
+    }
+
+    // The copy is wiped, because it may be a Secret.
+    let mut copy = Zeroizing::new(String::with_capacity(text.len()));
+    for line in text.split_inclusive('\n') {
+        if !MARKS.iter().any(|mark| line.starts_with(mark)) {
+            copy.extend(
+                line.chars()
+                    .map(|c| if c == NO_BREAK_SPACE { ' ' } else { c }),
+            );
+        }
+    }
+    Some(copy)
 }
 
 /// Describes a refusal. The caller adds the object.

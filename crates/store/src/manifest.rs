@@ -218,8 +218,12 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
             }),
             None => break,
             // A flow mapping of YAML starts with a brace too. A text that ends too early is no YAML
-            // either.
-            Some(Err(error)) if documents.is_empty() && !error.is_eof() => return None,
+            // either, and YAML would read a lost value as null.
+            Some(Err(error))
+                if documents.is_empty() && !error.is_eof() && !lacks_value(body, &error) =>
+            {
+                return None;
+            }
             Some(Err(error)) => {
                 let line = line + (error.line() as u64).saturating_sub(1);
                 let problem = if error.is_eof() {
@@ -242,6 +246,17 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
         }
     }
     Some(documents)
+}
+
+/// Whether the JSON parser has stopped at a comma or a brace directly after a colon.
+fn lacks_value(text: &str, error: &serde_json::Error) -> bool {
+    let lines_before = text
+        .split_inclusive('\n')
+        .take(error.line().saturating_sub(1));
+    let offset = lines_before.map(str::len).sum::<usize>() + error.column().saturating_sub(1);
+    text.split_at_checked(offset).is_some_and(|(before, rest)| {
+        before.trim_end().ends_with(':') && rest.starts_with([',', '}'])
+    })
 }
 
 /// The JSON parser counts bytes, and does not see a leading `---`.

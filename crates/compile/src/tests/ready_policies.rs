@@ -25,9 +25,7 @@ fn manifest(yaml: &str) -> Vec<Object> {
             diagnostics,
         )
         .sound();
-        let Some(mut object) = decoded else {
-            return None;
-        };
+        let mut object = decoded?;
         if let Object::Pod(pod) = &mut object {
             pod.read_listed(&element, diagnostics);
         }

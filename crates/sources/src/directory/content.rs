@@ -1,5 +1,7 @@
 //! Decoding of the files of a unit into objects and diagnostics, without I/O.
 
+mod fragments;
+
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
@@ -7,7 +9,7 @@ use std::sync::Arc;
 
 use portcullis_base::crash_marks::{self, RefusedVersion};
 use portcullis_base::diagnostics::{
-    DefinitionIndex, Diagnostic, Effect, ObjectRef, Position, Reason, Severity,
+    DefinitionIndex, Diagnostic, Effect, ObjectRef, Position, Reason, Severity, quoted,
 };
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
@@ -16,7 +18,7 @@ use portcullis_store::near_misses;
 use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{
     Coverage, Covered, Decoded, Diagnostics, Element, Extent, Invalid, Kind, Metadata, Object,
-    ObjectName, PairFields, Provenance, Reading, ReadyPolicy, Secret, Syntax, Unknown, Unnamed,
+    ObjectName, PairFields, Provenance, ReadyPolicy, Secret, Unknown, Unnamed,
 };
 use zeroize::Zeroizing;
 
@@ -248,8 +250,11 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
         }
     };
 
+    let mut previous = None;
     for (index, document) in documents_if(text, guard).enumerate() {
         manifest.current.document = index;
+        manifest.is_rejected = false;
+        let start = manifest.start(document.text);
         match document.content {
             Ok(mut element) => {
                 manifest.decode(document.line, &element, None, 0);
@@ -267,6 +272,12 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
                 manifest.cover(covered, current.get());
                 manifest.reject_at(fault.position(), fault.reason, fault.to_string());
             }
+        }
+
+        if let Some(previous) = previous.replace(start)
+            && manifest.is_rejected
+        {
+            manifest.join(previous, start);
         }
     }
 
@@ -302,6 +313,8 @@ struct Manifest<'a, H> {
     seen: HashSet<(Kind, ObjectName)>,
     /// The document or list item that is being decoded.
     current: DefinitionIndex,
+    /// The current document cannot be identified.
+    is_rejected: bool,
     hasher: &'a H,
 }
 
@@ -316,6 +329,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             more_unknown: 0,
             seen: HashSet::new(),
             current: DefinitionIndex::default(),
+            is_rejected: false,
             hasher,
         }
     }
@@ -372,17 +386,9 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         let digest = self.hasher.hash_one(("refused", document));
         for covered in covered {
             match covered {
-                Covered::Named(coverage) => self.content.covered.push((coverage, digest)),
+                Covered::Named(coverage) => self.content.covered.push((*coverage, digest)),
                 Covered::Unnamed(unnamed) => self.content.unnamed.push((unnamed, digest)),
             }
-        }
-    }
-
-    /// Treats a document as an invalid object if its type is a missing or misspelled one of ours.
-    fn cover_mistyped(&mut self, element: &Element<'_>, implied: Option<(&str, &str)>) {
-        if let Some(kind) = near_misses::meant_kind(element, implied, Syntax::WellFormed) {
-            let covered = Covered::read(kind, element, "default", Reading::WELL_FORMED);
-            self.cover(covered, element);
         }
     }
 
@@ -435,6 +441,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                     "line {line}: a List with its items is expected here, at most \
                      {MAX_LIST_DEPTH} deep"
                 );
+                self.cover_mistyped(element, None);
                 self.reject(Reason::NotAnObject, message);
             }
             _ if (api_version, kind) == ("v1", "Endpoints") => {
@@ -457,6 +464,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 .with_effect(Effect::Refused)
                 .with_position(position),
         );
+        self.is_rejected = true;
         self.content.broken = true;
     }
 
@@ -479,7 +487,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             Ok(Decoded::Invalid(mut invalid)) => (invalid.sound.take(), Some(invalid)),
             Ok(Decoded::Unknown(unknown)) => return self.skip_unknown(line, unknown, element),
             Err(refused) => {
-                self.cover(refused.covers.map(Covered::Named), element);
+                self.cover(refused.covers.map(Box::new).map(Covered::Named), element);
                 let diagnostic = refused.diagnostic.with_position(self.position());
                 return self.refuse(refused.refusal, diagnostic);
             }
@@ -517,7 +525,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         let Unknown { api_version, kind } = &unknown;
         self.cover_mistyped(element, Some((api_version, kind)));
 
-        if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
+        if fragments::has_damaged_kind(api_version, kind, element) {
+            let kind = quoted(kind);
+            let message =
+                format!("document at line {line}: the kind {kind} is misspelled or cut off");
+            self.reject(Reason::NotAnObject, message);
+        } else if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
             let object = Object::ForeignPolicy(policy.into());
             self.define(line, Defined::valid(object, self.hasher.hash_one(element)));
         } else if let Some(warning) = unknown_kind_warning(line, api_version, kind) {

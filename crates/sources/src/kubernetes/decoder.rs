@@ -85,7 +85,7 @@ impl Decoder {
             // An invalid object is not deleted: its last good version may stay in use.
             Ok(Decoded::Invalid(invalid)) => {
                 if let Some(Covered::Named(coverage)) = invalid.covers {
-                    self.close(delta, coverage, object);
+                    self.close(delta, *coverage, object);
                 }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()

@@ -9,7 +9,7 @@ use portcullis_base::names::HostPattern;
 use super::schema;
 use super::{
     Decode, Diagnostics, Element, Field, Gateway, IngressPath, Kind, ListenerSet, Metadata, Object,
-    ObjectName, Pod, RouteObject, is_label, is_subdomain,
+    ObjectName, Pod, RouteObject, is_label,
 };
 use crate::guard_annotations;
 use crate::routes::guards::abbreviated;
@@ -77,7 +77,7 @@ struct Gaps {
 
 /// The coverage of a document, which may lack a name.
 pub enum Covered {
-    Named(Coverage),
+    Named(Box<Coverage>),
     Unnamed(Unnamed),
 }
 
@@ -114,7 +114,10 @@ impl Covered {
         let meant = mended.as_ref().unwrap_or(document);
         let root = Field::root(meant);
         match Metadata::decode(kind, namespace, &root, &mut Diagnostics::new()) {
-            Some(metadata) => Coverage::of(kind, metadata, &root, reading.extent).map(Self::Named),
+            Some(metadata) => {
+                let coverage = Coverage::of(kind, metadata, &root, reading.extent)?;
+                Some(Self::Named(coverage.into()))
+            }
             None => Some(Self::Unnamed(Unnamed {
                 kind,
                 document: mended?.into_owned(),
@@ -187,14 +190,11 @@ impl Coverage {
 
     /// The coverage of an Ingress, a route or a parent that could be read completely.
     pub fn of_routes(mut object: Object) -> Option<Self> {
-        // An invalid name moves it to no other controller.
-        if let Object::Ingress(ingress) = &mut object {
-            ingress.class.take_if(|class| !is_subdomain(class));
+        let mut gaps = Gaps::default();
+        if let Object::Ingress(written) = &mut object {
+            ingress::drop_tolerated(written, &mut gaps);
         }
-        has_routes(object.kind()).then(|| Self {
-            object,
-            gaps: Gaps::default(),
-        })
+        has_routes(object.kind()).then_some(Self { object, gaps })
     }
 
     pub fn object(&self) -> &Object {

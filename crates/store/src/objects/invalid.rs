@@ -35,10 +35,20 @@ pub fn effective(running: Option<&Errors>, newest: &Errors) -> Effective {
 }
 
 impl Invalid {
+    /// For an object of which a part is in another document. The caller reports that.
+    pub fn incomplete() -> Self {
+        Self {
+            sound: None,
+            covers: None,
+            errors: Errors::of_whole_document(),
+            problems: Vec::new(),
+        }
+    }
+
     /// What must be closed if the sound parts lack one of its guards.
     pub fn guarded_coverage(self) -> Option<Coverage> {
         match self.covers? {
-            Covered::Named(coverage) if coverage.has_guarded_routes() => Some(coverage),
+            Covered::Named(coverage) if coverage.has_guarded_routes() => Some(*coverage),
             _ => None,
         }
     }
@@ -46,7 +56,7 @@ impl Invalid {
     /// Refuses the version with these `sound` parts. Returns what it covers, and the reasons.
     pub fn refuse(self, sound: Object) -> (Option<Coverage>, Vec<Diagnostic>) {
         let coverage = match self.covers {
-            Some(Covered::Named(coverage)) => Some(coverage),
+            Some(Covered::Named(coverage)) => Some(*coverage),
             Some(Covered::Unnamed(_)) => None,
             None => Coverage::of_routes(sound),
         };

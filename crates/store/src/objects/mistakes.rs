@@ -81,6 +81,14 @@ pub struct Errors {
 }
 
 impl Errors {
+    /// One error that belongs to no field.
+    pub(super) fn of_whole_document() -> Self {
+        Self {
+            reported: vec![0],
+            tolerated: Vec::new(),
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.reported.is_empty() && self.tolerated.is_empty()
     }

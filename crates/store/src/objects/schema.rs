@@ -155,6 +155,15 @@ impl Map {
         self.members.iter().find(|member| member.name == name)
     }
 
+    /// The field that a single string in place of the mapping stands for.
+    fn main_member(&self) -> Option<&'static Member> {
+        let main = match self.members {
+            [only] => only,
+            _ => self.member("name").filter(|name| name.is_required)?,
+        };
+        main.shape.is_scalar().then_some(main)
+    }
+
     fn names(&self) -> impl Iterator<Item = &'static str> + Clone + use<> {
         let members = self.members.iter().map(|member| member.name);
         members.chain(self.harmless.iter().copied())

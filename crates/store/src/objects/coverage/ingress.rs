@@ -68,12 +68,30 @@ pub(super) fn read(metadata: Metadata, root: &Field<'_>, gaps: &mut Gaps) -> Ing
     }
 }
 
+/// Removes the values that a folder tolerates, but that do not say what the author meant.
+pub(super) fn drop_tolerated(ingress: &mut Ingress, gaps: &mut Gaps) {
+    // An invalid name moves it to no other controller.
+    ingress.class.take_if(|class| !is_subdomain(class));
+
+    let is_guarded = guard_annotations::may_be_among(&ingress.metadata.annotations);
+    for rule in &mut ingress.rules {
+        let count = rule.paths.len();
+        rule.paths
+            .retain(|path| !path.path.is_empty() || !requires_path(Some(path.kind)));
+        gaps.has_unknown_paths |= is_guarded && rule.paths.len() < count;
+    }
+}
+
+fn requires_path(kind: Option<PathType>) -> bool {
+    matches!(kind, Some(PathType::Exact | PathType::Prefix))
+}
+
 /// `None` if the path cannot be read.
 fn path((index, entry): (usize, &Element<'_>)) -> Option<IngressPath> {
     let mut kind = entry.get_str("pathType").and_then(PathType::parse);
     let mut path = match entry.get("path") {
         Some(path) => path.text_at([])?,
-        None if entry.get("backend").is_some() => "/",
+        None if entry.get("backend").is_some() && !requires_path(kind) => "/",
         None => return None,
     };
     if path.len() > MAX_PATH_LENGTH {

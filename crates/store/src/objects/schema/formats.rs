@@ -15,12 +15,23 @@ const ANY_KEY: Format = format("a key", |_| true);
 
 pub(super) const WORD: Shape = Shape::Word(&format("a value", |text| !text.is_empty()));
 
-/// The decoders check hosts and paths. These two tell `guess_values` what it is looking at.
-pub(super) static HOST_FORMAT: Format = format("a host name", |text| !text.is_empty());
-pub(super) static HOST_OR_EMPTY_FORMAT: Format = format("a host name", |_| true);
+/// The decoders check hosts and paths. These formats only tell what a field holds.
+static HOST_FORMAT: Format = format("a host name", |text| !text.is_empty());
+static HOST_OR_EMPTY_FORMAT: Format = format("a host name", |_| true);
 pub(super) const HOST: Shape = Shape::Word(&HOST_FORMAT);
 pub(super) const HOST_OR_EMPTY: Shape = Shape::Word(&HOST_OR_EMPTY_FORMAT);
-pub(super) const PATH: Shape = Shape::Word(&format("a path", |_| true));
+static PATH_FORMAT: Format = format("a path", |_| true);
+pub(super) const PATH: Shape = Shape::Word(&PATH_FORMAT);
+
+impl Format {
+    pub(super) fn is_host(&self) -> bool {
+        std::ptr::eq(self, &HOST_FORMAT) || std::ptr::eq(self, &HOST_OR_EMPTY_FORMAT)
+    }
+
+    pub(super) fn is_path(&self) -> bool {
+        std::ptr::eq(self, &PATH_FORMAT)
+    }
+}
 
 const NAME_RULE: &str = "a name of lower-case letters, digits, '-' and '.'";
 const LABEL_RULE: &str = "a name of lower-case letters, digits and '-'";

@@ -9,7 +9,7 @@ mod places;
 use std::borrow::Cow;
 use std::ops::{Index, IndexMut};
 
-use super::{Map, Member, Role, Shape};
+use super::{Member, Role, Shape};
 use crate::objects::mistakes::{Problem, Slip};
 use crate::objects::{Element, Field, Syntax};
 
@@ -216,16 +216,14 @@ impl<'a> Mender<'a> {
             {
                 self.add_entry(node, text, &Element::Null, field, true);
             }
-            // The only key of the mapping is left out.
-            (
-                Shape::Map(Map {
-                    members: [only], ..
-                }),
-                Element::String(_),
-            ) if only.shape.is_scalar() => {
-                let member = self.nodes.child_or_new(node, only);
-                self.fill(member, element, field);
-            }
+            // The key is left out, as in `parentRefs: [edge]`.
+            (Shape::Map(map), Element::String(_)) => match map.main_member() {
+                Some(member) => {
+                    let member = self.nodes.child_or_new(node, member);
+                    self.fill(member, element, field);
+                }
+                None => self.nodes[node].value = Some(borrowed(element)),
+            },
             // The value is missing, and the next field is indented too far.
             (_, Element::Map(_)) => {
                 self.nodes[node].value = Some(Element::Map(Vec::new()));

@@ -3,8 +3,7 @@
 
 use portcullis_base::names::HostPattern;
 
-use super::formats::{HOST_FORMAT, HOST_OR_EMPTY_FORMAT};
-use super::{Format, Shape};
+use super::Shape;
 use crate::near_misses::words::misspells;
 use crate::objects::{Element, Syntax};
 
@@ -24,7 +23,7 @@ pub fn guess_values(shape: Shape, element: &mut Element<'_>, syntax: Syntax) {
             }
         }
         (Shape::List(item), Element::List(items)) => {
-            if matches!(item, Shape::Word(format) if is_host(format)) {
+            if matches!(item, Shape::Word(format) if format.is_host()) {
                 *items = std::mem::take(items).into_iter().flat_map(words).collect();
             }
             for value in items {
@@ -33,7 +32,7 @@ pub fn guess_values(shape: Shape, element: &mut Element<'_>, syntax: Syntax) {
         }
 
         // The quotes are missing. A host or a path is never a number.
-        (Shape::Text | Shape::Word(_), Element::Integer(_) | Element::Bool(_)) if !matches!(shape, Shape::Word(format) if is_host(format)) =>
+        (Shape::Text | Shape::Word(_), Element::Integer(_) | Element::Bool(_)) if !matches!(shape, Shape::Word(format) if format.is_host()) =>
         {
             *element = Element::String(serde_json::to_string(element).unwrap_or_default().into());
         }
@@ -51,15 +50,11 @@ fn from_text(shape: Shape, text: &str, syntax: Syntax) -> Option<Element<'static
         Shape::Integer(..) => return first_word(text).parse().ok().map(Element::Integer),
         Shape::Bool => return first_word(text).parse().ok().map(Element::Bool),
         Shape::OneOf(values) => misspells(first_word(text), values.iter().copied())?,
-        Shape::Word(format) if is_host(format) => host(text)?,
+        Shape::Word(format) if format.is_host() => host(text)?,
         Shape::Word(_) if syntax == Syntax::Damaged => first_word(text),
         _ => return None,
     };
     (meant != text).then(|| Element::String(meant.to_owned().into()))
-}
-
-fn is_host(format: &Format) -> bool {
-    std::ptr::eq(format, &HOST_FORMAT) || std::ptr::eq(format, &HOST_OR_EMPTY_FORMAT)
 }
 
 /// Splits the items that a wrong indentation or a missing comma has joined.

@@ -1,5 +1,7 @@
 //! Where a key or an item belongs in the mended document.
 
+use portcullis_base::names::HostPattern;
+
 use super::super::{Map, Member, Role, Shape};
 use super::{Mender, NodeId, ROOT, is_scalar};
 use crate::near_misses::words::{is_abbreviation, misspells};
@@ -20,7 +22,8 @@ impl<'a> Mender<'a> {
         let map = match self.nodes[*home].shape {
             Shape::Map(map) => map,
             Shape::Entries(entries) => {
-                let fits = is_scalar(value) || !entries.value.is_scalar();
+                let is_in_brackets = matches!(value.items_at([]), [only] if is_scalar(only));
+                let fits = is_scalar(value) || is_in_brackets || !entries.value.is_scalar();
                 return fits.then(|| self.nodes.add_to_collection(*home, key.into()));
             }
             _ => return None,
@@ -28,7 +31,11 @@ impl<'a> Mender<'a> {
 
         let member = map.member(key)?;
         let earlier = self.nodes.child(*home, member);
-        if earlier.is_some_and(|earlier| self.nodes[earlier].is_in_place) {
+        let is_taken = |earlier: NodeId| {
+            let node = &self.nodes[earlier];
+            node.is_in_place && (node.value.is_some() || !node.children.is_empty())
+        };
+        if earlier.is_some_and(is_taken) {
             match self.nodes.list_of(*home) {
                 Some(list) => *home = self.nodes.add_to_collection(list, "".into()),
                 None if member.shape.is_scalar() => return None,
@@ -180,7 +187,16 @@ impl<'a> Mender<'a> {
     /// A field of a section that `home` must have, such as `spec`. Annotations are found from
     /// anywhere, because they can be guards.
     fn in_missing_section(&mut self, home: NodeId, key: &str) -> Option<NodeId> {
-        let outer = if key == "annotations" { ROOT } else { home };
+        // Without the line `spec:`, its fields are in the metadata.
+        let lacks_spec = self.nodes[ROOT]
+            .written
+            .is_some_and(|root| root.get("spec").is_none());
+        let is_in_metadata = self.nodes[home].key == "metadata" && lacks_spec;
+        let outer = if key == "annotations" || is_in_metadata {
+            ROOT
+        } else {
+            home
+        };
         for section in self.map_of(outer)?.members {
             let Shape::Map(fields) = section.shape else {
                 continue;
@@ -304,6 +320,12 @@ fn first_key<'a>(element: &'a Element<'_>) -> Option<&'a str> {
 
 /// Whether `value` starts like a value of `member`.
 fn has_content_of(member: &Member, value: &Element<'_>) -> bool {
+    if let (Shape::Word(format), Element::String(text)) = (member.shape, value) {
+        let is_host =
+            text.contains('.') && !text.contains([':', '/']) && HostPattern::parse(text).is_ok();
+        return format.is_host() && is_host || format.is_path() && text.starts_with('/');
+    }
+
     let Some(key) = first_key(value) else {
         return false;
     };

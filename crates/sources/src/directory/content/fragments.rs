@@ -1,0 +1,126 @@
+//! Documents that are parts of an object or of a list, because a `---` or a `kind` is wrong. Without
+//! them, the rest would look valid.
+
+use std::hash::BuildHasher;
+
+use portcullis_store::near_misses::meant_kind;
+use portcullis_store::near_misses::words::misspells;
+use portcullis_store::objects::{
+    Covered, Element, Extent, Invalid, Kind, Reading, Syntax, has_coverage, known_fields,
+};
+use zeroize::Zeroizing;
+
+use super::Manifest;
+use crate::refusals;
+
+/// The text of a document, and how much the manifest had before it.
+#[derive(Clone, Copy)]
+pub(super) struct Start<'t> {
+    text: &'t str,
+    objects: usize,
+    covered: usize,
+    unnamed: usize,
+}
+
+impl<H: BuildHasher> Manifest<'_, H> {
+    pub(super) fn start<'t>(&self, text: &'t str) -> Start<'t> {
+        Start {
+            text,
+            objects: self.content.objects.len(),
+            covered: self.content.covered.len(),
+            unnamed: self.content.unnamed.len(),
+        }
+    }
+
+    /// Makes the object of the `previous` document invalid if the rejected one continues it.
+    pub(super) fn join(&mut self, previous: Start<'_>, rejected: Start<'_>) {
+        let content = &mut self.content;
+        let is_object = rejected.objects > previous.objects;
+        let kind = match (
+            content.objects.last(),
+            content.covered.get(previous.covered),
+        ) {
+            (Some(defined), _) if is_object => defined.object.kind(),
+            (_, Some((coverage, _))) if rejected.covered > previous.covered => coverage.id().0,
+            _ => return,
+        };
+        let rest = without_separator(rejected.text);
+        if !continues(kind, rest) {
+            return;
+        }
+
+        // A part of such an object allows no more than the whole, so it is served if it is new.
+        if !has_coverage(kind) {
+            if let Some(defined) = content.objects.last_mut() {
+                defined.invalid = Some(Invalid::incomplete().into());
+            }
+            return;
+        }
+
+        if is_object {
+            content.objects.pop();
+        }
+        content.covered.truncate(previous.covered);
+        content.unnamed.truncate(previous.unnamed);
+        let whole = Zeroizing::new([previous.text, rest].concat());
+        self.cover(refusals::covered_by_text(&whole, Extent::Whole), &*whole);
+    }
+
+    /// Treats a document as invalid if its type is a missing or misspelled one of ours. If it is a
+    /// list, so are its items.
+    pub(super) fn cover_mistyped(&mut self, element: &Element<'_>, implied: Option<(&str, &str)>) {
+        let items = meant_items(element);
+        let documents = items.unwrap_or(std::slice::from_ref(element));
+        for document in documents {
+            let implied = implied.filter(|_| items.is_none());
+            if let Some(kind) = meant_kind(document, implied, Syntax::WellFormed) {
+                let covered = Covered::read(kind, document, "default", Reading::WELL_FORMED);
+                self.cover(covered, document);
+            }
+        }
+    }
+}
+
+/// Whether a document of an unknown kind is a misspelled `List`, or ends in the middle of its kind.
+pub(super) fn has_damaged_kind(api_version: &str, kind: &str, element: &Element<'_>) -> bool {
+    if element.text_at(["metadata", "name"]).is_some() {
+        return false;
+    }
+    let is_cut_off =
+        |known: Kind| known.is_read_in(api_version) && known.as_str().starts_with(kind);
+    let is_list = api_version == "v1" && meant_items(element).is_some();
+    is_list || Kind::with_api().any(is_cut_off)
+}
+
+fn meant_items<'a>(list: &'a Element<'a>) -> Option<&'a [Element<'a>]> {
+    let Element::Map(entries) = list else {
+        return None;
+    };
+    entries.iter().find_map(|(key, value)| match value {
+        Element::List(items) if misspells(key, ["items"].into_iter()).is_some() => Some(&items[..]),
+        _ => None,
+    })
+}
+
+fn without_separator(text: &str) -> &str {
+    match text.split_once('\n') {
+        Some((first, rest)) if first.starts_with("---") => rest,
+        _ => text,
+    }
+}
+
+/// Whether `text` starts like the rest of an object of this kind: indented, or with one of its
+/// fields.
+fn continues(kind: Kind, text: &str) -> bool {
+    let is_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
+    let Some(line) = text.lines().find(is_content) else {
+        return false;
+    };
+
+    let key = line.split(':').next().unwrap_or_default().trim();
+    if ["apiVersion", "kind", "metadata"].contains(&key) {
+        return false;
+    }
+    let is_field = |(path, names): &(String, Vec<&str>)| path.is_empty() && names.contains(&key);
+    line.starts_with(' ') || known_fields(kind).iter().any(is_field)
+}
