@@ -206,6 +206,7 @@ spec:
         (GUARDED.replace("    http:", "---\n    http:"), true),
         (GUARDED.replace("spec:\n", ""), true),
         (GUARDED.replace("host:", "domain:"), true),
+        (GUARDED.replace("kind: Ingress", "kind: Route"), true),
         (GUARDED.replace("    http:\n", conflict), true),
         (listed("apiVersion: v1\nkind: Lsit\nitems:"), true),
         (listed("apiVersion: v1\nkind: List\nitem:"), true),

@@ -2,6 +2,7 @@
 //! stays unless it lacks one of their guards.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::Reason;
@@ -11,7 +12,7 @@ use portcullis_base::names::HostPattern;
 use super::{ObjectRefusal, Version};
 use crate::Store;
 use crate::objects::{Coverage, Kind, Object};
-use crate::routes::gateway::ObjectKey;
+use crate::routes::gateway::{GatewayRoute, ObjectKey};
 
 impl Store {
     pub(crate) fn put_coverage(&mut self, coverage: Coverage) {
@@ -94,6 +95,11 @@ impl Store {
             None if coverage.has_unplaced_guard() => {
                 self.ledger.unplaced.insert(key.clone(), coverage.clone());
                 coverage.assume_hosts(&self.hosts_of_namespace(&key.1.namespace));
+
+                // The order of a table varies, and the result must not.
+                let mut neighbors: Vec<_> = self.open_routes(&key.1.namespace).collect();
+                neighbors.sort_by_key(|route| route.key());
+                coverage.assume_parents(neighbors.iter().flat_map(|route| &route.parents));
             }
             _ => {}
         }
@@ -124,6 +130,12 @@ impl Store {
         Some(version)
     }
 
+    fn open_routes(&self, namespace: &str) -> impl Iterator<Item = &Arc<GatewayRoute>> {
+        self.gateways.all_routes().filter(move |route| {
+            *route.owner.name.namespace == *namespace && route.effects().refusal.is_none()
+        })
+    }
+
     /// The hosts on which the Ingresses and routes of a namespace serve requests.
     fn hosts_of_namespace(&self, namespace: &str) -> Vec<HostPattern> {
         let mut hosts = BTreeSet::new();
@@ -132,10 +144,8 @@ impl Store {
                 hosts.extend(set.hosts.iter().map(|rules| &rules.host));
             }
         }
-        for route in self.gateways.all_routes() {
-            if *route.owner.name.namespace == *namespace && route.effects().refusal.is_none() {
-                hosts.extend(route.hostnames());
-            }
+        for route in self.open_routes(namespace) {
+            hosts.extend(route.hostnames());
         }
         hosts.into_iter().cloned().collect()
     }

@@ -25,7 +25,7 @@ pub(crate) struct Ledger {
     pub(super) patterns: SharedPatterns,
     /// These wait for the end of the batch, when the last good version is known.
     pub(super) closing: BTreeMap<ObjectKey, Coverage>,
-    /// These have a guard for a host that cannot be read, and follow the hosts of their namespace.
+    /// These have a guard for a place that cannot be read, and follow those of their namespace.
     pub(super) unplaced: BTreeMap<ObjectKey, Coverage>,
     pub(super) displaced: HashMap<ObjectKey, Displaced>,
     /// Guards of earlier versions that the newest one lacks, the last removed first.

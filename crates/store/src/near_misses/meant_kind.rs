@@ -21,7 +21,17 @@ pub fn meant_kind(
     let is_readable =
         |name: &&str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric());
     match head.get_str("kind").or(implied_kind).filter(is_readable) {
-        Some(name) => by_name(api_version.unwrap_or_default(), name),
+        Some(name) => {
+            // In one of these API versions, no other kind has the fields of an Ingress or a route.
+            let api_version = api_version.unwrap_or_default();
+            let is_own_version = |kind: &Kind| *kind != Kind::Pod && kind.is_read_in(api_version);
+            let has_own_version = Kind::with_api().any(|kind| is_own_version(&kind));
+            by_name(api_version, name).or_else(|| {
+                has_own_version
+                    .then(|| by_fields(document))?
+                    .filter(is_own_version)
+            })
+        }
         None => by_fields(document),
     }
 }

@@ -4,14 +4,18 @@
 mod ingress;
 mod policies;
 
+use std::sync::Arc;
+
 use portcullis_base::names::HostPattern;
 
+use super::entries::MAX_PARENTS;
 use super::schema;
 use super::{
     Decode, Diagnostics, Element, Field, Gateway, IngressPath, Kind, ListenerSet, Metadata, Object,
     ObjectName, Pod, RouteObject, is_label,
 };
 use crate::guard_annotations;
+use crate::routes::gateway::ParentRef;
 use crate::routes::guards::abbreviated;
 
 /// An object with more closes all paths of its namespace on its hosts.
@@ -68,6 +72,8 @@ pub struct Coverage {
 struct Gaps {
     /// A host cannot be read.
     has_unknown_host: bool,
+    /// A `parentRef` of a route cannot be read.
+    has_unknown_parent: bool,
     /// The paths of an Ingress on such hosts.
     paths_without_host: Vec<IngressPath>,
     /// There are too many paths, or a guarded one cannot be read. All paths of its namespace on its
@@ -178,6 +184,7 @@ impl Coverage {
             }
             _ if kind.is_route() => {
                 gaps.has_unknown_host = RouteObject::has_unreadable_hostname(root);
+                gaps.has_unknown_parent = RouteObject::has_unreadable_parent(root);
                 let lists_paths = !gaps.has_unknown_paths;
                 Object::GatewayRoute(
                     RouteObject::covering(kind, metadata, root, lists_paths).into(),
@@ -219,8 +226,8 @@ impl Coverage {
         }
 
         // The store could not tell whether they have the guard wherever it is meant.
-        let has_gaps = self.gaps.has_unknown_host || self.gaps.has_unknown_paths;
-        sound.filter(|_| !(has_gaps && self.has_guarded_routes()))
+        let lacks_paths = self.gaps.has_unknown_paths && self.has_guarded_routes();
+        sound.filter(|_| !lacks_paths && !self.has_unplaced_guard())
     }
 
     /// Whether an Ingress, a route or a parent may state a guard.
@@ -250,9 +257,9 @@ impl Coverage {
         }
     }
 
-    /// Whether it has a guard for a host that cannot be read.
+    /// Whether it has a guard for a host or a parent that cannot be read.
     pub fn has_unplaced_guard(&self) -> bool {
-        self.gaps.has_unknown_host && self.has_guarded_routes()
+        (self.gaps.has_unknown_host || self.gaps.has_unknown_parent) && self.has_guarded_routes()
     }
 
     pub(crate) fn has_unknown_paths(&self) -> bool {
@@ -261,7 +268,7 @@ impl Coverage {
 
     /// Takes `hosts` for those that cannot be read.
     pub(crate) fn assume_hosts(&mut self, hosts: &[HostPattern]) {
-        if hosts.is_empty() {
+        if hosts.is_empty() || !self.gaps.has_unknown_host {
             return;
         }
 
@@ -271,6 +278,24 @@ impl Coverage {
             _ => {}
         }
         self.gaps.has_unknown_host = false;
+    }
+
+    /// Takes `parents` for those of a route that cannot be read.
+    pub(crate) fn assume_parents<'a>(&mut self, parents: impl Iterator<Item = &'a Arc<ParentRef>>) {
+        let Object::GatewayRoute(object) = &mut self.object else {
+            return;
+        };
+        if !self.gaps.has_unknown_parent {
+            return;
+        }
+
+        let mut all = object.route.parents.to_vec();
+        for parent in parents {
+            if all.len() < MAX_PARENTS && !all.contains(parent) {
+                all.push(parent.clone());
+            }
+        }
+        object.route.parents = all.into();
     }
 
     pub(crate) fn into_object(self) -> Object {

@@ -13,6 +13,7 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reaso
 use portcullis_snapshot::backends::clusters::hash;
 
 use super::label_selector::LabelSelector;
+use super::schema;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::annotations::REPLACED;
 
@@ -103,7 +104,12 @@ impl ForeignPolicy {
 
     /// Like [`Self::read`], for a manifest of an unknown kind. `None` if it is no policy.
     pub fn recognize(api_version: &str, kind: &str, document: &Element<'_>) -> Option<Self> {
-        let policy = Self::read(api_version, kind, document);
+        let mut policy = Self::read(api_version, kind, document);
+        // Such a kind has targets, so their key is misspelled or misplaced.
+        if policy.targets.is_empty() && kinds::is_known(&policy.group, kind) {
+            let meant = schema::mend_targets(document);
+            policy.targets = read_targets(kind, &policy.name.namespace, &meant);
+        }
         (!policy.targets.is_empty() && !kinds::is_harmless(kind)).then_some(policy)
     }
 

@@ -168,6 +168,12 @@ impl RouteObject {
             || list(&hostnames).any(|host| decode_host(&host, &mut Diagnostics::new()).is_none())
     }
 
+    pub(super) fn has_unreadable_parent(object: &Field<'_>) -> bool {
+        let spec = object.member("spec");
+        let parents = spec.member("parentRefs");
+        list(&parents).any(|parent| decode_parent(&parent, &mut Diagnostics::new()).is_none())
+    }
+
     /// The route with annotations that can read `shared`, the variables of other snippets.
     pub(crate) fn with_variables(&self, shared: &[Box<str>]) -> GatewayRoute {
         let mut route = self.route.clone();

@@ -213,6 +213,20 @@ pub fn mend_type<'a>(document: &'a Element<'a>, syntax: Syntax) -> Element<'a> {
     mend(UNTYPED, document, syntax).document
 }
 
+/// The targets of another implementation's policy, wherever they are in the document.
+pub(super) fn mend_targets<'a>(document: &'a Element<'a>) -> Element<'a> {
+    const POLICY: Shape = map!(Ignore:
+        required("spec", map!(Ignore:
+            used("targetRef", Shape::Any),
+            used("targetRefs", Shape::Any),
+            used("targetSelectors", Shape::Any),
+        ));
+        .with_harmless(&["apiVersion", "kind", "status"])
+    );
+    // As in damaged text, the content of unknown fields is searched too.
+    mend(POLICY, document, Syntax::Damaged).document
+}
+
 /// The mappings in the table of a kind, each with its path, such as `spec.rules.http`, and the
 /// names of its fields.
 pub fn known_fields(kind: Kind) -> Vec<(String, Vec<&'static str>)> {

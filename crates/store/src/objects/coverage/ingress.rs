@@ -28,15 +28,21 @@ pub(super) fn read(metadata: Metadata, root: &Field<'_>, gaps: &mut Gaps) -> Ing
         let mut paths = Vec::new();
         if lists_paths {
             paths.extend(written.iter().enumerate().filter_map(path));
-            gaps.has_unknown_paths |= is_guarded && paths.len() < written.len();
+            let has_lost_paths = written.is_empty() && spec.get("defaultBackend").is_none();
+            gaps.has_unknown_paths |= is_guarded && (paths.len() < written.len() || has_lost_paths);
         }
 
         let host = match rule.get("host") {
             None if rule.get("http").is_none() => continue,
-            None => None,
+            None if !Field::root(rule)
+                .all_entries()
+                .any(|(key, _)| key == "host") =>
+            {
+                None
+            }
             Some(Element::String(host)) if HostPattern::parse(host).is_ok() => Some(&**host),
             // Without a host, the rule would cover all hosts.
-            Some(_) => {
+            _ => {
                 gaps.has_unknown_host = true;
                 gaps.paths_without_host.append(&mut paths);
                 continue;

@@ -91,6 +91,12 @@ impl PolicyKind {
     }
 }
 
+pub(super) fn is_known(group: &str, kind: &str) -> bool {
+    COMMON
+        .iter()
+        .any(|known| known.kind == kind && known.group() == group)
+}
+
 pub fn is_harmless(kind: &str) -> bool {
     HARMLESS.contains(&kind)
 }
