@@ -523,9 +523,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     fn skip_unknown(&mut self, line: u64, unknown: Unknown, element: &Element<'_>) {
         let Unknown { api_version, kind } = &unknown;
-        self.cover_mistyped(element, Some((api_version, kind)));
+        let is_ours = self.cover_mistyped(element, Some((api_version, kind)));
+        let warning = unknown_kind_warning(line, api_version, kind);
 
-        if fragments::has_damaged_kind(api_version, kind, element) {
+        if is_ours && warning.is_none() || fragments::has_damaged_kind(api_version, kind, element) {
             let kind = quoted(kind);
             let message =
                 format!("document at line {line}: the kind {kind} is misspelled or cut off");
@@ -533,7 +534,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         } else if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
             let object = Object::ForeignPolicy(policy.into());
             self.define(line, Defined::valid(object, self.hasher.hash_one(element)));
-        } else if let Some(warning) = unknown_kind_warning(line, api_version, kind) {
+        } else if let Some(warning) = warning {
             self.diagnostics
                 .push(warning.with_position(self.position()));
         } else if self.unknown.contains(&unknown) {

@@ -109,6 +109,10 @@ impl ForeignPolicy {
         if policy.targets.is_empty() && kinds::is_known(&policy.group, kind) {
             let meant = schema::mend_targets(document);
             policy.targets = read_targets(kind, &policy.name.namespace, &meant);
+            // Nothing shows that it only tunes.
+            if document.get("spec").is_none() {
+                policy.purpose = Purpose::Guard;
+            }
         }
         (!policy.targets.is_empty() && !kinds::is_harmless(kind)).then_some(policy)
     }
@@ -175,7 +179,8 @@ fn group_of(api_version: &str) -> &str {
 }
 
 fn read_targets(kind: &str, namespace: &Arc<str>, document: &Element<'_>) -> Vec<PolicyTarget> {
-    let listed = ["targetRefs", "targetSelectors"].map(|key| document.items_at(["spec", key]));
+    let listed =
+        ["targetRef", "targetRefs", "targetSelectors"].map(|key| document.items_at(["spec", key]));
     let single = ["targetRef", "targetRefs"].map(|key| document.at(["spec", key]));
     let references = single
         .into_iter()

@@ -67,8 +67,13 @@ impl<H: BuildHasher> Manifest<'_, H> {
     }
 
     /// Treats a document as invalid if its type is a missing or misspelled one of ours. If it is a
-    /// list, so are its items.
-    pub(super) fn cover_mistyped(&mut self, element: &Element<'_>, implied: Option<(&str, &str)>) {
+    /// list, so are its items. Returns whether any is.
+    pub(super) fn cover_mistyped(
+        &mut self,
+        element: &Element<'_>,
+        implied: Option<(&str, &str)>,
+    ) -> bool {
+        let mut is_ours = false;
         let items = meant_items(element);
         let documents = items.unwrap_or(std::slice::from_ref(element));
         for document in documents {
@@ -76,8 +81,10 @@ impl<H: BuildHasher> Manifest<'_, H> {
             if let Some(kind) = meant_kind(document, implied, Syntax::WellFormed) {
                 let covered = Covered::read(kind, document, "default", Reading::WELL_FORMED);
                 self.cover(covered, document);
+                is_ours = true;
             }
         }
+        is_ours
     }
 }
 

@@ -115,13 +115,12 @@ fn an_unconfirmed_404_deletes_nothing() {
         _ => None,
     };
     run_with(with_mesh, script, |mut seen, _| async move {
-        seen.until(|seen, _| seen.synced).await;
-        let failed = |seen: &Seen, _: &Batch| {
+        let failed = |seen: &Seen| {
             seen.states
                 .iter()
                 .any(|state| state.0 == "peerauthentications" && state.2.is_some())
         };
-        seen.until(failed).await;
+        seen.until(|seen, _| seen.synced && failed(seen)).await;
         assert_eq!(seen.store.peer_authentications().active().count(), 1);
     });
 }

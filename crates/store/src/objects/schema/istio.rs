@@ -4,7 +4,7 @@
 use super::Shape::{Bool, Entries, List, Text};
 use super::formats::{KIND, METADATA, NAME_OR_EMPTY, SELECTING_LABELS, TEXTS, WORD};
 use super::formats::{by_port, document};
-use super::{Kind, Map, Shape, Strays, harmless, map, required, used};
+use super::{Kind, Map, Shape, Strays, harmless, map, required, unsupported, used};
 
 pub(super) fn of(kind: Kind) -> Option<Shape> {
     Some(match kind {
@@ -92,6 +92,7 @@ const JWT_RULE: Shape = map!(Close:
     used("jwks_uri", WORD),
     used("outputClaimToHeaders", List(&map!(Close: required("header", Text), required("claim", Text)))),
     used("outputPayloadToHeader", Text),
+    unsupported("presence"),
     used("spaceDelimitedClaims", TEXTS),
     harmless("timeout", Shape::Any),
 );
