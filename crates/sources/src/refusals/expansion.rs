@@ -9,10 +9,10 @@ use super::lenient::{self, Node};
 
 /// Work units for a value, besides one for each byte.
 const VALUE_COST: usize = 32;
-/// Work units for each byte of the text. Without aliases, no document needs more.
-const ALLOWANCE: usize = 20;
-/// An object that needs more units is read without its paths.
-const MAX_OBJECT: usize = 8 << 20;
+/// Work units for each byte of the text. Without aliases, no manifest needs more.
+const ALLOWANCE: usize = 12;
+/// Work units for all objects that are read with their paths.
+const MAX_WHOLE: usize = 8 << 20;
 const MAX_DEPTH: usize = 32;
 
 /// The keys of an object that is read without its paths.
@@ -54,14 +54,14 @@ pub(super) fn objects<'a>(
     mut visit: impl FnMut(Expanded<'a>),
 ) {
     let allowance = ALLOWANCE * length + (1 << 20);
-    let mut whole = Expander::new(nodes, allowance, Keys::All);
+    let mut whole = Expander::new(nodes, allowance.min(MAX_WHOLE), Keys::All);
     let mut outline = Expander::new(nodes, allowance, Keys::Outline);
 
     let (objects, implied) = outline.find_objects();
     for entries in objects {
-        let (document, has_paths) = match whole.object(&entries, MAX_OBJECT) {
+        let (document, has_paths) = match whole.mapping(&entries, "", 0) {
             Some(document) => (Some(document), true),
-            None => (outline.object(&entries, usize::MAX), false),
+            None => (outline.mapping(&entries, "", 0), false),
         };
         if let Some(document) = document {
             visit(Expanded {
@@ -131,15 +131,7 @@ impl<'a> Expander<'a> {
         (objects, implied)
     }
 
-    /// `None` if it needs more than `limit` units, or than are left.
-    fn object(&mut self, entries: &[Entry<'a>], limit: usize) -> Option<Element<'a>> {
-        let reserved = self.allowance.saturating_sub(limit);
-        self.allowance -= reserved;
-        let object = self.mapping(entries, "", 0);
-        self.allowance += reserved;
-        object
-    }
-
+    /// `None` if it needs more units than are left.
     fn mapping(
         &mut self,
         entries: &[Entry<'a>],

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 
-use super::entries::MAX_PARENTS;
+use super::entries::{MAX_PARENTS, is_too_large_to_mend};
 use super::schema;
 use super::{
     Decode, Diagnostics, Element, Field, Gateway, IngressPath, Kind, ListenerSet, Metadata, Object,
@@ -110,7 +110,9 @@ impl Covered {
 
         // A parsed document that is refused for its size is not copied.
         let mut mended = None;
-        if reading != Reading::ABRIDGED {
+        let is_too_large = reading.syntax == Syntax::WellFormed
+            && (reading.extent != Extent::Whole || is_too_large_to_mend(kind, document));
+        if !is_too_large {
             let shape = schema::of(kind);
             let mut meant = schema::mend(shape, document, reading.syntax).document;
             schema::guess_values(shape, &mut meant, reading.syntax);

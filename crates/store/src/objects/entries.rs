@@ -32,6 +32,17 @@ pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
         .then(|| format!("the object exceeds the limit of {limit} entries in its lists: split it"))
 }
 
+/// Whether a copy of the object would take too much memory. An Ingress is copied up to its limit,
+/// because a misspelled key closes nothing in it.
+pub(super) fn is_too_large_to_mend(kind: Kind, object: &Element<'_>) -> bool {
+    match kind {
+        Kind::Ingress => excess(kind, object).is_some(),
+        _ => object
+            .get("spec")
+            .is_some_and(|spec| entries(spec) > MAX_ENTRIES),
+    }
+}
+
 /// The items of all lists, except strings.
 fn entries(element: &Element<'_>) -> usize {
     match element {

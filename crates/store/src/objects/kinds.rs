@@ -154,7 +154,9 @@ impl Document<'_> {
         let mut corrected = None;
         if self.provenance == Provenance::ApiServer {
             mistakes.trust_api_server();
-        } else if mistakes.may_have_slips() && entries::excess(self.kind, self.element).is_none() {
+        } else if mistakes.may_have_slips()
+            && !entries::is_too_large_to_mend(self.kind, self.element)
+        {
             let mended = schema::mend(shape, self.element, Syntax::WellFormed);
             // The parts that mistakes close are those of the document as it is written.
             if mended.has_other_selection && !mistakes.closes_anything() {
