@@ -180,6 +180,24 @@ fn the_entries_and_parents_of_a_route_are_limited() {
 }
 
 #[test]
+fn the_entries_of_a_gateway_are_limited() {
+    let is_refused = |listeners: Vec<Value>| {
+        let gateway = json!({
+            "apiVersion": "gateway.networking.k8s.io/v1",
+            "kind": "Gateway",
+            "metadata": { "name": "edge" },
+            "spec": { "gatewayClassName": "portcullis", "listeners": listeners },
+        });
+        let output = run(&gateway.to_string(), "check new --output json");
+        String::from_utf8_lossy(&output.stdout).contains("entries in its lists")
+    };
+    let listener = |number| json!({ "name": format!("l{number}"), "port": 80, "protocol": "HTTP" });
+
+    assert!(!is_refused((0..1000).map(listener).collect()));
+    assert!(is_refused(vec![json!({}); 100_001]));
+}
+
+#[test]
 fn each_host_of_a_large_refused_ingress_gets_503() {
     let backend = Backend::echo();
     let wider = Ingress::new("wider", "*.test")

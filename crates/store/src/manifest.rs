@@ -177,10 +177,12 @@ fn is_marker(line: &str, marker: &str) -> bool {
 
 /// Whether there are only comments, directives and white space.
 fn is_blank(chunk: &str) -> bool {
-    let body = chunk.strip_prefix("---").unwrap_or(chunk);
-    body.split(['\n', '\r'])
-        .map(str::trim_start)
-        .all(|line| line.is_empty() || line.starts_with(['#', '%']))
+    let mut rest = chunk.strip_prefix("---").unwrap_or(chunk).trim_start();
+    while rest.starts_with(['#', '%']) {
+        let line_end = rest.find(['\n', '\r']).unwrap_or(rest.len());
+        rest = rest[line_end..].trim_start();
+    }
+    rest.is_empty()
 }
 
 fn starts_like_json(chunk: &str) -> bool {

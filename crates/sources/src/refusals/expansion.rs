@@ -167,15 +167,27 @@ impl<'a> Expander<'a> {
             Some(Node::List(_)) if self.keys == Keys::Outline && key.is_empty() && depth > 1 => {
                 Element::Null
             }
-            Some(Node::List(items)) => {
-                let items = items.iter().map(|item| self.value(*item, "", depth + 1));
-                Element::List(items.collect::<Option<_>>()?)
-            }
+            Some(Node::List(items)) => self.list(items, depth)?,
             Some(Node::Map(_)) => {
                 let entries = self.entries(node)?;
                 self.mapping(&entries, key, depth)?
             }
         })
+    }
+
+    fn list(&mut self, items: &[usize], depth: usize) -> Option<Element<'a>> {
+        let mut expanded = Vec::new();
+        let mut seen = HashSet::new();
+        for &item in items {
+            // A second alias of the same item names no other host or guard.
+            if self.keys == Keys::Outline && !seen.insert(item) {
+                self.spend(1)?;
+                continue;
+            }
+            expanded.push(self.value(item, "", depth + 1)?);
+        }
+        expanded.shrink_to_fit();
+        Some(Element::List(expanded))
     }
 
     /// The entries of a mapping, then those that it merges (`<<`) and does not override.

@@ -1,5 +1,5 @@
-//! A limit on the lists of an Ingress or a route. An entry such as `{}` takes three bytes, and
-//! hundreds when decoded.
+//! A limit on the lists of an Ingress, a Gateway or a route. An entry such as `{}` takes three
+//! bytes, and hundreds when decoded.
 
 use super::{Element, Kind};
 
@@ -11,7 +11,7 @@ pub const MAX_PARENTS: usize = 256;
 
 /// The message about an object whose lists are too long to be decoded.
 pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
-    if kind != Kind::Ingress && !kind.is_route() {
+    if !matches!(kind, Kind::Ingress | Kind::Gateway) && !kind.is_route() {
         return None;
     }
 

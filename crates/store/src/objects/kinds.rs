@@ -144,10 +144,24 @@ impl Document<'_> {
         diagnostics.error(&field, Reason::UnsupportedVersion, message);
     }
 
+    fn report_excess(&self, message: String, diagnostics: &mut Diagnostics) {
+        let root = Field::root(self.element);
+        let namespace = self.provenance.namespace();
+        if Metadata::decode(self.kind, namespace, &root, diagnostics).is_some() {
+            diagnostics.error(&root.member("spec"), Reason::OverBudget, message);
+        }
+    }
+
     /// Checks the document against its table, and decodes the parts that can be served.
     fn decode_sound(&self, diagnostics: &mut Diagnostics) -> Option<Object> {
-        let shape = schema::of(self.kind);
         let mut mistakes = Mistakes::of(self.kind);
+        if let Some(message) = entries::excess(self.kind, self.element) {
+            diagnostics.mistakes = mistakes;
+            self.report_excess(message, diagnostics);
+            return None;
+        }
+
+        let shape = schema::of(self.kind);
         schema::check(shape, &Field::root(self.element), &mut mistakes);
 
         // Without a field that selects, the object would apply to more than its author meant.
@@ -180,10 +194,6 @@ impl Document<'_> {
         if (kind == Kind::Ingress || kind.is_route())
             && super::metadata::has_unreadable_annotations(&root, diagnostics)
         {
-            return None;
-        }
-        if let Some(message) = entries::excess(kind, element) {
-            diagnostics.error(&root.member("spec"), Reason::OverBudget, message);
             return None;
         }
 
