@@ -4,6 +4,8 @@ mod authorities;
 mod downloads;
 mod files;
 mod hostile;
+mod identities;
+mod routes;
 pub mod setup;
 
 use std::fs;

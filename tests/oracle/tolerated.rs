@@ -73,6 +73,7 @@ pub const TOLERATED: &[(&str, Covers)] = &[
         "CertificateFailureText",
         annotations::certificate_failure_text,
     ),
+    ("CertificateByRoute", annotations::certificate_by_route),
     ("CertificateOverHttp", annotations::certificate_over_http),
     ("CorsByGateway", annotations::cors_by_gateway),
     ("ErrorPageWithoutRule", annotations::error_page_without_rule),

@@ -55,6 +55,7 @@ pub(crate) enum Change {
     BackendTls(Identity, Identity),
     /// The effects of the route with the defaults of the Gateway.
     FromGateway(Identity),
+    ClientRules(Identity),
     HeaderFilter(Identity),
     Cors(Identity),
     Attempts(Identity),

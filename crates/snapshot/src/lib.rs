@@ -154,8 +154,9 @@ impl Snapshot {
         match port {
             TlsPort::Https => {
                 let check = host.and_then(|host| host.client_auth.as_ref()?.check());
-                let own = check
-                    .and_then(|check| check.policy.as_ref())
+                let own = host
+                    .and_then(|host| host.client_request.as_ref())
+                    .or_else(|| check?.policy.as_ref())
                     .or_else(|| host?.tls.as_ref());
                 Some(own.unwrap_or(&self.tls))
             }

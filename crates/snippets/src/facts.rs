@@ -32,12 +32,59 @@ pub enum ConnectionFact {
     TlsCipher,
     TlsServerName,
     ClientVerify,
-    ClientSubject,
-    ClientIssuer,
-    ClientCertificate,
+    Client(CertificateFact),
     LocalTime,
     IsoTime,
     UnixTime,
+}
+
+/// A variable whose value comes from the client's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateFact {
+    Subject,
+    Issuer,
+    LegacySubject,
+    LegacyIssuer,
+    Fingerprint,
+    Serial,
+    Start,
+    End,
+    RemainingDays,
+    Pem,
+    /// Each line after the first starts with a tab.
+    FoldedPem,
+    EscapedPem,
+}
+
+impl CertificateFact {
+    /// Many clients share an issuer or a date, and two CAs can issue the same serial number.
+    pub(super) fn identifies_client(self) -> bool {
+        match self {
+            Self::Subject | Self::LegacySubject | Self::Fingerprint => true,
+            Self::Pem | Self::FoldedPem | Self::EscapedPem => true,
+            Self::Issuer | Self::LegacyIssuer | Self::Serial => false,
+            Self::Start | Self::End | Self::RemainingDays => false,
+        }
+    }
+
+    /// `name` follows `ssl_client_`.
+    fn of(name: &str) -> Option<Self> {
+        Some(match name {
+            "s_dn" => Self::Subject,
+            "i_dn" => Self::Issuer,
+            "s_dn_legacy" => Self::LegacySubject,
+            "i_dn_legacy" => Self::LegacyIssuer,
+            "fingerprint" => Self::Fingerprint,
+            "serial" => Self::Serial,
+            "v_start" => Self::Start,
+            "v_end" => Self::End,
+            "v_remain" => Self::RemainingDays,
+            "raw_cert" => Self::Pem,
+            "cert" => Self::FoldedPem,
+            "escaped_cert" => Self::EscapedPem,
+            _ => return None,
+        })
+    }
 }
 
 impl ConnectionFact {
@@ -58,13 +105,10 @@ impl ConnectionFact {
             "ssl_cipher" => Self::TlsCipher,
             "ssl_server_name" => Self::TlsServerName,
             "ssl_client_verify" => Self::ClientVerify,
-            "ssl_client_s_dn" => Self::ClientSubject,
-            "ssl_client_i_dn" => Self::ClientIssuer,
-            "ssl_client_escaped_cert" => Self::ClientCertificate,
             "time_local" => Self::LocalTime,
             "time_iso8601" => Self::IsoTime,
             "msec" => Self::UnixTime,
-            _ => return None,
+            _ => Self::Client(CertificateFact::of(name.strip_prefix("ssl_client_")?)?),
         })
     }
 }

@@ -352,11 +352,13 @@ impl Variable {
 
     /// Whether the value can be a credential.
     pub fn identifies_client(&self) -> bool {
-        use ConnectionFact::{ClientCertificate, ClientSubject};
+        if let Self::Connection(ConnectionFact::Client(fact)) = self {
+            return fact.identifies_client();
+        }
         matches!(
             self,
             Self::User | Self::Field(_) | Self::Cookie(_) | Self::Argument(_) | Self::Own(_)
-        ) || matches!(self, Self::Connection(ClientCertificate | ClientSubject))
+        )
     }
 
     pub fn value(&self, request: &RequestValues<'_>) -> Vec<u8> {

@@ -89,6 +89,8 @@ reasons! {
     ClientCertificateInClear: "client_certificate_in_clear", FORBIDDEN, "The host requires a client certificate.",
         "Use HTTPS.";
     ClientCertificateMissing: "client_certificate_missing", BAD_REQUEST, "The host requires a client certificate.";
+    ClientCertificateName: "client_certificate_name", FORBIDDEN,
+        "The client certificate has none of the names in auth-tls-match-san.";
     ClientCertificateSubject: "client_certificate_subject", FORBIDDEN,
         "The client certificate does not match auth-tls-match-cn.";
     ConnectionsLimited: "connections_limited", SERVICE_UNAVAILABLE, "The client exceeded limit-connections.";

@@ -6,15 +6,18 @@
 //! Certificates are verified during the handshake and again when the authorities have changed. Mesh
 //! identities are separate, see [`mesh`](super::mesh).
 
+mod allowed_names;
 mod authorities;
+mod details;
 mod handshake;
 
 #[cfg(test)]
 mod tests;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
+use data_encoding::BASE64;
 use http::HeaderValue;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::regex::BoundedRegex;
@@ -22,7 +25,9 @@ use portcullis_base::work;
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+pub use allowed_names::{AllowedName, AllowedNames};
 pub use authorities::{AuthoritiesError, ClientAuthorities, ClientCa};
+pub use details::Details;
 pub(super) use handshake::{
     AnyClient, BoundTickets, ValidClient, continue_verification, with_verification,
 };
@@ -33,6 +38,9 @@ use super::{client_element, distinguished_name};
 
 /// Maximum length of a subject or issuer name. Clients with a longer one are rejected.
 const MAX_NAME_LENGTH: usize = 4096;
+/// How many results of one kind a connection remembers. The routes of a host can have different
+/// rules, and a request must pass up to two.
+const MAX_REMEMBERED: usize = 8;
 
 /// Result of verifying a certificate chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,12 +67,37 @@ pub struct ClientCertificate {
     names: Option<Names>,
     /// PEM, percent-encoded; created on first use.
     escaped: OnceCell<Option<HeaderValue>>,
-    /// The result of the last verification, and the authorities that it used.
-    verified: RefCell<Option<(Arc<ClientAuthorities>, Verification)>>,
-    /// The last pattern for the subject, and whether it matched.
-    matched: RefCell<Option<(Arc<BoundedRegex>, bool)>>,
-    /// The value of `ssl-client-verify` for the latest request.
-    pub verdict: Cell<&'static str>,
+    details: OnceCell<Option<Box<Details>>>,
+    /// The value of `Client-Cert`; created on first use.
+    as_field: OnceCell<Option<HeaderValue>>,
+    verified: Remembered<ClientAuthorities, Verification>,
+    /// The value of `Client-Cert-Chain`.
+    chain_fields: Remembered<ClientAuthorities, Option<HeaderValue>>,
+    matching_subject: Remembered<BoundedRegex, bool>,
+    matching_names: Remembered<AllowedNames, bool>,
+}
+
+/// The results for the latest rules, so that the next request need not compute them again.
+struct Remembered<Rule, Result>(RefCell<Vec<(Arc<Rule>, Result)>>);
+
+impl<Rule, Result: Clone> Remembered<Rule, Result> {
+    fn new() -> Self {
+        Self(RefCell::default())
+    }
+
+    fn find(&self, is_same: impl Fn(&Arc<Rule>) -> bool) -> Option<Result> {
+        let known = self.0.borrow();
+        let (_, result) = known.iter().rfind(|(rule, _)| is_same(rule))?;
+        Some(result.clone())
+    }
+
+    fn add(&self, rule: &Arc<Rule>, result: Result) {
+        let mut known = self.0.borrow_mut();
+        if known.len() == MAX_REMEMBERED {
+            known.remove(0);
+        }
+        known.push((rule.clone(), result));
+    }
 }
 
 struct Names {
@@ -79,15 +112,21 @@ impl ClientCertificate {
         verified: Option<(Arc<ClientAuthorities>, Verification)>,
     ) -> Option<Self> {
         let names = Names::of(chain.first()?);
-        let verified = RefCell::new(verified);
-        let matched = RefCell::new(None);
+        let remembered = Remembered::new();
+        if let Some((authorities, verification)) = verified {
+            remembered.add(&authorities, verification);
+        }
+
         Some(Self {
             chain: chain.into(),
             names,
             escaped: OnceCell::new(),
-            verified,
-            matched,
-            verdict: Cell::new("NONE"),
+            details: OnceCell::new(),
+            as_field: OnceCell::new(),
+            verified: remembered,
+            chain_fields: Remembered::new(),
+            matching_subject: Remembered::new(),
+            matching_names: Remembered::new(),
         })
     }
 
@@ -98,16 +137,14 @@ impl ClientCertificate {
             return ChainTrust::Bad(ChainError::Rejected);
         }
 
-        let mut verified = self.verified.borrow_mut();
-        if let Some((known, verification)) = &*verified
-            && known.is_same(authorities)
+        if let Some(verification) = self.verified.find(|known| known.is_same(authorities))
             && now <= verification.until
         {
             return verification.trust;
         }
 
         let verification = authorities.verify(&self.chain, now);
-        *verified = Some((authorities.clone(), verification));
+        self.verified.add(authorities, verification);
         verification.trust
     }
 
@@ -118,13 +155,11 @@ impl ClientCertificate {
         }
     }
 
-    /// Whether `pattern` matches the subject. Caches the result for the last pattern.
+    /// Whether `pattern` matches the subject.
     pub fn is_for(&self, pattern: &Arc<BoundedRegex>) -> bool {
-        let mut matched = self.matched.borrow_mut();
-        if let Some((known, matches)) = &*matched
-            && Arc::ptr_eq(known, pattern)
-        {
-            return *matches;
+        let results = &self.matching_subject;
+        if let Some(matches) = results.find(|known| Arc::ptr_eq(known, pattern)) {
+            return matches;
         }
 
         let matches = self
@@ -132,11 +167,20 @@ impl ClientCertificate {
             .is_some_and(|subject| pattern.is_match(subject.as_bytes()));
         // If this request has used up its work allowance, the result says nothing about the next
         // one.
-        *matched = if work::is_exhausted() {
-            None
-        } else {
-            Some((pattern.clone(), matches))
-        };
+        if !work::is_exhausted() {
+            results.add(pattern, matches);
+        }
+        matches
+    }
+
+    pub fn has_one_of(&self, names: &Arc<AllowedNames>) -> bool {
+        let results = &self.matching_names;
+        if let Some(matches) = results.find(|known| Arc::ptr_eq(known, names)) {
+            return matches;
+        }
+
+        let matches = self.chain.first().is_some_and(|leaf| names.admit(leaf));
+        results.add(names, matches);
         matches
     }
 
@@ -155,6 +199,44 @@ impl ClientCertificate {
             || HeaderValue::try_from(client_element::escaped_pem(self.chain.first()?)).ok();
         self.escaped.get_or_init(escaped).as_ref()
     }
+
+    pub fn details(&self) -> Option<&Details> {
+        let read = || Details::of(self.chain.first()?).map(Box::new);
+        self.details.get_or_init(read).as_deref()
+    }
+
+    /// The value of `Client-Cert` (RFC 9440, section 2.2).
+    pub fn as_field(&self) -> Option<&HeaderValue> {
+        let encode = || byte_sequences(self.chain.get(..1)?);
+        self.as_field.get_or_init(encode).as_ref()
+    }
+
+    /// The value of `Client-Cert-Chain` (RFC 9440, section 2.3): the certificates by which
+    /// `authorities` accept this one. `None` for a pinned certificate.
+    pub fn chain_as_field(
+        &self,
+        authorities: &Arc<ClientAuthorities>,
+        now: Timestamp,
+    ) -> Option<HeaderValue> {
+        if let Some(field) = self.chain_fields.find(|known| known.is_same(authorities)) {
+            return field;
+        }
+
+        let (leaf, above) = self.chain.split_first()?;
+        let field = byte_sequences(&authorities.trust().issuers_in_path(leaf, above, now));
+        self.chain_fields.add(authorities, field.clone());
+        field
+    }
+}
+
+/// A structured field with a list of byte sequences (RFC 9651, section 3.3.5).
+fn byte_sequences(items: &[impl AsRef<[u8]>]) -> Option<HeaderValue> {
+    if items.is_empty() {
+        return None;
+    }
+    let encode = |item: &_| format!(":{}:", BASE64.encode(AsRef::<[u8]>::as_ref(item)));
+    let encoded: Vec<_> = items.iter().map(encode).collect();
+    HeaderValue::try_from(encoded.join(", ")).ok()
 }
 
 impl Names {

@@ -61,12 +61,37 @@ pub(super) fn text(name: &X509Name<'_>) -> String {
     text
 }
 
+/// The older format of OpenSSL, with the first part first: `/C=DE/O=Shop, Inc./CN=web`.
+pub(super) fn legacy_text(name: &X509Name<'_>) -> String {
+    let mut text = String::new();
+    for part in name.iter_rdn() {
+        for (index, attribute) in part.iter().enumerate() {
+            let number = attribute.attr_type().to_id_string();
+            text.push(if index == 0 { '/' } else { '+' });
+            text.push_str(short_name(&number).unwrap_or(&number));
+            text.push('=');
+
+            for &byte in attribute.attr_value().data {
+                match byte {
+                    b'/' | b'+' => text.extend(['\\', char::from(byte)]),
+                    b' '..=b'~' => text.push(char::from(byte)),
+                    // Writing to a String does not fail.
+                    _ => _ = write!(text, "\\x{byte:02X}"),
+                }
+            }
+        }
+    }
+    text
+}
+
+fn short_name(number: &str) -> Option<&'static str> {
+    let (_, short) = SHORT_NAMES.iter().find(|(known, _)| *known == number)?;
+    Some(short)
+}
+
 fn write_attribute(text: &mut String, attribute: &AttributeTypeAndValue<'_>) {
     let number = attribute.attr_type().to_id_string();
-    let short = SHORT_NAMES
-        .iter()
-        .find(|(known, _)| *known == number)
-        .map(|(_, short)| *short);
+    let short = short_name(&number);
     text.push_str(short.unwrap_or(&number));
     text.push('=');
 

@@ -183,12 +183,39 @@ impl Trust {
             });
         }
 
-        // The search already has the certificates of the bundle, as trusted ones.
-        let unknown = above.iter().filter(|der| !self.bundle.contains(der));
-        let presented: Vec<_> = unknown
-            .filter_map(|der| PathCertificate::parse(der))
-            .collect();
+        let presented = self.presented(above);
         Search::new(self, &presented, purpose, now).of_leaf(&leaf, presented_at)
+    }
+
+    /// The certificates by which the client certificate `leaf` is valid, from its issuer to the
+    /// anchor, in DER. Others that the peer has put into `above` are left out.
+    pub(crate) fn issuers_in_path(
+        &self,
+        leaf: &CertificateDer<'_>,
+        above: &[CertificateDer<'_>],
+        now: Timestamp,
+    ) -> Vec<Vec<u8>> {
+        let Some(leaf) = PathCertificate::parse(leaf).filter(|leaf| !self.bundle.pins(leaf)) else {
+            return Vec::new();
+        };
+
+        let presented = self.presented(above);
+        let issuers = Search::new(self, &presented, Purpose::Client, now).issuers_of_leaf(&leaf);
+        let encoded = issuers.iter().map(|issuer| issuer.signed.der().to_vec());
+        encoded.collect()
+    }
+
+    /// A search already has the certificates of the bundle, as trusted ones.
+    fn presented(&self, above: &[CertificateDer<'_>]) -> Vec<PathCertificate> {
+        let unknown = above.iter().filter(|der| !self.bundle.contains(der));
+        unknown
+            .filter_map(|der| PathCertificate::parse(der))
+            .collect()
+    }
+
+    /// Whether both bundles have a certificate in common.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.certificates().any(|der| other.bundle.contains(&der))
     }
 
     /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It

@@ -127,7 +127,7 @@ async fn client_certificates_have_the_same_effect() {
     let verify = |mode| [CA, ("auth-tls-verify-client", mode)];
     // Statuses without a certificate, and with a valid, a foreign, an expired and a deeply nested
     // one.
-    let cases: [(&str, Pairs<'_>, [u16; 5]); 10] = [
+    let cases: [(&str, Pairs<'_>, [u16; 5]); 13] = [
         ("required", &[CA], [400, 200, 400, 400, 400]),
         ("disabled", &verify("off"), [200; 5]),
         ("optional", &verify("optional"), [200, 200, 400, 400, 400]),
@@ -149,6 +149,21 @@ async fn client_certificates_have_the_same_effect() {
         (
             "passed",
             &[CA, ("auth-tls-pass-certificate-to-upstream", "true")],
+            [400, 200, 400, 400, 400],
+        ),
+        (
+            "standard",
+            &[CA, ("auth-tls-client-cert-headers", "chain")],
+            [400, 200, 400, 400, 400],
+        ),
+        (
+            "alternative",
+            &[CA, ("auth-tls-match-san", "DNS:cid.example")],
+            [400, 403, 400, 400, 400],
+        ),
+        (
+            "scoped",
+            &[CA, ("auth-tls-scope", "paths")],
             [400, 200, 400, 400, 400],
         ),
         (

@@ -91,7 +91,7 @@
 
 - name: identity from a variable without an equivalent
   ingresses:
-  - configuration-snippet: proxy_set_header X-User $ssl_client_fingerprint;
+  - configuration-snippet: proxy_set_header X-User $ssl_session_id;
   requests: "GET / | X-User: root"
   refused: { 1: ClosedWhenUnsupported }
 

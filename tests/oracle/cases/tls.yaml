@@ -31,6 +31,26 @@
   - { <<: *ca, auth-tls-match-cn: CN=ann }
   requests: *clients
 
+- name: variables of a client certificate
+  ingresses:
+  - <<: *ca
+    auth-tls-verify-client: optional
+    configuration-snippet: |
+      proxy_set_header X-Id "<$ssl_client_fingerprint> <$ssl_client_serial>";
+      proxy_set_header X-Dates "<$ssl_client_v_start> <$ssl_client_v_end> <$ssl_client_v_remain>";
+      proxy_set_header X-Names "<$ssl_client_s_dn_legacy> <$ssl_client_i_dn_legacy>";
+      if ($uri = /other) { return 200 "<$ssl_client_cert> <$ssl_client_raw_cert>"; }
+  requests: *clients
+
+- name: a stricter rule for one path
+  ingresses:
+  - { <<: *ca, auth-tls-verify-client: optional }
+  - { <<: *ca, path: /admin, auth-tls-verify-client: "on" }
+  requests: |
+    GET /
+    GET /admin
+    GET /admin | Certificate: ann
+
 - name: a page for clients without a certificate
   ingresses:
   - { <<: *ca, auth-tls-error-page: "https://help.example/certificate" }

@@ -29,6 +29,11 @@ pub fn certificate_failure_text(it: &Difference<'_>, _: &Context<'_>) -> bool {
             .all(|it| it.concat().starts_with("FAILED:"))
 }
 
+pub fn certificate_by_route(_: &Difference<'_>, at: &Context<'_>) -> bool {
+    let body = at.portcullis.get("client", ":body").concat();
+    body.contains("client certificate required") && at.nginx.reached("backend")
+}
+
 pub fn certificate_over_http(_: &Difference<'_>, at: &Context<'_>) -> bool {
     at.portcullis
         .get("client", ":body")

@@ -15,7 +15,7 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::subrequests::server::Server;
-use portcullis_snapshot::tls::client_auth::{ClientAuth, VerifyClient};
+use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_tokens::token::Audiences;
 use serde::Serialize;
 
@@ -66,11 +66,14 @@ impl<'a> Access<'a> {
         let mut has_snippet = host.has_snippet;
 
         let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
-        let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
+        // A route with rules of its own has that of the host among its guards, unless it is exempt.
+        let follows_host = served.route.policy.client_rules.is_none();
+        let of_host = host.client_auth.as_deref().filter(|_| follows_host);
+        let of_host = of_host.map(Guard::ClientCertificate);
         for guard in of_host.into_iter().chain(served.route.guards()) {
             match guard {
                 Guard::ClientCertificate(auth) => {
-                    if denies_clients(auth) {
+                    if auth.requires_certificate() {
                         access.required.push(Rule::Certificate(auth));
                     }
                 }
@@ -183,11 +186,6 @@ impl<'a> Access<'a> {
     }
 }
 
-fn denies_clients(auth: &ClientAuth) -> bool {
-    auth.check()
-        .is_none_or(|check| check.verify == VerifyClient::On || check.subject.is_some())
-}
-
 impl<'a> Rule<'a> {
     fn of_gateway(policy: &'a RoutePolicy) -> impl Iterator<Item = Self> {
         let of_gateway = policy
@@ -229,6 +227,9 @@ impl fmt::Display for Rule<'_> {
                 None => {
                     f.write_str("All clients are denied: their certificates cannot be verified.")
                 }
+                Some(check) if check.names.is_some() => f.write_str(
+                    "A client certificate with a name in auth-tls-match-san is required.",
+                ),
                 Some(check) if check.subject.is_some() => {
                     f.write_str("A client certificate that matches auth-tls-match-cn is required.")
                 }

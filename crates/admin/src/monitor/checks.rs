@@ -23,6 +23,7 @@ use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::RouteAction;
+use portcullis_snapshot::tls::client_auth::ClientAuth;
 
 use super::configuration::Configuration;
 use super::hosts::{ServedHost, ServedRoute, Share};
@@ -189,7 +190,7 @@ impl<'a> Checks<'a> {
     /// A problem that affects all routes of a host: its passthrough is closed, or the CA for its
     /// client certificates is unusable.
     pub fn check_host(&self, host: &ServedHost) -> Option<Problem> {
-        let route = host.routes.first()?;
+        host.routes.first()?;
         if let Some(passthrough) = &host.passthrough
             && let Some(closure) = &passthrough.closed_by
         {
@@ -199,7 +200,7 @@ impl<'a> Checks<'a> {
             });
         }
 
-        let auth = host.client_auth.as_ref()?;
+        let (route, auth) = client_rule_to_check(host)?;
         let mut error = self.first_error(host, route, is_about_client_ca);
         if error.is_none() && auth.check().is_none() {
             // On a listener, this reason does not say what the Secret is for.
@@ -354,6 +355,19 @@ impl<'a> Checks<'a> {
         let found = Finding::error(reason, detail).at(owner.clone(), "");
         self.object_problem(&found, owner, symptom)
     }
+}
+
+/// A rule for client certificates of the host or one of its routes, preferably an invalid one.
+fn client_rule_to_check(host: &ServedHost) -> Option<(&ServedRoute, &ClientAuth)> {
+    let of_host = host.routes.first().zip(host.client_auth.as_deref());
+    let of_routes = host.routes.iter().flat_map(|served| {
+        let rules = served.route.policy.client_rules.iter();
+        rules
+            .flat_map(|rules| &rules.0)
+            .map(move |rule| (served, &**rule))
+    });
+    let all = of_host.into_iter().chain(of_routes);
+    all.min_by_key(|(_, rule)| rule.check().is_some())
 }
 
 fn is_about_client_ca(diagnostic: &Diagnostic) -> bool {

@@ -225,7 +225,7 @@ topics! {
     }
     "Access control" {
         ClientAuthConflict: "Another object configures client certificates for the host.",
-            "Configure them in one object.";
+            "Configure them in one object, or add `auth-tls-scope: paths`.";
         ClientCaExpired: "Certificates in `ca.crt` for clients are expired or not yet valid.", "Replace them.";
         ClientCaMissing: "Client certificates cannot be verified without a CA.",
             "Set `auth-tls-secret` to a Secret with `ca.crt`.";

@@ -39,10 +39,7 @@ impl<'a> Closure<'a> {
             all.extend(keys.iter().map(|key| Self::Setting(key)));
         }
 
-        if route.policy.redirect != HttpsRedirect::Exempt
-            && let Some(auth) = &host.client_auth
-            && auth.check().is_none()
-        {
+        if route.policy.redirect != HttpsRedirect::Exempt && host.refuses_clients_of(route) {
             all.push(Self::ClientCertificates);
         }
         if let Some(passthrough) = &host.passthrough

@@ -61,6 +61,14 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: tls::certificate_over_http,
     },
     Difference {
+        reason: "CertificateByRoute",
+        subject: "different auth-tls-* on one host",
+        message: "The auth-tls-* annotations of each Ingress are enforced on its paths. \
+                  ingress-nginx applies those of the oldest to the whole host, and ignores the \
+                  others.",
+        request: tls::certificate_by_route,
+    },
+    Difference {
         reason: "CipherGroups",
         subject: "a group in ssl-ciphers or proxy-ssl-ciphers",
         message: "The list also selects suites with CBC, DHE or RSA key exchange, which are not \

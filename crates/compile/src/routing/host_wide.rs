@@ -32,7 +32,7 @@ use super::ownership::{CLOSES, GuestOutcome, Ownership};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
 use crate::tls::certificates::backends::ClientCertificates;
-use crate::tls::client_auth::ClientAuths;
+use crate::tls::client_auth::{ClientAuths, RouteRules};
 
 const SERVER_SNIPPET: &str = "server-snippet";
 
@@ -54,6 +54,7 @@ pub(crate) struct HostWide {
     /// `None` if the cipher suites of the settings apply.
     pub tls: Option<Arc<TlsPolicy>>,
     pub client_auth: Option<Arc<ClientAuth>>,
+    pub client_rules: RouteRules,
     /// When to compile the host again without a change.
     pub recheck_at: Option<Timestamp>,
     pub snippet: Option<Arc<Snippet>>,
@@ -110,6 +111,7 @@ impl HostWide {
         };
         let clients = context.compile(ownership, sets, previous);
         host.client_auth = clients.auth;
+        host.client_rules = clients.by_route;
         host.recheck_at = clients.recheck_at;
         found.extend(clients.found);
         for closure in clients.closed {

@@ -228,6 +228,7 @@ impl<'a> Hosts<'a> {
             store: self.store,
             settings: self.settings,
             tls: &self.tls,
+            of_listener: None,
             now: self.now,
         };
         let derived = &self.policies.derived;
@@ -287,6 +288,7 @@ impl<'a> Hosts<'a> {
             unmatched,
             has_tls,
             tls: options.tls,
+            client_request: options.client_rules.request,
             location_route,
             owner: options.owner,
             ..Host::new(

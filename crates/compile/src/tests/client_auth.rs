@@ -25,7 +25,9 @@ pub fn view(host: &Host) -> String {
                 verify,
                 depth,
                 subject,
+                names,
                 pass_certificate,
+                standard_fields,
                 error_page,
                 authorities,
                 policy,
@@ -35,7 +37,7 @@ pub fn view(host: &Host) -> String {
                 .map(|policy| policy.authorities().unwrap().is_same(authorities));
             assert_eq!(policy, (*verify != VerifyClient::Off).then_some(true));
             format!(
-                "clients {verify:?} {depth} {subject:?} {pass_certificate} {error_page:?} {authorities:?}"
+                "clients {verify:?} {depth} {subject:?} {names:?} {pass_certificate} {standard_fields:?} {error_page:?} {authorities:?}"
             )
         }
     }

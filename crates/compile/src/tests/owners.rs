@@ -123,6 +123,7 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
             has_tls,
             tls,
             client_auth,
+            client_request,
             passthrough,
             snippet,
             pattern: _,
@@ -137,7 +138,7 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
         let options = [
             *has_tls,
             tls.is_some(),
-            client_auth.is_some(),
+            client_auth.is_some() || client_request.is_some(),
             passthrough.is_some(),
             snippet.is_some(),
         ];

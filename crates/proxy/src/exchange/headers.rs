@@ -27,6 +27,8 @@ pub const X_ORIGINAL_FORWARDED_FOR: HeaderName =
     HeaderName::from_static("x-original-forwarded-for");
 const X_ORIGINAL_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-original-forwarded-host");
 pub const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
+pub const CLIENT_CERT: HeaderName = HeaderName::from_static("client-cert");
+pub const CLIENT_CERT_CHAIN: HeaderName = HeaderName::from_static("client-cert-chain");
 pub const SSL_CLIENT_CERT: HeaderName = HeaderName::from_static("ssl-client-cert");
 pub const SSL_CLIENT_ISSUER_DN: HeaderName = HeaderName::from_static("ssl-client-issuer-dn");
 pub const SSL_CLIENT_SUBJECT_DN: HeaderName = HeaderName::from_static("ssl-client-subject-dn");
@@ -56,7 +58,7 @@ enum Handling {
 
 /// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are
 /// not allowed in trailers. The new name of a renamed field must be listed before the field.
-const MANAGED: [(HeaderName, Handling); 18] = [
+const MANAGED: [(HeaderName, Handling); 20] = [
     (X_ORIGINAL_FORWARDED_FOR, Handling::Dropped),
     (X_ORIGINAL_FORWARDED_HOST, Handling::Dropped),
     (X_FORWARDED_FOR, Handling::Renamed(X_ORIGINAL_FORWARDED_FOR)),
@@ -70,6 +72,8 @@ const MANAGED: [(HeaderName, Handling); 18] = [
     (X_REAL_IP, Handling::Dropped),
     (X_SCHEME, Handling::Dropped),
     (FORWARDED, Handling::Dropped),
+    (CLIENT_CERT, Handling::Dropped),
+    (CLIENT_CERT_CHAIN, Handling::Dropped),
     (SSL_CLIENT_CERT, Handling::Dropped),
     (SSL_CLIENT_ISSUER_DN, Handling::Dropped),
     (SSL_CLIENT_SUBJECT_DN, Handling::Dropped),
@@ -152,7 +156,7 @@ fn is_claim(name: &HeaderName) -> bool {
     // Excludes nearly all fields without a search.
     matches!(
         name.as_str().as_bytes(),
-        [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..]
+        [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..] | [b'c', b'l', ..]
     ) && MANAGED
         .iter()
         .any(|(managed, handling)| *handling != Handling::Decided && managed == name)

@@ -245,6 +245,7 @@ fn guard_of_reason(reason: Reason, listener: Option<&Listener>) -> Option<&'stat
             _ => "auth-tls-secret",
         },
         Reason::ClientBlocked => "block-user-agents or block-referers",
+        Reason::ClientCertificateName => "auth-tls-match-san",
         Reason::ClientCertificateSubject => "auth-tls-match-cn",
         Reason::LoginDenied => "oidc-allow or the login provider",
         Reason::LoginFailed | Reason::LoginInClear | Reason::LoginInvalid => "oidc-issuer",

@@ -32,9 +32,18 @@ pub fn filled(text: &RequestText, values: &RequestValues<'_>) -> Option<HeaderVa
 /// Like [`filled`], for a text without variables.
 pub fn field_value(text: &[u8]) -> Option<HeaderValue> {
     work::spend(KEPT_BYTE_COST * text.len());
-    HeaderValue::from_bytes(text.trim_ascii())
+    let text = text.trim_ascii();
+    let value = HeaderValue::from_bytes(text)
         .ok()
-        .filter(|value| !value.is_empty())
+        .or_else(|| unfolded(text));
+    value.filter(|value| !value.is_empty())
+}
+
+/// nginx sends `$ssl_client_cert` in folded lines. Those are obsolete, and each fold stands for a
+/// space (RFC 9112, section 5.2).
+#[cold]
+fn unfolded(text: &[u8]) -> Option<HeaderValue> {
+    HeaderValue::try_from(str::from_utf8(text).ok()?.replace("\n\t", " ")).ok()
 }
 
 /// Work units for one rule. The allowance thus ends long before a header map is full.

@@ -396,6 +396,9 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
         protocol::make_legal(status, response.headers_mut(), context.recipient.version);
     }
 
+    if context.plan.may_vary_by_certificate {
+        super::access::certificate::widen_vary(response.headers_mut());
+    }
     if context.plan.login_role != LoginRole::None {
         protect_login(response.headers_mut(), context.plan.login_role);
     }

@@ -157,27 +157,33 @@ fn find(
 
     // 4. The guards of the Gateway, then the filters of the listener. No route can lift them, and
     // routes can match on the fields that they set, so the stage starts again after each.
-    if let Some(guards) = gateway::check_without_credentials(view, context)? {
+    if let Some(guards) = gateway::check_without_credentials(view, route, context)? {
         if may_answer && let (Some(host), Some(route)) = (view.rules, route) {
             answer_without_credentials(view, host, route, context)?;
         }
         return Ok(Selection::NeedsGateway(guards));
     }
-    if let Some(due) = listener::check(view, context)? {
+    if let Some(due) = listener::check(view, route, context)? {
         return Ok(Selection::NeedsFilters(due));
     }
 
     // 5. The client certificate and the host's snippet. The snippet's variables read the result of
     // the check, but nothing that the host configures may be sent to a client that fails it.
-    let certificate = certificate::check(view);
+    let certificate = certificate::check(view, route);
     let (matched, host_response) = enter_host(view, route, context);
-    let certificate = match certificate {
+    let mut certificate = match certificate {
         Ok(certificate) => certificate,
         Err(refusal) => {
             withhold_from_unverified(matched, context);
             return Err(refusal);
         }
     };
+    if let Some((_, route)) = matched
+        && let Err(refusal) = certificate.follow(view, route)
+    {
+        withhold_from_unverified(matched, context);
+        return Err(refusal);
+    }
 
     // 6. CORS. Preflight requests have no credentials, and the responses from here on need the
     // CORS fields, starting with the one that the host's snippet has written.
@@ -191,17 +197,23 @@ fn find(
     let (host, route) =
         matched.ok_or_else(|| snippets::refuse_unrouted(request, context.scripted.as_deref()))?;
 
-    // 7. The route's snippet. It can rewrite the path and select another route, so the other
-    // readings of the path are checked after it. CORS precedes it, but follows the
-    // `server-snippet` of a guest.
-    let mut route = snippets::run_for_route(
+    // 7. The route's snippet. It can rewrite the path and select another route, so the certificate
+    // and the other readings of the path are checked after it, even if it has responded. CORS
+    // precedes it, but follows the `server-snippet` of a guest.
+    let selected = snippets::run_for_route(
         view,
         host,
         route,
         &mut context.scripted,
         &mut context.record.route,
         |route, scripted| check_cors(view, host, route, scripted, cors),
-    )?;
+    );
+    if context.scripted.is_some()
+        && let Some(reached) = &context.record.route
+    {
+        certificate.follow(view, reached)?;
+    }
+    let mut route = selected?;
     let readings = readings::check(view, host, &mut route, context.scripted.as_deref())?;
     if readings.is_some() {
         context.record.route = Some(route.clone());
@@ -212,7 +224,12 @@ fn find(
     if may_answer {
         redirects::to_https(view, host, &route)?;
     }
-    let certificate = certificate.or(check_plain_http(view, host, &route, context)?);
+    let certificate = certificate
+        .fields
+        .or(check_plain_http(view, host, &route, context)?);
+    if let Some(fields) = &certificate {
+        context.plan.may_vary_by_certificate = fields.is_standard();
+    }
 
     // 9. The route's own redirect, which is not sent while a setting closes all routes.
     closed::check_settings(context.settings, &route)?;

@@ -240,7 +240,7 @@ impl Listener {
             };
             // `chosen.client_auth` does not count: a request for a certificate rejects no client.
             let changes_handshake =
-                chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some();
+                chosen.tls.is_some() || wider.tls.is_some() || wider.has_client_rules();
             if is_older && changes_handshake {
                 chosen = wider;
             }

@@ -156,8 +156,10 @@ pub struct Host {
     pub has_tls: bool,
     /// `None` if the cipher suites of the settings apply.
     pub tls: Option<Arc<TlsPolicy>>,
-    /// Client certificate requirements for all routes.
+    /// The host's rule for client certificates. Requests follow [`Self::client_rules`].
     pub client_auth: Option<Arc<ClientAuth>>,
+    /// The handshake, if routes need certificates that `client_auth` would not request.
+    pub client_request: Option<Arc<TlsPolicy>>,
     /// Set if the gateway does not terminate TLS for this host.
     pub passthrough: Option<Arc<Passthrough>>,
     /// `server-snippet`, for all of its requests.
@@ -217,6 +219,7 @@ impl Host {
             has_tls: false,
             tls: None,
             client_auth,
+            client_request: None,
             passthrough: None,
             snippet,
             location_route: None,
@@ -227,7 +230,34 @@ impl Host {
     }
 
     fn has_tls_policy(&self) -> bool {
-        self.client_auth.is_some() || self.tls.is_some()
+        self.has_client_rules() || self.tls.is_some()
+    }
+
+    pub fn has_client_rules(&self) -> bool {
+        self.client_auth.is_some() || self.client_request.is_some()
+    }
+
+    /// The rules for client certificates that a request for `route` must pass.
+    #[inline]
+    pub fn client_rules<'a>(&'a self, route: Option<&'a Route>) -> &'a [Arc<ClientAuth>] {
+        match route.and_then(|route| route.policy.client_rules.as_ref()) {
+            Some(rules) => &rules.0,
+            None => self.client_auth.as_slice(),
+        }
+    }
+
+    /// Whether `route` cannot be served over plain HTTP, where clients present no certificate.
+    #[inline]
+    pub fn requires_tls_for(&self, route: &Route) -> bool {
+        let mut rules = self.client_rules(Some(route)).iter();
+        rules.any(|rule| rule.requires_tls())
+    }
+
+    /// Whether a rule of `route` is invalid, so that all clients are refused.
+    #[inline]
+    pub fn refuses_clients_of(&self, route: &Route) -> bool {
+        let mut rules = self.client_rules(Some(route)).iter();
+        rules.any(|rule| rule.check().is_none())
     }
 
     /// Whether `route` belongs to another namespace than the owner of the host.

@@ -22,6 +22,7 @@ use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::{DownloadRate, Limits};
 use crate::backends::affinity::{Affinity, Hashing};
 use crate::backends::retries::RetryRules;
+use crate::tls::client_auth::ClientRules;
 
 /// Declares [`RoutePolicy`] and [`StatedPolicy`] from lines of the form `name: Type = default`.
 macro_rules! options {
@@ -138,6 +139,8 @@ options! {
         snippet: Option<Arc<Snippet>> = None,
         /// `None` leaves CORS to the backend.
         cors: Option<Arc<Cors>> = None,
+        /// Replace the host's rule for client certificates. They include it, unless the route is exempt.
+        client_rules: Option<Arc<ClientRules>> = None,
         /// Allowed and denied client addresses. `None` allows all.
         sources: Option<Arc<SourceRanges>> = None,
         authentication: Authentication = Authentication::default(),

@@ -1,15 +1,21 @@
-//! Client certificate authentication of a host (`auth-tls-*`). The handshake uses its TLS policy,
-//! and each request is checked against the rest.
+//! Rules for client certificates (`auth-tls-*`). The handshake only requests a certificate. Each
+//! request is checked against the rules of its route.
 
+use std::fmt;
 use std::sync::Arc;
 
 use portcullis_base::regex::{BoundedRegex, Bounds};
-use portcullis_tls::client_auth::ClientAuthorities;
+use portcullis_tls::client_auth::{AllowedNames, ClientAuthorities};
 use portcullis_tls::policy::TlsPolicy;
 
 use crate::routing::redirects::Redirect;
 
-/// How a host treats client certificates.
+/// The rules that a request must pass, on a host whose routes differ in them. The route's own rule
+/// is the first.
+#[derive(Debug, PartialEq)]
+pub struct ClientRules(pub Box<[Arc<ClientAuth>]>);
+
+/// One rule: the annotations of one object, or the validation of a listener.
 pub enum ClientAuth {
     /// The configuration of an Ingress is invalid: all requests are rejected.
     Refused,
@@ -23,13 +29,25 @@ pub struct ClientCheck {
     pub depth: usize,
     /// Must match the subject, with the semantics of nginx. `None` accepts all subjects.
     pub subject: Option<Arc<BoundedRegex>>,
-    /// Sends the certificate to the backend.
+    /// The certificate must be valid, and have one of these alternative names.
+    pub names: Option<Arc<AllowedNames>>,
+    /// Sends the certificate to the backend in `ssl-client-cert`.
     pub pass_certificate: bool,
+    pub standard_fields: StandardFields,
     /// Clients with a missing or invalid certificate are redirected here.
     pub error_page: Option<Redirect>,
     pub authorities: Arc<ClientAuthorities>,
-    /// `None` if the host requests no certificate.
+    /// The handshake that requests a certificate for this rule. `None` if it needs none.
     pub policy: Option<Arc<TlsPolicy>>,
+}
+
+/// The fields of RFC 9440 that the backend gets for a valid certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StandardFields {
+    #[default]
+    None,
+    Certificate,
+    CertificateAndChain,
 }
 
 /// `auth-tls-verify-client`.
@@ -57,7 +75,28 @@ impl ClientAuth {
     /// Whether plain HTTP must be rejected, because clients cannot present a certificate there.
     pub fn requires_tls(&self) -> bool {
         self.check()
-            .is_none_or(|check| check.verify != VerifyClient::Off || check.subject.is_some())
+            .is_none_or(|check| check.verify != VerifyClient::Off || self.requires_certificate())
+    }
+
+    /// Whether a client can be refused although it presents no certificate.
+    pub fn requires_certificate(&self) -> bool {
+        self.check().is_none_or(|check| {
+            check.verify == VerifyClient::On || check.subject.is_some() || check.names.is_some()
+        })
+    }
+}
+
+impl fmt::Debug for ClientAuth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Refused => f.write_str("Refused"),
+            Self::Checked(check) => f
+                .debug_struct("Checked")
+                .field("verify", &check.verify)
+                .field("subject", &check.subject)
+                .field("names", &check.names)
+                .finish_non_exhaustive(),
+        }
     }
 }
 
@@ -70,7 +109,9 @@ impl PartialEq for ClientAuth {
                 a.verify == b.verify
                     && a.depth == b.depth
                     && a.pass_certificate == b.pass_certificate
+                    && a.standard_fields == b.standard_fields
                     && a.subject == b.subject
+                    && a.names == b.names
                     && a.error_page == b.error_page
                     && a.authorities.is_same(&b.authorities)
                     && a.policy.as_ref().map(Arc::as_ptr) == b.policy.as_ref().map(Arc::as_ptr)

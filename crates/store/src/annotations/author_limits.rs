@@ -108,8 +108,10 @@ fn risk_of(name: &str) -> Risk {
 /// would serve its requests, it would take the paths of its main Ingress, or its hosts would open
 /// to clients without a certificate.
 pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    const KEPT: [&str; 9] = [
+    const KEPT: [&str; 11] = [
         "auth-tls-match-cn",
+        "auth-tls-match-san",
+        "auth-tls-scope",
         "auth-tls-secret",
         "auth-tls-verify-client",
         "auth-tls-verify-depth",

@@ -203,10 +203,10 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
     let own = &*new.host_effects;
     let earlier = &*old.host_effects;
 
-    // The options are taken as a group: those of the new version only if it names a CA.
+    // The options are taken as a group: those of the new version only if it names a CA for the host.
     let client_certificates = match own.client_certificates.secret {
-        Some(_) => &own.client_certificates,
-        None => &earlier.client_certificates,
+        Some(_) if !own.client_certificates.is_for_own_paths => &own.client_certificates,
+        _ => &earlier.client_certificates,
     };
 
     let host_effects = HostEffects {

@@ -28,11 +28,12 @@ use portcullis_snapshot::routing::route_policy::{
     BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
 };
 use portcullis_snapshot::routing::traces::TraceOptions;
-use portcullis_snapshot::tls::client_auth::VerifyClient;
+use portcullis_snapshot::tls::client_auth::{StandardFields, VerifyClient};
 use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::replacements::{Replacement, ResponsePart};
 use portcullis_snippets::request_text::RequestText;
+use portcullis_tls::client_auth::AllowedNames;
 use portcullis_tls::policy::CipherPreference;
 
 use super::ServiceBackend;
@@ -322,9 +323,16 @@ pub struct ClientCertificates {
     /// Secret with the CA certificates.
     pub secret: Option<Result<ObjectName, SecretNameError>>,
     pub verify: Option<VerifyClient>,
+    /// The value of `auth-tls-verify-client` is invalid, so that of the host must not replace it.
+    pub has_invalid_verify: bool,
     pub depth: Option<usize>,
     pub subject: Option<Result<Arc<BoundedRegex>, RegexError>>,
+    /// The error is the first invalid entry.
+    pub names: Option<Result<Arc<AllowedNames>, Box<str>>>,
+    /// `auth-tls-scope: paths`.
+    pub is_for_own_paths: bool,
     pub pass_certificate: bool,
+    pub standard_fields: StandardFields,
     pub error_page: Option<Location>,
     /// `ssl_verify_client optional_no_ca` in a snippet.
     pub needs_no_ca: bool,
@@ -333,13 +341,35 @@ pub struct ClientCertificates {
 impl ClientCertificates {
     /// Whether certificates are requested, and only passed on.
     pub fn is_without_ca(&self) -> bool {
-        self.needs_no_ca && self.secret.is_none() && self.subject.is_none()
+        self.needs_no_ca && self.secret.is_none() && !self.selects_clients()
+    }
+
+    /// Whether the subject or an alternative name must match.
+    pub fn selects_clients(&self) -> bool {
+        self.subject.is_some() || self.names.is_some()
+    }
+
+    /// The value of `auth-tls-verify-client`, or its default. `None` if the annotations only add
+    /// options to the rule of the host.
+    pub fn verification(&self) -> Option<VerifyClient> {
+        let is_rule = self.secret.is_some()
+            || self.selects_clients()
+            || self.is_for_own_paths
+            || self.has_invalid_verify;
+        self.verify.or(is_rule.then_some(VerifyClient::On))
+    }
+
+    /// Whether a client can be refused although it presents no certificate.
+    pub fn requires_certificate(&self) -> bool {
+        self.verification() == Some(VerifyClient::On) || self.selects_clients()
     }
 
     /// Returns an annotation that restricts access but has no effect without the Secret.
     pub fn protection(&self) -> Option<&'static str> {
         if self.subject.is_some() {
             Some("auth-tls-match-cn")
+        } else if self.names.is_some() {
+            Some("auth-tls-match-san")
         } else if self
             .verify
             .is_some_and(|verify| verify != VerifyClient::Off)

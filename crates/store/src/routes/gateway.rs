@@ -129,6 +129,12 @@ impl GatewayRoute {
         certificates.is_some_and(|stated| stated.secret.is_some() || stated.protection().is_some())
     }
 
+    /// Whether it has `auth-tls-secret`.
+    pub fn names_client_ca(&self) -> bool {
+        let annotated = self.annotated.as_ref();
+        annotated.is_some_and(|set| set.host_effects.client_certificates.secret.is_some())
+    }
+
     /// The names of its annotations.
     pub fn own_annotations(&self) -> &[&'static str] {
         self.annotated

@@ -131,6 +131,8 @@ pub struct ClientAuthorities {
     /// The `nextUpdate` of each current list.
     list_ends: Vec<Timestamp>,
     id: BundleId,
+    /// A chain is also valid under each of these. Each has its own revocation lists.
+    alternatives: Vec<Arc<Self>>,
 }
 
 impl ClientAuthorities {
@@ -143,18 +145,31 @@ impl ClientAuthorities {
     }
 
     fn new(trust: Trust, id: BundleId) -> Self {
-        let mut hints = trust.subjects(Timestamp::EPOCH);
-        // Each name is sent with a length of two bytes.
-        let encoded_size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
-        if encoded_size > MAX_HINTS {
-            hints.clear();
-        }
-
         Self {
             list_ends: trust.list_ends().collect(),
+            hints: within_limit(trust.subjects(Timestamp::EPOCH)),
             trust,
-            hints,
             id,
+            alternatives: Vec::new(),
+        }
+    }
+
+    /// For the handshake of a host whose routes have different CAs. It precedes the path, so it
+    /// asks for a certificate of any of them.
+    #[must_use]
+    pub fn or_any_of(&self, alternatives: Vec<Arc<Self>>) -> Self {
+        let all = || {
+            [self]
+                .into_iter()
+                .chain(alternatives.iter().map(Arc::as_ref))
+        };
+        let subjects = all().flat_map(|one| one.trust.subjects(Timestamp::EPOCH));
+        Self {
+            hints: within_limit(subjects.collect()),
+            id: digest(all().map(|one| one.id.as_bytes())).into(),
+            trust: self.trust.clone(),
+            list_ends: Vec::new(),
+            alternatives,
         }
     }
 
@@ -247,7 +262,17 @@ impl ClientAuthorities {
             return rejected(ChainRefusal::unreadable());
         };
 
-        match self.trust.validate(leaf, above, Purpose::Client, now) {
+        let mut result = self.trust.validate(leaf, above, Purpose::Client, now);
+        for other in &self.alternatives {
+            let Err(refusal) = &result else { break };
+            let next = other.trust.validate(leaf, above, Purpose::Client, now);
+            // The refusal by the client's own CA is the one to log.
+            if next.is_ok() || refusal.error.is_unknown_authority() {
+                result = next;
+            }
+        }
+
+        match result {
             Ok(path) => Verification {
                 trust: ChainTrust::Good {
                     intermediates: path.intermediates,
@@ -260,6 +285,16 @@ impl ClientAuthorities {
             }
         }
     }
+}
+
+/// Without any names, a client offers any certificate that it has.
+fn within_limit(hints: Vec<DistinguishedName>) -> Vec<DistinguishedName> {
+    // Each name is sent with a length of two bytes.
+    let encoded_size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
+    if encoded_size > MAX_HINTS {
+        return Vec::new();
+    }
+    hints
 }
 
 pub(super) fn log(refusal: &ChainRefusal, leaf: &CertificateDer<'_>) {

@@ -60,6 +60,14 @@ impl<'a> Search<'a> {
         self.run(Link::Leaf(leaf))
     }
 
+    /// The certificates above `leaf` in a valid path, up to its anchor.
+    pub fn issuers_of_leaf(mut self, leaf: &'a PathCertificate) -> Vec<&'a PathCertificate> {
+        // A search that fails leaves only the leaf in the path.
+        let mut path = vec![Link::Leaf(leaf)];
+        self.extend(&mut path);
+        path.into_iter().skip(1).map(Link::certificate).collect()
+    }
+
     /// Judges the part that all leaves of `authority` have in common.
     pub fn of_authority(self, authority: &'a Trusted) -> Result<ValidPath, ChainRefusal> {
         self.run(Link::Trusted(authority))

@@ -120,10 +120,10 @@ groups:
     bad-subject-pattern: {mistake: {tls-ingress: {auth-tls-match-cn: "("}}, says: InvalidAnnotation closed 403}
     expired-client-ca: {mistake: {secret ca: {data: {ca.crt: <expired-ca>}}}, says: ClientCaExpired, gets: status 400}
     expired-crl: {mistake: {secret ca: {data: {ca.crl: <expired-crl>}}}, says: RevocationListExpired, gets: status 400}
-    second-client-ca:
+    bad-alternative-name: {mistake: {tls-ingress: {auth-tls-match-san: web}}, says: InvalidAnnotation closed 403}
+    exemption-without-scope:
       mistake:
-        ingress new: {year: 2025, path: /api, auth-tls-secret: <row>/other}
-        secret other: {data: {ca.crt: <other-ca>}}
+        ingress new: {year: 2025, path: /api, auth-tls-verify-client: "off"}
       path: /api
       says: ClientAuthConflict ignored
     unverified-clients:

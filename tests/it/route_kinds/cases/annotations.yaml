@@ -239,6 +239,19 @@ cases:
     base: {auth-tls-secret: ca}
     with: {auth-tls-match-cn: "^CN=bob(,|$)"}
     steps: [{tls: certificate, has: [status 403]}]
+  alternative-name:
+    base: {auth-tls-secret: ca}
+    with: {auth-tls-match-san: "DNS:bob.example"}
+    steps: [{tls: certificate, has: [status 403]}]
+  certificate-for-own-paths:
+    base: {auth-tls-secret: ca}
+    with: {auth-tls-scope: paths}
+    peers: {/peer: {}}
+    steps: [{tls: anonymous, ask: GET /peer, has: [status 200]}, {tls: anonymous, has: [status 400]}]
+  standard-certificate-fields:
+    base: {auth-tls-secret: ca}
+    with: {auth-tls-client-cert-headers: chain}
+    steps: [{tls: certificate, has: ["web> client-cert: :", "web> client-cert-chain: :"]}]
 
   # Backends
   https: {with: {backend-protocol: HTTPS}, service: secure, steps: [{has: ["secure> sni [<host>]"]}]}

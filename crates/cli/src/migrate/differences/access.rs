@@ -72,11 +72,7 @@ pub fn owner_refuses_first(case: &Case<'_>) -> Option<String> {
                 .snippet
                 .as_ref()
                 .is_some_and(|snippet| !snippet.access.is_empty());
-        let requires_tls = host.is_guest(route)
-            && host
-                .client_auth
-                .as_ref()
-                .is_some_and(|auth| auth.requires_tls());
+        let requires_tls = host.is_guest(route) && host.requires_tls_for(route);
 
         let may_respond = route.policy.cors.is_some() || route.policy.snippet.is_some();
         (denies && (redirects || sets_fields)) || ((denies || requires_tls) && may_respond)

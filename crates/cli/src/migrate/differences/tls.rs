@@ -10,13 +10,16 @@ use crate::migrate::served::Served;
 
 pub fn certificate_over_http(case: &Case<'_>) -> Option<String> {
     let is_plain = |served: &Served<'_>| {
-        let auth = served.host.client_auth.as_ref();
-        auth.is_some_and(|auth| auth.requires_tls())
+        served.host.requires_tls_for(served.route)
             && served.route.policy.redirect != HttpsRedirect::Exempt
             && !served.redirects_to_https()
     };
     case.find(is_plain)
         .map(|url| url.replace("https://", "http://"))
+}
+
+pub fn certificate_by_route(case: &Case<'_>) -> Option<String> {
+    case.find(|served| served.route.policy.client_rules.is_some())
 }
 
 pub fn secret_without_namespace(case: &Case<'_>) -> Option<String> {

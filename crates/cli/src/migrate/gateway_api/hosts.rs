@@ -340,7 +340,7 @@ impl<'a> Converter<'a> {
                 .is_some_and(|rewrite| rewrite.target.is_some() || rewrite.redirect.is_some()),
             "server-snippet" => host.snippet.is_some() || host.is_guest(route),
             "temporal-redirect" | "relative-redirects" => generated.is_none(),
-            name if name.starts_with("auth-tls-") => host.client_auth.is_some(),
+            name if name.starts_with("auth-tls-") => !host.client_rules(Some(route)).is_empty(),
             name => alternative_to(name).is_none(),
         };
 

@@ -448,10 +448,12 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         closed: &[&Owner],
     ) -> Host {
         let Snapshot { settings, tls, .. } = self.snapshot;
+        let clients = target.listener.clients.as_ref();
         let context = ClientAuths {
             store: self.store,
             settings,
             tls,
+            of_listener: clients.map(|clients| &clients.auth),
             now: self.now,
         };
         let mut options = HostWide::compile(
@@ -509,21 +511,20 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             closure.as_ref(),
         );
 
-        let of_listener = target
-            .listener
-            .clients
-            .as_ref()
-            .map(|clients| clients.auth.clone());
-        let client_auth = of_listener.or(options.client_auth);
-
         Host {
             has_tls: target.listener.terminates_tls(),
             tls: options.tls,
+            client_request: options.client_rules.request,
             location_route,
             guest_location_routes: of_guests.into(),
             owner: options.owner,
             ownership: host_ownership.map(Box::new),
-            ..Host::new(target.host.clone(), routes, client_auth, options.snippet)
+            ..Host::new(
+                target.host.clone(),
+                routes,
+                options.client_auth,
+                options.snippet,
+            )
         }
     }
 

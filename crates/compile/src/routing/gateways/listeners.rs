@@ -8,7 +8,9 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::gateways::{ListenerFilters, SiteKey};
-use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClient};
+use portcullis_snapshot::tls::client_auth::{
+    ClientAuth, ClientCheck, StandardFields, VerifyClient,
+};
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::{ClientValidation, ListenerSpec};
 use portcullis_store::routes::gateway::{GROUP, ObjectKey};
@@ -230,7 +232,9 @@ impl Clients {
                 },
                 depth: usize::MAX,
                 subject: None,
+                names: None,
                 pass_certificate: false,
+                standard_fields: StandardFields::None,
                 error_page: None,
                 policy: Some(policy),
                 authorities,

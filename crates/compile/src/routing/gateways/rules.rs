@@ -268,6 +268,9 @@ impl<'a> RouteBuilder<'a> {
                 .remove_global_auth(&mut policy, &mut own_refusal, effects);
         }
 
+        let client_rules = &target.options.client_rules;
+        client_rules.apply(Some(&route.owner), &mut policy, self.derived());
+
         // The host, the route and its Gateway can each close the route. The first one is named.
         let mut refusal = target
             .options
@@ -280,7 +283,7 @@ impl<'a> RouteBuilder<'a> {
             refusal = of_listener.or_else(|| self.closures.of_rule(route, rule));
         }
         // A handshake verifies the client against one set of authorities.
-        if target.listener.clients.is_some() && route.requires_client_certificates() {
+        if target.listener.clients.is_some() && route.names_client_ca() {
             refusal = Some(Cause::Annotation("auth-tls-secret").of(route.owner.object()));
         }
 

@@ -227,6 +227,7 @@ impl GatewayCompiler<'_> {
         let challenges = Host {
             has_tls: wider.has_tls,
             tls: wider.tls.clone(),
+            client_request: wider.client_request.clone(),
             location_route: wider.location_route.clone(),
             owner: wider.owner.clone(),
             ..Host::new(

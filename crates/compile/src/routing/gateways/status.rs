@@ -439,8 +439,8 @@ fn unenforced_annotation(
         return Some((route.http_restriction()?, problem));
     }
 
-    let conflicts = route.requires_client_certificates()
-        && listeners.iter().any(|listener| listener.clients.is_some());
+    let conflicts =
+        route.names_client_ca() && listeners.iter().any(|listener| listener.clients.is_some());
     let problem = "The Gateway validates client certificates too";
     conflicts.then_some(("auth-tls-secret", problem))
 }

@@ -146,6 +146,8 @@ impl HostWide {
             policy.snippet.get_or_insert_default();
             policy.backend_tls = tls.ok().flatten();
         });
+        self.client_rules
+            .apply(None, &mut policy, &policies.derived);
         if self.is_guest(&author.name) {
             // This is for the paths without a rule. The others keep the redirect of their rule.
             let stating = of_gateway

@@ -117,6 +117,8 @@ fn lost_outside_policy(canary: &RouteSet, main: &RouteSet) -> Option<&'static st
 
     if only_canary(|set| set.host_effects.client_certificates.secret.is_some()) {
         Some("auth-tls-secret")
+    } else if only_canary(|set| set.host_effects.client_certificates.selects_clients()) {
+        canary.host_effects.client_certificates.protection()
     } else if only_canary(has_active_snippet) {
         Some("server-snippet")
     } else if only_canary(|set| set.effects.response.is_some()) {

@@ -165,6 +165,8 @@ impl<'a> Hosts<'a> {
             &mut policy,
             derived,
         );
+        let owner = Some(&claim.set.owner);
+        options.client_rules.apply(owner, &mut policy, derived);
         let by_host = options.apply(claim.set.name(), &mut policy, derived);
 
         let by_route = own_cause
@@ -467,6 +469,7 @@ fn is_same_host(previous: &Host, new: &Host, derived: &Derived) -> bool {
         && previous.passthrough == new.passthrough
         && same(&previous.unmatched, &new.unmatched)
         && same(&previous.client_auth, &new.client_auth)
+        && same(&previous.client_request, &new.client_request)
         && previous.routes.reserves_like(&new.routes)
         && previous.routes.iter().count() == new.routes.iter().count()
         && previous.routes.entries().zip(new.routes.entries()).all(

@@ -1,82 +1,59 @@
-//! Verifies client certificates and passes them to backends as header fields.
+//! Checks the certificate of a connection against the rules of a request's route.
 
-use http::HeaderValue;
+mod fields;
+
+use std::ptr;
+use std::sync::Arc;
+
 use portcullis_base::clock;
-use portcullis_base::fields::Fields;
 use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
 use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::TlsPort;
 use portcullis_tls::client_auth::{ChainError, ChainTrust, ClientCertificate};
 
-use crate::exchange::headers::{
-    SSL_CLIENT_CERT, SSL_CLIENT_ISSUER_DN, SSL_CLIENT_SUBJECT_DN, SSL_CLIENT_VERIFY,
-};
+pub use self::fields::{CertificateFields, widen_vary};
+use crate::pipeline::receive::visitor::Verdict;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::route::redirects::to_error_page;
 use crate::pipeline::route::view::RouteView;
 
-/// Header fields about the client certificate.
-pub struct CertificateFields {
-    verify: HeaderValue,
-    subject: Option<HeaderValue>,
-    issuer: Option<HeaderValue>,
-    certificate: Option<HeaderValue>,
+/// The rules that a request has passed so far, and what its backend learns about the client.
+#[derive(Default)]
+pub struct Passed<'a> {
+    rules: &'a [Arc<ClientAuth>],
+    pub fields: Option<Box<CertificateFields>>,
 }
 
-impl CertificateFields {
-    const NOTHING: Self = Self {
-        verify: HeaderValue::from_static("NONE"),
-        subject: None,
-        issuer: None,
-        certificate: None,
-    };
-
-    fn new(verify: &'static str, client: &ClientCertificate, check: &ClientCheck) -> Self {
-        client.verdict.set(verify);
-        Self {
-            verify: HeaderValue::from_static(verify),
-            subject: client.subject().cloned(),
-            issuer: client.issuer().cloned(),
-            certificate: match client.escaped() {
-                Some(escaped) if check.pass_certificate => Some(escaped.clone()),
-                _ => None,
-            },
-        }
-    }
-
-    pub fn verified_subject(&self) -> Option<&[u8]> {
-        let subject = self.subject.as_ref()?;
-        (self.verify == "SUCCESS").then_some(subject.as_bytes())
-    }
-
-    pub fn to_map(&self) -> Fields {
-        let mut headers = Fields::new();
-        self.insert_into(&mut headers);
-        headers
-    }
-
-    /// Fields that the client sent under these names must be removed before.
-    pub fn insert_into(&self, headers: &mut Fields) {
-        headers.insert(SSL_CLIENT_VERIFY, self.verify.clone());
-        for (name, value) in [
-            (SSL_CLIENT_SUBJECT_DN, &self.subject),
-            (SSL_CLIENT_ISSUER_DN, &self.issuer),
-            (SSL_CLIENT_CERT, &self.certificate),
-        ] {
-            if let Some(value) = value {
-                headers.insert(name, value.clone());
-            }
-        }
-    }
-}
-
-/// Checks a request over TLS, or a subrequest.
+/// Checks a request over TLS, or a subrequest. `route` is the one for the requested path.
 #[inline]
-pub fn check(view: &RouteView<'_>) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
-    match view.rules.and_then(|host| host.client_auth.as_deref()) {
-        Some(auth) if !is_unencrypted(view) => Ok(Some(Box::new(check_over_tls(auth, view)?))),
-        _ => Ok(None),
+pub fn check<'a>(
+    view: &RouteView<'a>,
+    route: Option<&'a Arc<Route>>,
+) -> Result<Passed<'a>, Box<Refusal>> {
+    let Some(host) = view.rules else {
+        return Ok(Passed::default());
+    };
+    let rules = host.client_rules(route.map(Arc::as_ref));
+    if rules.is_empty() && host.client_request.is_none() || is_unencrypted(view) {
+        return Ok(Passed::default());
+    }
+
+    let fields = check_over_tls(rules, view)?;
+    Ok(Passed { rules, fields })
+}
+
+impl Passed<'_> {
+    /// Checks the rules of a route that a snippet has led the request to, if they are other ones.
+    #[inline]
+    pub fn follow(&mut self, view: &RouteView<'_>, route: &Route) -> Result<(), Box<Refusal>> {
+        if let Some(rules) = &route.policy.client_rules
+            && !ptr::eq(&raw const *rules.0, self.rules)
+            && !is_unencrypted(view)
+        {
+            self.fields = check_over_tls(&rules.0, view)?;
+        }
+        Ok(())
     }
 }
 
@@ -84,66 +61,121 @@ fn is_unencrypted(view: &RouteView<'_>) -> bool {
     view.connection().tls.is_none() && view.request.sender().is_peer()
 }
 
-/// Checks the chain and the subject of the connection's certificate by the host's current rules.
+/// Applies all `rules`, and records the verdict of the first one that reads the certificate.
+#[inline(never)]
 fn check_over_tls(
-    auth: &ClientAuth,
+    rules: &[Arc<ClientAuth>],
     view: &RouteView<'_>,
-) -> Result<CertificateFields, Box<Refusal>> {
-    let Some(check) = auth.check() else {
-        return Err(cannot_be_checked());
-    };
+) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
+    let recorded = &view.request.visitor().verdict;
+    recorded.set(Verdict::Ignored);
+    if rules.is_empty() {
+        return Ok(None);
+    }
+
     let tls = view.connection().tls.as_ref();
-    if tls.is_some_and(|tls| tls.port == TlsPort::Mesh) && auth.requires_tls() {
-        // On this port, client certificates are verified for the mesh only.
-        return Err(Refusal::misdirected());
-    }
+    let is_on_mesh_port = tls.is_some_and(|tls| tls.port == TlsPort::Mesh);
+    let client = view
+        .connection()
+        .client_certificate()
+        .map(|client| &**client);
 
-    // The verdict is stored with the connection, and may be that of an earlier request.
-    let client = view.connection().client_certificate();
-    if let Some(client) = client {
-        client.verdict.set("NONE");
-    }
-    let presented = match check.verify {
-        VerifyClient::Off => None,
-        _ => client,
-    };
-
-    let (verified, refused) = match presented {
-        Some(client) => verify(client, check),
-        None => (
-            CertificateFields::NOTHING,
-            (check.verify == VerifyClient::On).then_some(MISSING),
-        ),
-    };
-    if let Some((reason, message)) = refused {
-        // For a different CA, the client might have presented another certificate.
-        let requested = tls.and_then(|tls| tls.policy.authorities());
-        if requested.is_some_and(|requested| !requested.is_same(&check.authorities)) {
+    let mut fields = None;
+    for rule in rules {
+        let check = rule.check().ok_or_else(cannot_be_checked)?;
+        if is_on_mesh_port && rule.requires_tls() {
+            // On this port, client certificates are verified for the mesh only.
             return Err(Refusal::misdirected());
         }
-        let page = check
-            .error_page
-            .as_ref()
-            .and_then(|page| to_error_page(view.request, page, reason));
-        return Err(page.unwrap_or_else(|| Refusal::new(reason, message)));
+
+        let presented = client.filter(|_| check.verify != VerifyClient::Off);
+        let verdict = presented.map_or(Verdict::Ignored, |client| verify(client, check));
+        if let Some(client) = presented
+            && fields.is_none()
+        {
+            recorded.set(verdict);
+            fields = Some(CertificateFields::new(client, verdict, check, rules));
+        }
+
+        if let Some(fault) = fault(check.verify, verdict) {
+            return Err(refuse(view, check, fault));
+        }
+        check_identity(check, presented, verdict)?;
     }
 
-    let is_allowed = check
-        .subject
-        .as_ref()
-        .is_none_or(|subject| match presented {
+    let fields = fields.unwrap_or_else(|| CertificateFields::nothing(rules));
+    Ok(Some(Box::new(fields)))
+}
+
+fn verify(client: &ClientCertificate, check: &ClientCheck) -> Verdict {
+    match client.trust(&check.authorities, clock::for_credentials()) {
+        ChainTrust::Good { intermediates } if intermediates <= check.depth => Verdict::Valid,
+        ChainTrust::Good { .. } => {
+            client.log_refusal(ChainError::TooLong);
+            Verdict::Invalid(ChainError::TooLong)
+        }
+        ChainTrust::Bad(fault) => Verdict::Invalid(fault),
+    }
+}
+
+/// Why a rule with this mode refuses a client, if it does.
+fn fault(mode: VerifyClient, verdict: Verdict) -> Option<Fault> {
+    match (verdict, mode) {
+        (Verdict::Valid, _) | (_, VerifyClient::Unenforced) => None,
+        (Verdict::Pending | Verdict::Ignored, _) => (mode == VerifyClient::On).then_some(MISSING),
+        (Verdict::Invalid(error), VerifyClient::OptionalNoCa) if error.is_unknown_authority() => {
+            None
+        }
+        (Verdict::Invalid(ChainError::Purpose), _) => Some(WRONG_USAGE),
+        (Verdict::Invalid(_), _) => Some(BAD),
+    }
+}
+
+#[cold]
+fn refuse(view: &RouteView<'_>, check: &ClientCheck, (reason, message): Fault) -> Box<Refusal> {
+    // If the handshake would name other CAs now, the client might present another certificate.
+    if let Some(tls) = &view.connection().tls
+        && let Some(requested) = tls.policy.authorities()
+        && let Some(current) = view.snapshot.tls_policy(tls.port, view.rules)
+        && current
+            .authorities()
+            .is_some_and(|current| !current.is_same(requested))
+    {
+        return Refusal::misdirected();
+    }
+
+    let page = check.error_page.as_ref();
+    page.and_then(|page| to_error_page(view.request, page, reason))
+        .unwrap_or_else(|| Refusal::new(reason, message))
+}
+
+/// Applies `auth-tls-match-cn` and `auth-tls-match-san`.
+fn check_identity(
+    check: &ClientCheck,
+    client: Option<&ClientCertificate>,
+    verdict: Verdict,
+) -> Result<(), Box<Refusal>> {
+    const DENIED: &str = "access denied for this client certificate";
+
+    if let Some(subject) = &check.subject {
+        let matches = match client {
             Some(client) => client.is_for(subject),
             // Without a certificate, the subject is empty.
             None => subject.is_match(b""),
-        });
-    if is_allowed {
-        Ok(verified)
-    } else {
-        Err(Refusal::new(
-            Reason::ClientCertificateSubject,
-            "access denied for this client certificate",
-        ))
+        };
+        if !matches {
+            return Err(Refusal::new(Reason::ClientCertificateSubject, DENIED));
+        }
     }
+
+    if let Some(names) = &check.names {
+        // Anyone can write any name into a certificate that no trusted CA has signed.
+        let verified = client.filter(|_| verdict == Verdict::Valid);
+        if !verified.is_some_and(|client| client.has_one_of(names)) {
+            return Err(Refusal::new(Reason::ClientCertificateName, DENIED));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a request over plain HTTP that is not redirected to HTTPS.
@@ -153,37 +185,30 @@ pub fn check_unencrypted(
     host: &Host,
     route: &Route,
 ) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
-    match &host.client_auth {
-        Some(auth) if is_unencrypted(view) => Ok(Some(Box::new(check_without_tls(auth, route)?))),
-        _ => Ok(None),
+    let rules = host.client_rules(Some(route));
+    if rules.is_empty() || !is_unencrypted(view) {
+        return Ok(None);
     }
+
+    if route.policy.redirect != HttpsRedirect::Exempt {
+        if host.refuses_clients_of(route) {
+            return Err(cannot_be_checked());
+        }
+        if host.requires_tls_for(route) && !matches!(route.action, RouteAction::Redirect(_)) {
+            return Err(Refusal::new(
+                Reason::ClientCertificateInClear,
+                "this host requires a client certificate: use HTTPS",
+            ));
+        }
+    }
+    Ok(Some(Box::new(CertificateFields::nothing(rules))))
 }
 
 /// Whether the request came over plain HTTP, and can therefore only get a redirect or a refusal.
 pub fn requires_tls_instead(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
-    host.client_auth
-        .as_ref()
-        .is_some_and(|auth| auth.requires_tls())
+    host.requires_tls_for(route)
         && is_unencrypted(view)
         && route.policy.redirect != HttpsRedirect::Exempt
-}
-
-fn check_without_tls(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
-    let harmless = route.policy.redirect == HttpsRedirect::Exempt
-        || matches!(route.action, RouteAction::Redirect(_));
-    match auth {
-        ClientAuth::Checked(_) if harmless || !auth.requires_tls() => {
-            Ok(CertificateFields::NOTHING)
-        }
-        ClientAuth::Refused if route.policy.redirect == HttpsRedirect::Exempt => {
-            Ok(CertificateFields::NOTHING)
-        }
-        ClientAuth::Refused => Err(cannot_be_checked()),
-        ClientAuth::Checked(_) => Err(Refusal::new(
-            Reason::ClientCertificateInClear,
-            "this host requires a client certificate: use HTTPS",
-        )),
-    }
 }
 
 const MISSING: Fault = (
@@ -201,31 +226,6 @@ const WRONG_USAGE: Fault = (
 
 /// The reason for the log, and the message for the client.
 type Fault = (Reason, &'static str);
-
-/// Verifies the chain. Returns the fields for the backend, and the fault if the host refuses it.
-fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields, Option<Fault>) {
-    let fault = match client.trust(&check.authorities, clock::for_credentials()) {
-        ChainTrust::Good { intermediates } if intermediates <= check.depth => {
-            return (CertificateFields::new("SUCCESS", client, check), None);
-        }
-        ChainTrust::Good { .. } => {
-            client.log_refusal(ChainError::TooLong);
-            ChainError::TooLong
-        }
-        ChainTrust::Bad(fault) => fault,
-    };
-
-    let refusal = match check.verify {
-        VerifyClient::Unenforced => None,
-        VerifyClient::OptionalNoCa if fault.is_unknown_authority() => None,
-        _ if fault == ChainError::Purpose => Some(WRONG_USAGE),
-        _ => Some(BAD),
-    };
-    (
-        CertificateFields::new(fault.verify_header(), client, check),
-        refusal,
-    )
-}
 
 fn cannot_be_checked() -> Box<Refusal> {
     Refusal::new(

@@ -20,10 +20,11 @@ use crate::pipeline::route::view::RouteView;
 #[inline]
 pub fn check_without_credentials(
     view: &RouteView<'_>,
+    route: Option<&Arc<Route>>,
     context: &mut RequestContext<'_>,
 ) -> Result<Option<Box<Matched>>, Box<Refusal>> {
     match view.listener.and_then(|listener| listener.guards.as_ref()) {
-        Some(guards) => check_guards(view, guards, context),
+        Some(guards) => check_guards(view, route, guards, context),
         None => Ok(None),
     }
 }
@@ -33,6 +34,7 @@ pub fn check_without_credentials(
 #[inline(never)]
 fn check_guards(
     view: &RouteView<'_>,
+    route: Option<&Arc<Route>>,
     guards: &Arc<Route>,
     context: &mut RequestContext<'_>,
 ) -> Result<Option<Box<Matched>>, Box<Refusal>> {
@@ -60,7 +62,7 @@ fn check_guards(
     closed::check_route(guards).map_err(|refusal| refusal.by_route(guards))?;
     Ok(Some(Box::new(Matched {
         route: view.handle(guards),
-        certificate: certificate::check(view)?,
+        certificate: certificate::check(view, route)?.fields,
         service: None,
         readings: None,
     })))

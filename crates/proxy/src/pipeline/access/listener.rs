@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use portcullis_base::fields::Fields;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerFilters};
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use super::auth_filter::{self, Scope};
@@ -31,12 +32,13 @@ pub struct PendingFilters {
 #[inline]
 pub fn check(
     view: &RouteView<'_>,
+    matched: Option<&Arc<Route>>,
     context: &RequestContext<'_>,
 ) -> Result<Option<Box<PendingFilters>>, Box<Refusal>> {
     if let Some(listener) = view.listener
         && let Some(filters) = &listener.filters
     {
-        return check_pass(view, listener, filters, context);
+        return check_pass(view, matched, listener, filters, context);
     }
     Ok(None)
 }
@@ -45,6 +47,7 @@ pub fn check(
 #[inline(never)]
 fn check_pass(
     view: &RouteView<'_>,
+    matched: Option<&Arc<Route>>,
     listener: &Listener,
     filters: &Arc<ListenerFilters>,
     context: &RequestContext<'_>,
@@ -76,7 +79,8 @@ fn check_pass(
     if filters.services.is_none() {
         return Err(invalid());
     }
-    let certificate = certificate::check(view)?
+    let certificate = certificate::check(view, matched)?
+        .fields
         .map(|fields| fields.to_map())
         .unwrap_or_default();
     let pass = ListenerPass {

@@ -1,7 +1,7 @@
 //! The sender of a request, and the header fields in which the gateway describes it to other
 //! servers.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use http::{HeaderValue, Version};
 use portcullis_base::fields::{AsValue, Fields, Value};
 use portcullis_base::names::canonical_host;
 use portcullis_snapshot::Snapshot;
+use portcullis_tls::client_auth::ChainError;
 
 use super::client_address::ClientAddress;
 use super::client_cert_header;
@@ -43,6 +44,30 @@ pub struct Visitor<'a> {
     /// Generated for the first copy of the request or for a variable, so that all of them have the
     /// same ID.
     pub(super) request_id: OnceCell<HeaderValue>,
+    /// The requests of one connection can get different verdicts, because their routes differ.
+    pub verdict: Cell<Verdict>,
+}
+
+/// What the rules of a route say about the certificate of the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// No rule has been applied so far.
+    Pending,
+    /// There is none, or the route asks for none.
+    Ignored,
+    Valid,
+    Invalid(ChainError),
+}
+
+impl Verdict {
+    /// The value of `ssl-client-verify`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pending | Self::Ignored => "NONE",
+            Self::Valid => "SUCCESS",
+            Self::Invalid(fault) => fault.verify_header(),
+        }
+    }
 }
 
 impl<'a> Visitor<'a> {
@@ -66,6 +91,7 @@ impl<'a> Visitor<'a> {
             forwarded,
             authority,
             request_id: OnceCell::new(),
+            verdict: Cell::new(Verdict::Pending),
         }
     }
 

@@ -48,6 +48,8 @@ pub struct ResponsePlan {
     pub login_role: LoginRole,
     /// The request goes to a solver and skips all guards, so only a key authorization may return.
     pub is_for_solver: bool,
+    /// The route sends the fields of RFC 9440.
+    pub may_vary_by_certificate: bool,
     /// Set if the default backend can replace error responses.
     pub(super) error_page: Option<Box<ErrorPage>>,
     #[expect(clippy::box_collection, reason = "every request moves this field")]

@@ -63,23 +63,26 @@ fn answer(
     let mut routes = sharing::routes_with_login(view.listener.into_iter(), hosts.into_iter());
     Refusal::check_work()?;
 
-    let is_claimed = routes
+    let addressed = routes
         .iter()
-        .any(|login| owns_path(login, &view, route) || is_addressed_to(login, request, context));
-    if !is_claimed {
+        .find(|login| is_addressed_to(login, request, context));
+    let owning = || routes.iter().find(|login| owns_path(login, &view, route));
+    let login = addressed.or_else(owning);
+    if login.is_none() {
         return Ok(None);
     }
 
-    // The request never reaches `route::find`, so the guards of the host are checked here.
+    // The request never reaches `route::find`, so the guards of the host are checked here. The rules
+    // for certificates are those of the route with the login, which may be exempt from the host's.
     closed::check_blocklists(request)?;
     misdirected::check(&view)?;
     // The Gateway's authentication is skipped: these two paths lead to no backend, and one of them
     // is how a client gets its credentials.
-    gateway::check_without_credentials(&view, context)?;
-    if let Some(due) = listener::check(&view, context)? {
+    gateway::check_without_credentials(&view, login, context)?;
+    if let Some(due) = listener::check(&view, login, context)? {
         return Ok(Some(due));
     }
-    certificate::check(&view)?;
+    certificate::check(&view, login)?;
 
     context.plan.login_role = LoginRole::Responds;
     let query = request.take_query();

@@ -196,8 +196,8 @@ pub fn check_rewritten(
     Ok(())
 }
 
-/// Whether the client would get `/` of the host without credentials. Its certificate is not
-/// considered.
+/// Whether the client would get `/` of the host without credentials. The host's rule for
+/// certificates is not considered.
 pub fn is_root_open(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
@@ -213,8 +213,10 @@ pub fn is_root_open(
     };
     let root = served.rehearse("/");
 
-    let has_filter = root.guards().any(|guard| matches!(guard, Guard::Filter(_)));
-    matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !has_filter
+    let is_guarded = root
+        .guards()
+        .any(|guard| matches!(guard, Guard::Filter(_) | Guard::ClientCertificate(_)));
+    matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !is_guarded
 }
 
 pub fn has_guards(request: &ClientRequest<'_>, snapshot: &Snapshot) -> bool {
@@ -472,10 +474,12 @@ impl<'a> Served<'a> {
     /// Whether `other` has a guard that the serving host lacks. On a listener, a request can fall
     /// through to a wider host.
     fn misses_host(&self, other: &Host) -> bool {
-        !ptr::eq(other, self.host)
-            && other
-                .guards()
-                .any(|guard| self.host.guards().all(|own| own != guard))
+        let is_passed = |guard| {
+            let mut of_host = self.host.guards_before(self.rule);
+            of_host.any(|own| own == guard)
+                || matches!(guard, Guard::ClientCertificate(_)) && self.rule.has_guard(guard)
+        };
+        !ptr::eq(other, self.host) && !other.guards().all(is_passed)
     }
 
     /// Whether `reading` selects another location than `path` has, or a rule with other guards.

@@ -5,7 +5,6 @@ use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::names::canonical_host;
 use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
 use portcullis_snapshot::routing::redirects::{Redirect, RedirectScope, RequestedUrl};
-use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 
@@ -151,14 +150,12 @@ fn is_behind_balancer(view: &RouteView<'_>) -> bool {
 
 #[inline]
 fn wants_https(rules: &Host, route: &Route) -> bool {
-    match (route.policy.redirect, rules.client_auth.as_deref()) {
-        (_, Some(ClientAuth::Refused)) => false,
-        (HttpsRedirect::Never | HttpsRedirect::Exempt, _) => false,
-        // Client certificates require TLS.
-        (HttpsRedirect::IfTls, Some(auth)) if auth.requires_tls() => true,
-        (HttpsRedirect::IfTls, _) => rules.has_tls,
-        (HttpsRedirect::Always, _) => true,
-    }
+    let is_wanted = match route.policy.redirect {
+        HttpsRedirect::Never | HttpsRedirect::Exempt => false,
+        HttpsRedirect::IfTls => rules.has_tls || rules.requires_tls_for(route),
+        HttpsRedirect::Always => true,
+    };
+    is_wanted && !rules.refuses_clients_of(route)
 }
 
 /// Whether the redirect to HTTPS comes before the route's own `redirect`.

@@ -104,8 +104,13 @@ impl RoutePolicy {
             Satisfy::Any | Satisfy::All => (None, sources, rules),
         };
 
-        any_of
-            .into_iter()
+        // An optional certificate keeps out nobody, who could just present none.
+        let client_rules = self.client_rules.iter().flat_map(|rules| &rules.0);
+        let certificates = client_rules.filter(|rule| rule.requires_certificate());
+
+        certificates
+            .map(|rule| Guard::ClientCertificate(rule))
+            .chain(any_of)
             .chain(sources.map(Guard::Addresses))
             .chain(rules.iter().map(Guard::Authentication))
             .chain(filters.iter().map(Guard::Filter))
@@ -190,9 +195,17 @@ impl Route {
 }
 
 impl Host {
-    /// The guards that apply to all routes of the host.
+    /// The guards that the host states for all its routes.
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         of_host(self.client_auth.as_deref(), self.snippet.as_deref())
+    }
+
+    /// The guards of the host that a request for `route` passes. A route with its own rules for
+    /// client certificates lists them among its own guards.
+    pub fn guards_before(&self, route: &Route) -> impl Iterator<Item = Guard<'_>> + Clone {
+        let client_auth = self.client_auth.as_deref();
+        let client_auth = client_auth.filter(|_| route.policy.client_rules.is_none());
+        of_host(client_auth, self.snippet.as_deref())
     }
 }
 

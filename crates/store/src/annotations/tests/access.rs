@@ -75,8 +75,9 @@ fn reads_client_certificate_annotations() {
     );
     assert!(all.subject.unwrap().unwrap().is_match(b"O=x,CN=b") && all.error_page.is_some());
     // An invalid value is replaced by the stricter default or reported by `compile`.
+    assert!(required(&[("verify-client", "Off")]).requires_certificate());
     for (name, value) in [
-        ("verify-client", "Off"),
+        ("scope", "path"),
         ("verify-depth", "0"),
         ("verify-depth", "-1"),
         ("error-page", "no"),

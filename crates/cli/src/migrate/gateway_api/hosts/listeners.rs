@@ -42,7 +42,7 @@ impl<'a> Converter<'a> {
         {
             secrets = self.secrets(&wildcard);
         }
-        if host.pattern == HostPattern::Any && host.client_auth.is_none() {
+        if host.pattern == HostPattern::Any && !host.has_client_rules() {
             if self.snapshot.settings.ssl_reject_handshake {
                 return Ok(None);
             }
@@ -52,7 +52,7 @@ impl<'a> Converter<'a> {
         // The ListenerSet gets the name of the first Secret. Without one it uses the default
         // certificate, in the namespace of the oldest route.
         let Some(&(ingress, set)) = secrets.first() else {
-            if host.pattern == HostPattern::Any && host.client_auth.is_some() {
+            if host.pattern == HostPattern::Any && host.has_client_rules() {
                 return Err("rules without a host require client certificates: add a host".into());
             }
             let routes = host.routes.iter().chain(&host.unmatched);

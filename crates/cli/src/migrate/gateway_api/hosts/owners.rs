@@ -98,11 +98,12 @@ impl Converter<'_> {
 
             let name = set.name();
             let certificates = &set.host_effects.client_certificates;
-            let verifies = *certificates != ClientCertificates::default();
+            let verifies =
+                *certificates != ClientCertificates::default() && !certificates.is_for_own_paths;
             if verifies && *first_verification.get_or_insert(certificates) != certificates {
                 return Err(format!(
                     "auth-tls-* of Ingress {name} differs from another Ingress of the host: \
-                     remove one"
+                     remove one, or add auth-tls-scope: paths"
                 ));
             }
 

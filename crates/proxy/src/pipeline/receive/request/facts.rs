@@ -1,18 +1,20 @@
 //! The values of the variables that describe the connection of a request, and its time.
 
+use std::borrow::Cow;
 use std::io::Write;
 use std::time::SystemTime;
 
 use http::HeaderValue;
 use http::header::CONTENT_LENGTH;
 use portcullis_base::clock;
-use portcullis_snippets::facts::{ConnectionFact, Facts};
+use portcullis_snippets::facts::{CertificateFact, ConnectionFact, Facts};
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_tls::client_auth::ClientCertificate;
 
 use super::ClientRequest;
 use crate::exchange::headers::request_id;
 use crate::pipeline::receive::target::port;
+use crate::pipeline::receive::visitor::Verdict;
 
 const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
@@ -23,15 +25,11 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
         let visitor = &self.visitor;
         let connection = self.visitor.connection;
         let settings = &visitor.settings.settings;
-        let certificate = connection.client_certificate();
 
         let tls = connection.tls.as_ref();
         let generated = || visitor.request_id.get_or_init(request_id::unpredictable);
         let mut field =
             |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));
-        let of_client = |part: fn(&ClientCertificate) -> Option<&HeaderValue>| {
-            certificate.and_then(|certificate| part(certificate))
-        };
 
         // Writing to a vector cannot fail.
         _ = match fact {
@@ -41,14 +39,18 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
             },
             ConnectionFact::GeneratedId => field(Some(generated())),
 
-            ConnectionFact::ClientSubject => field(of_client(ClientCertificate::subject)),
-            ConnectionFact::ClientIssuer => field(of_client(ClientCertificate::issuer)),
-            ConnectionFact::ClientCertificate => field(of_client(ClientCertificate::escaped)),
-            ConnectionFact::ClientVerify => {
-                let without = if tls.is_some() { "NONE" } else { "" };
-                let verdict = certificate.map_or(without, |certificate| certificate.verdict.get());
-                write!(out, "{verdict}")
+            ConnectionFact::Client(fact) => match connection.client_certificate() {
+                Some(certificate) if visitor.verdict.get() != Verdict::Ignored => {
+                    out.write_all(&describe(certificate, fact).unwrap_or_default())
+                }
+                _ => Ok(()),
+            },
+            ConnectionFact::ClientVerify
+                if tls.is_none() && connection.client_certificate().is_none() =>
+            {
+                Ok(())
             }
+            ConnectionFact::ClientVerify => write!(out, "{}", visitor.verdict.get().as_str()),
 
             ConnectionFact::Protocol => {
                 write!(out, "{}", LoggedProtocol::Http(self.head.version()).name())
@@ -95,6 +97,31 @@ impl ClientRequest<'_> {
             .and_then(|length| length.to_str().ok()?.parse().ok());
         ((line + fields.sum::<usize>()) as u64).saturating_add(body.unwrap_or(0))
     }
+}
+
+fn describe(certificate: &ClientCertificate, fact: CertificateFact) -> Option<Cow<'_, [u8]>> {
+    let details = || certificate.details();
+    Some(match fact {
+        CertificateFact::Subject => certificate.subject()?.as_bytes().into(),
+        CertificateFact::Issuer => certificate.issuer()?.as_bytes().into(),
+        CertificateFact::LegacySubject => details()?.legacy_subject.as_bytes().into(),
+        CertificateFact::LegacyIssuer => details()?.legacy_issuer.as_bytes().into(),
+        CertificateFact::Fingerprint => details()?.fingerprint.as_bytes().into(),
+        CertificateFact::Serial => details()?.serial.as_bytes().into(),
+        CertificateFact::Start => details()?.start.as_bytes().into(),
+        CertificateFact::End => details()?.end.as_bytes().into(),
+        CertificateFact::RemainingDays => {
+            let remaining = details()?.not_after.duration_since(clock::now());
+            let days = remaining.as_secs() / (24 * 60 * 60);
+            days.to_string().into_bytes().into()
+        }
+        CertificateFact::Pem => details()?.pem.as_bytes().into(),
+        CertificateFact::FoldedPem => {
+            let folded = details()?.pem.trim_end().replace('\n', "\n\t");
+            folded.into_bytes().into()
+        }
+        CertificateFact::EscapedPem => certificate.escaped()?.as_bytes().into(),
+    })
 }
 
 /// Formats `$time_iso8601` or `$time_local`, both in UTC.

@@ -1,0 +1,109 @@
+//! Chooses the rule for client certificates that covers a whole host.
+
+use std::sync::Arc;
+
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::tls::client_auth::{ClientAuth, VerifyClient};
+use portcullis_store::objects::PathType;
+use portcullis_store::routes::{RouteSet, Rule};
+
+use super::{AUTH_TLS_SECRET, Builder, HostRule, certificates_of};
+use crate::routing::ownership::GuestOutcome;
+
+impl Builder<'_> {
+    /// `annotated` are those of `sets` that have an `auth-tls-*` annotation.
+    pub(super) fn host_rule<'s>(
+        &mut self,
+        sets: &[&Arc<RouteSet>],
+        annotated: &[&'s RouteSet],
+    ) -> Option<HostRule<'s>> {
+        let ownership = self.ownership;
+        let (guests, own): (Vec<&RouteSet>, Vec<&RouteSet>) = annotated
+            .iter()
+            .filter(|set| !certificates_of(set).is_for_own_paths)
+            .partition(|set| ownership.is_guest(&set.owner));
+
+        let mut with_ca = own
+            .iter()
+            .filter(|set| certificates_of(set).secret.is_some());
+        let oldest = with_ca.clone().next();
+        if let Some(set) = with_ca.find(|set| self.is_meant_for_host(set)).or(oldest) {
+            return Some(self.rule_of_owner(set));
+        }
+
+        // The owner restricts access, but names no CA to verify clients with.
+        let lacking_ca = own.iter().find(|set| {
+            let required = certificates_of(set);
+            required.protection().is_some() && !required.is_without_ca()
+        });
+        if let Some(set) = lacking_ca {
+            return Some(HostRule::of(set, ClientAuth::Refused));
+        }
+
+        if self.is_passed_through(sets) {
+            return None;
+        }
+        if let Some(set) = own.iter().find(|set| certificates_of(set).is_without_ca()) {
+            return Some(self.rule_of_owner(set));
+        }
+        self.rule_of_guests(&guests)
+    }
+
+    /// Whether the rule of `set` precedes those of younger objects. One that lets clients in without
+    /// a certificate is usually for a single path such as `/health`, and must not open the others.
+    fn is_meant_for_host(&self, set: &RouteSet) -> bool {
+        let required = certificates_of(set);
+        required.requires_certificate()
+            || required.verify != Some(VerifyClient::Off) && self.has_root_path(set)
+    }
+
+    fn has_root_path(&self, set: &RouteSet) -> bool {
+        let key = (set.owner.kind, set.name().clone());
+        if let Some(route) = self.context.store.gateways().route(&key) {
+            let mut matches = route.rules.iter().flat_map(|rule| &rule.matches);
+            return matches.any(|it| it.kind == PathMatch::Prefix && &*it.path == "/");
+        }
+
+        let is_root = |rule: &Rule| &*rule.path == "/" && rule.path_type != PathType::Exact;
+        match set.hosts.iter().find(|it| it.host == *self.ownership.host) {
+            Some(of_host) => of_host.rules.iter().any(is_root),
+            // The host is an alias.
+            None => set.rules().any(is_root),
+        }
+    }
+
+    /// With passthrough, the gateway has no part in the handshakes of the owner.
+    pub(super) fn is_passed_through(&self, sets: &[&Arc<RouteSet>]) -> bool {
+        let passes_through = |set: &&Arc<RouteSet>| {
+            set.host_effects.passthrough.is_some() && !self.ownership.is_guest(&set.owner)
+        };
+        self.context.settings.enable_ssl_passthrough && sets.iter().any(passes_through)
+    }
+
+    fn rule_of_owner<'s>(&mut self, set: &'s RouteSet) -> HostRule<'s> {
+        let check = self.compile_check(set, None);
+        HostRule::of(set, check.map_or(ClientAuth::Refused, ClientAuth::Checked))
+    }
+
+    /// The oldest rule of a guest that can be enforced.
+    fn rule_of_guests<'s>(&mut self, guests: &[&'s RouteSet]) -> Option<HostRule<'s>> {
+        let mut with_ca = guests.to_vec();
+        with_ca.retain(|set| certificates_of(set).secret.is_some());
+        // The sort is stable, so the oldest stays first.
+        with_ca.sort_by_key(|set| !self.is_meant_for_host(set));
+
+        for guest in with_ca {
+            let Some(check) = self.compile_check(guest, None) else {
+                self.close_guest(guest, AUTH_TLS_SECRET);
+                continue;
+            };
+
+            let consequence = "requires client certificates for the paths of the owner too. If \
+                               that is intended, move it to an object of the owner; otherwise add \
+                               auth-tls-scope: paths";
+            self.report_guest(guest, AUTH_TLS_SECRET, GuestOutcome::Limited, consequence);
+            return Some(HostRule::of(guest, ClientAuth::Checked(check)));
+        }
+        None
+    }
+}

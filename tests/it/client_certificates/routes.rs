@@ -1,0 +1,397 @@
+//! Different rules for the routes of one host, on Ingresses and on HTTPRoutes.
+
+use portcullis::testing::backend::Backend;
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
+use serde_json::{Map, Value, json};
+
+use super::setup::{A, B, Edge, Plan, ca, client};
+
+/// Annotations without the prefix `auth-tls-`, such as `secret=ca verify-client=off`.
+type Rule<'a> = &'a str;
+
+const EXEMPT: Rule<'_> = "scope=paths verify-client=off";
+
+#[derive(Clone, Copy, Debug)]
+enum Api {
+    Ingress,
+    Gateway,
+}
+
+const GATEWAY: &str = "---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: portcullis}
+spec: {controllerName: portcullis.dev/gateway-controller}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: edge}
+spec:
+  gatewayClassName: portcullis
+  listeners: [{name: https, protocol: HTTPS, port: 443, tls: {certificateRefs: [{name: tls}]}}]
+";
+
+impl Api {
+    /// One object for each path, the oldest first.
+    fn host(self, host: &str, paths: &[(&str, Rule<'_>)]) -> String {
+        let objects = paths.iter().enumerate().map(|(age, (path, rule))| {
+            let metadata = json!({
+                "name": format!("{host}-{age}"),
+                "creationTimestamp": format!("202{age}-01-01T00:00:00Z"),
+                "annotations": annotations(rule),
+            });
+            format!("---\n{}\n", self.object(&metadata, host, path))
+        });
+        objects.collect()
+    }
+
+    fn object(self, metadata: &Value, host: &str, path: &str) -> Value {
+        let backend = json!({ "service": { "name": "web", "port": { "number": 80 } } });
+        match self {
+            Self::Ingress => json!({
+                "apiVersion": "networking.k8s.io/v1",
+                "kind": "Ingress",
+                "metadata": metadata,
+                "spec": { "rules": [{
+                    "host": host,
+                    "http": { "paths": [{ "path": path, "pathType": "Prefix", "backend": backend }] },
+                }] },
+            }),
+            Self::Gateway => json!({
+                "apiVersion": "gateway.networking.k8s.io/v1",
+                "kind": "HTTPRoute",
+                "metadata": metadata,
+                "spec": {
+                    "parentRefs": [{ "name": "edge" }],
+                    "hostnames": [host],
+                    "rules": [{
+                        "matches": [{ "path": { "value": path } }],
+                        "backendRefs": [{ "name": "web", "port": 80 }],
+                    }],
+                },
+            }),
+        }
+    }
+}
+
+/// A part after ` | ` is a `configuration-snippet`.
+fn annotations(rule: Rule<'_>) -> Map<String, Value> {
+    let (options, snippet) = rule.split_once(" | ").unwrap_or((rule, ""));
+    let mut all = Map::new();
+    for option in options.split_whitespace() {
+        let (name, value) = option.split_once('=').unwrap();
+        all.insert(format!("portcullis.dev/auth-tls-{name}"), value.into());
+    }
+    if !snippet.is_empty() {
+        all.insert(
+            "portcullis.dev/configuration-snippet".into(),
+            snippet.into(),
+        );
+    }
+    all
+}
+
+/// The CAs `ca` and `other`, and their clients.
+struct Clients {
+    roots: [Authority; 2],
+    guest: PemPair,
+    boss: PemPair,
+    partner: PemPair,
+}
+
+impl Clients {
+    fn new() -> Self {
+        let roots = [Authority::new("ca"), Authority::new("other")];
+        Self {
+            guest: client(&roots[0], "guest"),
+            boss: client(&roots[0], "boss"),
+            partner: client(&roots[1], "partner"),
+            roots,
+        }
+    }
+
+    fn plan(&self, backend: &Backend, api: Api) -> Plan {
+        let plan = Edge::before(backend)
+            .setting("allow-snippet-annotations: true")
+            .authorities(&self.roots[0].pem())
+            .manifest(ca("other", &self.roots[1].pem(), None));
+        match api {
+            Api::Ingress => plan,
+            Api::Gateway => plan.manifest(GATEWAY),
+        }
+    }
+
+    /// One connection each: without a certificate, as the guest, the boss and the partner.
+    fn connect(&self, edge: &Edge, host: &str) -> [Client; 4] {
+        [
+            edge.gateway.tls_client(host),
+            edge.show(host, &self.guest),
+            edge.show(host, &self.boss),
+            edge.show(host, &self.partner),
+        ]
+    }
+}
+
+fn statuses(clients: &mut [Client; 4], host: &str, path: &str) -> [u16; 4] {
+    clients
+        .each_mut()
+        .map(|client| client.get(host, path).status)
+}
+
+#[test]
+fn each_route_has_its_own_rule_on_a_shared_connection() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let paths = [
+        ("/", "secret=ca", [400, 200, 200, 400]),
+        ("/plain", "", [400, 200, 200, 400]),
+        ("/admin", "match-cn=^CN=boss$", [400, 403, 200, 400]),
+        ("/partners", "secret=other", [400, 400, 400, 200]),
+        ("/health", EXEMPT, [200; 4]),
+        // Only the scope exempts.
+        (
+            "/status",
+            "secret=ca verify-client=off",
+            [400, 200, 200, 400],
+        ),
+        (
+            "/typo",
+            "scope=path verify-client=off",
+            [400, 200, 200, 400],
+        ),
+        (
+            "/typo2",
+            "scope=paths verify-client=of",
+            [400, 200, 200, 400],
+        ),
+        ("/broken", "secret=missing", [403; 4]),
+    ];
+
+    for api in [Api::Ingress, Api::Gateway] {
+        let site = api.host(A, &paths.map(|(path, rule, _)| (path, rule)));
+        let edge = clients.plan(&backend, api).manifest(site).start();
+        let mut connections = clients.connect(&edge, A);
+
+        // The second round meets the results that the connections remember.
+        for (path, _, expected) in paths.iter().chain(&paths) {
+            let found = statuses(&mut connections, A, path);
+            assert_eq!(found, *expected, "{api:?} {path}");
+        }
+    }
+}
+
+#[test]
+fn a_rule_for_one_path_leaves_the_others_open() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let echo = " | proxy_set_header X-Subject <$ssl_client_s_dn>;";
+    for api in [Api::Ingress, Api::Gateway] {
+        let site = api.host(A, &[("/admin", "scope=paths secret=ca"), ("/", echo)]);
+        let edge = clients.plan(&backend, api).manifest(site).start();
+        let mut connections = clients.connect(&edge, A);
+        assert_eq!(
+            statuses(&mut connections, A, "/admin"),
+            [400, 200, 200, 400]
+        );
+        assert_eq!(statuses(&mut connections, A, "/"), [200; 4]);
+        assert!(!edge.reasons().contains(&"ClientAuthConflict".into()));
+
+        // The open route has not verified the certificate, so its backend hears nothing about it.
+        let request = backend.requests().pop().unwrap();
+        assert_eq!(request.field("x-subject"), Some("<>"));
+        assert_eq!(request.field("ssl-client-subject-dn"), None);
+    }
+}
+
+/// Which of the four [`Clients`] a rule lets in, as the manual describes it.
+const RULES: [(Rule<'_>, [bool; 4]); 6] = [
+    ("secret=ca", [false, true, true, false]),
+    ("secret=ca match-cn=^CN=boss$", [false, false, true, false]),
+    ("secret=other", [false, false, false, true]),
+    (
+        "secret=ca verify-client=optional",
+        [true, true, true, false],
+    ),
+    ("secret=ca verify-client=off", [true; 4]),
+    (EXEMPT, [true; 4]),
+];
+
+#[test]
+fn in_any_order_no_route_gets_less_than_it_asks_for() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let mut hosts = Vec::new();
+    for first in RULES {
+        for second in RULES {
+            for third in RULES {
+                hosts.push((format!("h{}.example", hosts.len()), [first, second, third]));
+            }
+        }
+    }
+    let mut site = String::new();
+    for (host, [(a, _), (b, _), (c, _)]) in &hosts {
+        site += &Api::Ingress.host(host, &[("/0", a), ("/1", b), ("/2", c), ("/plain", "")]);
+    }
+    let edge = clients.plan(&backend, Api::Ingress).manifest(site).start();
+
+    for (host, rules) in &hosts {
+        let mut connections = clients.connect(&edge, host);
+        let mut admitted = |path: &str| statuses(&mut connections, host, path).map(|it| it == 200);
+
+        let requires_certificate = |(_, lets_in): &(Rule<'_>, [bool; 4])| !lets_in[0];
+        let oldest = rules.iter().find(|(rule, _)| *rule != EXEMPT);
+        for (age, (rule, lets_in)) in rules.iter().enumerate() {
+            let found = admitted(&format!("/{age}"));
+            let about = format!("/{age} of {rules:?} admits {found:?}");
+            assert!(
+                found.iter().zip(lets_in).all(|(is, may)| !is || *may),
+                "{about}"
+            );
+
+            if *rule == EXEMPT {
+                assert_eq!(found, [true; 4], "{about}");
+            } else if oldest.is_some_and(requires_certificate) {
+                assert!(!found[0], "{about}");
+            }
+        }
+
+        let is_open = admitted("/plain")[0];
+        assert_eq!(
+            is_open,
+            !rules.iter().any(requires_certificate),
+            "{rules:?}"
+        );
+    }
+}
+
+#[test]
+fn an_optional_rule_for_the_root_stays_the_rule_of_the_host() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let paths = [
+        ("/", "secret=ca verify-client=optional"),
+        ("/admin", "verify-client=on"),
+        ("/typo", "verify-client=true"),
+        ("/blog", ""),
+    ];
+    for api in [Api::Ingress, Api::Gateway] {
+        let edge = clients
+            .plan(&backend, api)
+            .manifest(api.host(A, &paths))
+            .start();
+        let found = paths.map(|(path, _)| edge.gateway.tls_client(A).get(A, path).status);
+        assert_eq!(found, [200, 400, 400, 200], "{api:?}");
+    }
+}
+
+#[test]
+fn an_exempt_route_leads_to_no_other() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let rewriting = format!("{EXEMPT} | rewrite ^/go(/.*)$ $1 last;");
+    let paths = [
+        ("/orders", "secret=ca"),
+        ("/files", ""),
+        ("/answer", " | return 200 secret;"),
+        ("/go", rewriting.as_str()),
+        ("/", EXEMPT),
+    ];
+
+    for api in [Api::Ingress, Api::Gateway] {
+        let edge = clients
+            .plan(&backend, api)
+            .manifest(api.host(A, &paths))
+            .start();
+        let anonymous = |path| edge.gateway.tls_client(A).get(A, path).status;
+        let certified = |path| edge.show(A, &clients.guest).get(A, path).status;
+
+        assert_eq!(
+            ["/", "/go/public", "/a;b"].map(anonymous),
+            [200; 3],
+            "{api:?}"
+        );
+        for path in ["/go/orders", "/go/files", "/go/answer"] {
+            assert_eq!(
+                [anonymous(path), certified(path)],
+                [400, 200],
+                "{api:?} {path}"
+            );
+        }
+        // A backend could read these as a path that requires a certificate.
+        for path in ["/orders;x", "/files;x", "/files%2Fa"] {
+            assert_eq!(anonymous(path), 400, "{api:?} {path}");
+        }
+    }
+}
+
+#[test]
+fn a_connection_that_was_not_asked_for_a_certificate_reaches_no_such_route() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let open = Api::Ingress.host(A, &[("/", "")]) + &Api::Ingress.host(B, &[("/", "")]);
+    let edge = clients.plan(&backend, Api::Ingress).manifest(open).start();
+    let mut earlier = edge.show(A, &clients.guest);
+    assert_eq!(earlier.get(A, "/admin").status, 200);
+
+    let admin = Api::Ingress.host(A, &[("/admin", "scope=paths secret=ca")]);
+    edge.gateway
+        .write("admin.yaml", &admin.replace("-0", "-admin"));
+    eventually("the rule applies", || {
+        edge.gateway.tls_client(A).get(A, "/admin").status == 400
+    });
+    assert_eq!(earlier.get(A, "/admin").status, 421);
+    assert_eq!(edge.show(B, &clients.guest).get(A, "/admin").status, 421);
+    assert_eq!(edge.gateway.client().get(A, "/admin").status, 308);
+    assert_eq!(edge.gateway.client().get(A, "/").status, 200);
+}
+
+#[test]
+fn a_guest_can_add_to_the_rule_of_the_owner_but_not_lift_it() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let owner = Api::Ingress.host(A, &[("/", "secret=ca")]);
+    let paths = [
+        ("/unused", ""),
+        ("/open", EXEMPT),
+        ("/boss", "scope=paths match-cn=^CN=boss$"),
+    ];
+    let guest = Api::Ingress.host(A, &paths).replace("\"2020", "\"2025");
+    let guest = guest + &crate::manifests::service("web", &[backend.address()]);
+    let guest = guest
+        .replace("namespace: default", "namespace: guest")
+        .replace("\"metadata\":{", "\"metadata\":{\"namespace\":\"guest\",");
+    let plan = clients.plan(&backend, Api::Ingress);
+    let edge = plan.manifest(owner).manifest(guest).start();
+
+    let mut connections = clients.connect(&edge, A);
+    assert_eq!(statuses(&mut connections, A, "/"), [400, 200, 200, 400]);
+    assert_eq!(statuses(&mut connections, A, "/open"), [400, 200, 200, 400]);
+    assert_eq!(statuses(&mut connections, A, "/boss"), [400, 403, 200, 400]);
+}
+
+#[test]
+fn a_route_can_add_to_the_rule_of_its_listener_but_not_lift_it() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let paths = [
+        ("/", ""),
+        ("/admin", "match-cn=^CN=boss$"),
+        ("/health", EXEMPT),
+    ];
+    let start = |mode: &str| {
+        let references = "caCertificateRefs: [{kind: Secret, name: ca}]";
+        let frontend = format!(
+            "  tls: {{frontend: {{default: {{validation: {{mode: {mode}, {references}}}}}}}}}\n"
+        );
+        let plan = clients.plan(&backend, Api::Ingress);
+        let plan = plan.manifest(GATEWAY.to_owned() + &frontend);
+        plan.manifest(Api::Gateway.host(A, &paths)).start()
+    };
+
+    let edge = start("AllowInsecureFallback");
+    let mut connections = clients.connect(&edge, A);
+    assert_eq!(statuses(&mut connections, A, "/"), [200; 4]);
+    assert_eq!(
+        statuses(&mut connections, A, "/admin"),
+        [400, 403, 200, 400]
+    );
+
+    let edge = start("AllowValidOnly");
+    let admin = |pair| edge.show(A, pair).get(A, "/admin").status;
+    assert_eq!([admin(&clients.guest), admin(&clients.boss)], [403, 200]);
+    assert!(edge.reasons().contains(&"ClientAuthConflict".into()));
+}
