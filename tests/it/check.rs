@@ -11,6 +11,7 @@ use portcullis::testing::certificates::Authority;
 
 use crate::golden::assert_golden;
 use crate::launcher::portcullis;
+use crate::manifests::Ingress;
 
 fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/check")
@@ -103,4 +104,64 @@ fn a_trust_bundle_is_read_from_its_path() {
     fs::write(&roots, Authority::new("mesh").pem()).unwrap();
     let output = run();
     assert_eq!(output.status.code(), Some(0), "{output:?}");
+}
+
+/// What `check` prints for a folder with these files.
+fn check_files(files: &[(&str, &[u8])]) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("manifests")).unwrap();
+    for (name, content) in files {
+        fs::write(folder.path().join("manifests").join(name), content).unwrap();
+    }
+    String::from_utf8(check(folder.path(), &[]).stdout).unwrap()
+}
+
+#[test]
+fn a_ca_file_is_unused_only_without_a_reference() {
+    let root = Authority::new("root").pem();
+    let annotated = |name: &str| {
+        let ingress = Ingress::new("web", "a.example").path("Prefix", "/", "web");
+        let ingress = ingress.annotation("jwt-issuer", "https://login.example");
+        ingress.own_annotation(name, "corp.crt").yaml()
+    };
+    let policy = "apiVersion: gateway.networking.k8s.io/v1\nkind: BackendTLSPolicy\nmetadata: {name: web}\nspec:\n  \
+                  targetRefs: [{group: '', kind: Service, name: web}]\n  \
+                  validation: {hostname: a.example, caCertificateRefs: [{group: '', kind: Secret, name: corp.crt}]}\n";
+
+    for manifest in [
+        annotated("auth-tls-secret"),
+        annotated("proxy-ssl-secret"),
+        annotated("jwt-ca-secret"),
+        policy.to_owned(),
+    ] {
+        let text = check_files(&[
+            ("web.yaml", manifest.as_bytes()),
+            ("corp.crt", root.as_bytes()),
+            ("spare.crt", root.as_bytes()),
+        ]);
+        let unused: Vec<_> = text
+            .lines()
+            .filter(|line| line.contains("UnusedFile"))
+            .collect();
+        assert!(
+            unused.len() == 1 && unused[0].ends_with("spare.crt"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn the_advice_for_pkcs12_mentions_old_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let pair = Authority::new("root").leaf(&["a.example"]).issue();
+    let pem = folder.path().join("a.pem");
+    fs::write(&pem, pair.certificates_pem() + &pair.key_pem).unwrap();
+    let converted = std::process::Command::new("openssl")
+        .args(["pkcs12", "-export", "-passout", "pass:secret", "-in"])
+        .arg(pem)
+        .output()
+        .unwrap();
+
+    let text = check_files(&[("a.pfx", &converted.stdout)]);
+    assert!(text.contains("add `-legacy`"), "{text}");
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::clock;
-use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_compile::{Compiled, compile};
 use portcullis_daemon::app::empty_store;
 use portcullis_settings::Settings;
@@ -74,10 +74,18 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         .all()
         .cloned()
         .map(|diagnostic| origins.locate(diagnostic));
+    // A source judges each file alone, so it does not know which CA files are in use.
+    let ca_files: Vec<_> = store.referenced_ca_files().collect();
+    let is_mistaken = |found: &Diagnostic| {
+        let file = found.file.as_ref();
+        found.reason == Reason::UnusedFile
+            && file.is_some_and(|file| ca_files.contains(&file.as_path()))
+    };
     let about_files = batch
         .diagnostics
         .into_iter()
-        .flat_map(|file| file.diagnostics);
+        .flat_map(|file| file.diagnostics)
+        .filter(|found| !is_mistaken(found));
     let decoding = batch
         .object_diagnostics
         .into_iter()

@@ -397,6 +397,13 @@ impl GatewayObjects {
         self.dependents(object, [Kind::Gateway, Kind::ListenerSet])
     }
 
+    /// Whether a route, a parent or a BackendTLSPolicy refers to `object`.
+    pub(super) fn refers_to(&self, object: &ObjectKey) -> bool {
+        !self.routes_using(object).is_empty()
+            || !self.parents_using(object).is_empty()
+            || !self.dependents(object, [Kind::BackendTlsPolicy]).is_empty()
+    }
+
     /// Whether `from` may refer to `to`. References within a namespace need no grant.
     pub fn permits(&self, (kind, from): &ObjectKey, to: &Referent) -> bool {
         if from.namespace == to.name.namespace {

@@ -15,7 +15,9 @@ use portcullis_settings::Settings;
 
 use crate::Store;
 use crate::near_misses::words::nearest;
-use crate::objects::{Metadata, ObjectName, Secret};
+use crate::objects::{Kind, Metadata, ObjectName, Secret};
+use crate::routes::Reference;
+use crate::routes::references::Use;
 
 /// The files that one message suggests.
 const MAX_LISTED: usize = 5;
@@ -155,6 +157,30 @@ impl Store {
     /// The path of [`Self::ca_secret`], if that is a CA file.
     pub fn file_of_ca(&self, name: &ObjectName) -> Option<&Path> {
         Some(self.trust_file(name)?.0)
+    }
+
+    /// The CA files that an object refers to.
+    pub fn referenced_ca_files(&self) -> impl Iterator<Item = &Path> {
+        let names = self.trust_files.keys();
+        names
+            .filter(|name| self.is_secret_referenced(name))
+            .filter_map(|name| self.file_of_ca(name))
+    }
+
+    fn is_secret_referenced(&self, name: &ObjectName) -> bool {
+        let of_annotation = Reference {
+            kind: Kind::Secret,
+            name: name.clone(),
+            used_for: Use::Routes,
+        };
+        let mut policies = self.request_authentications.active();
+
+        self.routes_by_reference
+            .get(&of_annotation)
+            .next()
+            .is_some()
+            || self.gateways.refers_to(&(Kind::Secret, name.clone()))
+            || policies.any(|policy| policy.ca_secret().as_ref() == Some(name))
     }
 
     fn trust_file(&self, name: &ObjectName) -> Option<(&Path, &Arc<Secret>)> {

@@ -43,7 +43,7 @@ pub enum KeyPairError {
     KeyUnsupported { line: usize, what: &'static str },
     #[error(
         "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE \
-         -out NAME.pem`"
+         -out NAME.pem`; add `-legacy` if OpenSSL 3 reports an unsupported algorithm"
     )]
     Pkcs12(Part),
     #[error(
