@@ -1,5 +1,6 @@
 //! `portcullis proxy` and `portcullis trust`, with a temporary home directory and its trust stores.
 
+mod pins;
 mod several;
 mod target_tls;
 

@@ -2,8 +2,8 @@
 //!
 //! They are created when the configuration is compiled and shared by all workers. Certificates are
 //! verified completely (chain, name and validity, or the SPIFFE ID within the mesh) or, if the
-//! operator chose so, not at all. There is no fallback between the two. Not verifying is the
-//! default of `backend-protocol: HTTPS`.
+//! operator chose so, by their fingerprint or not at all. There is no fallback between these. Not
+//! verifying is the default of `backend-protocol: HTTPS`.
 
 use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
@@ -32,6 +32,7 @@ use super::spiffe::SpiffeId;
 mod backend;
 pub(crate) mod default_roots;
 mod faults;
+mod pins;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +42,7 @@ pub type BackendTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 pub(crate) use backend::IssuedBy;
 pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
 pub use faults::{SecuredStream, fault_in};
+pub use pins::CertificatePin;
 
 /// TLS client configuration for a backend. Two are equal if they are clones or were created from
 /// equal route settings; connections are only reused between equal ones.
@@ -120,6 +122,8 @@ pub enum ClientTlsError {
     WrongName,
     #[error("the certificate has expired or is not valid yet")]
     Expired,
+    #[error("the certificate is not the pinned one")]
+    NotPinned,
     #[error("the certificate is invalid: {0}")]
     Certificate(String),
     #[error("the backend does not support the requested protocol (ALPN)")]
@@ -362,6 +366,7 @@ fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
         | CertificateError::ExpiredContext { .. }
         | CertificateError::NotValidYet
         | CertificateError::NotValidYetContext { .. } => ClientTlsError::Expired,
+        CertificateError::ApplicationVerificationFailure => ClientTlsError::NotPinned,
         // webpki reports this for self-signed certificates that are marked as a CA.
         CertificateError::Other(other)
             if matches!(

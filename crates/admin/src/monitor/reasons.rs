@@ -53,6 +53,7 @@ fn describe_failure(name: &str) -> &'static str {
             "A certificate of the endpoint has expired, or is not valid yet."
         }
         "upstream_cert_invalid" => "The certificate of the endpoint failed verification.",
+        "upstream_cert_not_pinned" => "The certificate of the endpoint is not the pinned one.",
         "upstream_cert_unknown_ca" => "The certificate of the endpoint is not from a trusted CA.",
         "upstream_cert_wrong_name" => "The certificate of the endpoint lacks the expected name.",
         "upstream_tls_protocol" => {

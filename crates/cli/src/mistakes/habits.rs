@@ -163,7 +163,8 @@ const FLAGS: &[(&str, &str, &str)] = &[
         "proxy",
         "-k --insecure",
         "leave it out: the certificate of an https:// target on this machine is not verified; for \
-         another machine, pass its certificate with --target-ca FILE",
+         another machine, pass its certificate with --target-ca FILE, or pin it with \
+         --target-fingerprint",
     ),
     (
         "proxy",

@@ -313,7 +313,9 @@ impl ProxyTarget {
         }
 
         let ca = tls.and_then(|tls| tls.ca.as_ref());
-        let is_verified = !self.is_local() || ca.is_some();
+        let pins = tls.map_or(&[][..], |tls| &tls.pins);
+        // With pins too: a release without them must not accept any certificate for a saved file.
+        let is_verified = !self.is_local() || ca.is_some() || !pins.is_empty();
         let preserves_host = self.is_local() || tls.is_some_and(|tls| tls.preserve_host);
 
         annotations.push(("backend-protocol", "HTTPS".into()));
@@ -326,6 +328,10 @@ impl ProxyTarget {
         if let Some(ca) = ca {
             annotations.push(("proxy-ssl-secret", ca.name.clone()));
             annotations.push(("proxy-ssl-verify-depth", MAX_INTERMEDIATES.into()));
+        }
+        if !pins.is_empty() {
+            let pins: Vec<_> = pins.iter().map(ToString::to_string).collect();
+            annotations.push(("proxy-ssl-fingerprint", pins.join(",")));
         }
 
         let mut name = tls.and_then(|tls| tls.name.as_deref());

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use portcullis_base::names::HostName;
 use portcullis_base::pem;
+use portcullis_tls::client::CertificatePin;
 use portcullis_tls::client_auth::ClientCa;
 use rustls_pki_types::CertificateDer;
 
@@ -15,6 +16,10 @@ pub struct TargetTlsArgs {
     /// self-signed certificate. Can be repeated
     #[arg(long, value_name = "FILE")]
     target_ca: Vec<PathBuf>,
+    /// Accept only the certificate with this SHA-256 fingerprint from all https:// targets, even if
+    /// it has expired or has no host name. Can be repeated
+    #[arg(long, value_name = "SHA256", value_parser = pin, conflicts_with = "target_ca")]
+    target_fingerprint: Vec<CertificatePin>,
     /// Name in the certificate of the https:// targets, also sent as SNI [default: the host of the
     /// target]
     #[arg(long, value_name = "NAME", value_parser = name)]
@@ -28,6 +33,7 @@ pub struct TargetTlsArgs {
 /// How `https://` targets are addressed and verified.
 pub struct TargetTls {
     pub ca: Option<TargetCa>,
+    pub pins: Vec<CertificatePin>,
     pub name: Option<String>,
     pub preserve_host: bool,
 }
@@ -45,11 +51,16 @@ impl TargetTlsArgs {
     pub fn read(&self, first: Option<&str>) -> Result<TargetTls, String> {
         let mut tls = TargetTls {
             ca: None,
+            pins: self.target_fingerprint.clone(),
             name: self.target_name.clone(),
             preserve_host: self.preserve_host,
         };
-        if first.is_none() && (tls.name.is_some() || !self.target_ca.is_empty()) {
-            return Err("--target-ca and --target-name require a target with https://".into());
+        let has_flag = tls.name.is_some() || !tls.pins.is_empty() || !self.target_ca.is_empty();
+        if first.is_none() && has_flag {
+            return Err(
+                "--target-ca, --target-fingerprint and --target-name require a target with https://"
+                    .into(),
+            );
         }
 
         if let Some(site) = first
@@ -94,4 +105,11 @@ fn name(text: &str) -> Result<String, &'static str> {
         None if text.starts_with("*.") => Err("replace * with any label, such as www"),
         None => Err("expected a host name or an [IPv6] address, without a port"),
     }
+}
+
+fn pin(text: &str) -> Result<CertificatePin, &'static str> {
+    CertificatePin::parse(text).ok_or(
+        "expected the 64 hexadecimal digits that openssl x509 -noout -fingerprint -sha256 prints \
+         after the =",
+    )
 }

@@ -126,6 +126,9 @@ fn backend_trust(
     stated: &StatedTls,
     secret: Option<(&ObjectName, &Secret)>,
 ) -> Result<BackendTrust, Problem> {
+    if !stated.pins.is_empty() {
+        return Ok(BackendTrust::Pinned(stated.pins.clone()));
+    }
     if !stated.verify {
         return Ok(BackendTrust::Any);
     }

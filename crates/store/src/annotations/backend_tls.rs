@@ -5,11 +5,13 @@ use portcullis_settings::choices::TlsVersion;
 use portcullis_settings::field::Unit;
 use portcullis_settings::openssl;
 use portcullis_settings::value::Scalar;
+use portcullis_tls::client::CertificatePin;
 
-use super::readers::{CA_SECRET, COUNT, ON_OFF, entries};
+use super::readers::{CA_SECRET, COUNT, ON_OFF, entries, list_of};
 use super::row::Access::VerifiesBackend;
 use super::row::{
-    Annotation, Invalid, OnInvalid::Ignored, OnInvalid::Narrows, Reader, annotations,
+    Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, OnInvalid::Narrows, Reader,
+    annotations,
 };
 
 const NAME: Reader<Box<str>> = Reader {
@@ -18,6 +20,11 @@ const NAME: Reader<Box<str>> = Reader {
         Some(name) => Ok(name.as_str().into()),
         None => Err(Invalid::Value),
     },
+};
+
+const PINS: Reader<Box<[CertificatePin]>> = Reader {
+    expects: "SHA-256 fingerprints of 64 hexadecimal digits, separated by commas",
+    read: |value| Ok(list_of(value.text, CertificatePin::parse)?.into()),
 };
 
 const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
@@ -83,6 +90,12 @@ pub const ROWS: &[Annotation] = annotations! {
             apply: |stated| stated.route.backend.tls().verify = true,
             consequence: "Backends are verified until the value is corrected",
         }, "`off`", "on", VerifiesBackend;
+    /// Pins the certificates of backends: the gateway accepts only these, even if they have expired
+    /// or lack the name. This replaces the checks of `proxy-ssl-verify`. With any other certificate,
+    /// the client gets 502. Colons between the digits are optional. Like all `proxy-ssl-*`
+    /// annotations, it has no effect on a Service with a BackendTLSPolicy.
+    "proxy-ssl-fingerprint": PINS => |stated, pins| stated.route.backend.tls().pins = pins,
+        Closes, "no pinned certificate", "5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8", VerifiesBackend;
     /// Maximum number of intermediate certificates in the chain of a backend, if `proxy-ssl-secret`
     /// has a `ca.crt`.
     "proxy-ssl-verify-depth": COUNT => |stated, depth| stated.route.backend.tls().depth = Some(depth),

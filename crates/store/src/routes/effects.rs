@@ -33,6 +33,7 @@ use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::replacements::{Replacement, ResponsePart};
 use portcullis_snippets::request_text::RequestText;
+use portcullis_tls::client::CertificatePin;
 use portcullis_tls::policy::CipherPreference;
 
 use super::ServiceBackend;
@@ -218,6 +219,8 @@ pub struct StatedTls {
     /// Secret with the client certificate and the CA certificates.
     pub secret: Option<Result<ObjectName, SecretNameError>>,
     pub verify: bool,
+    /// If there are any, they replace the checks of `verify`.
+    pub pins: Box<[CertificatePin]>,
     /// Maximum number of intermediate certificates.
     pub depth: Option<usize>,
     pub name: Option<Box<str>>,
@@ -240,6 +243,8 @@ impl StatedTls {
             Some(own) => Self {
                 secret: None,
                 verify: own.verify || self.verify,
+                // No snippet can pin a certificate for a host.
+                pins: own.pins,
                 depth: own.depth.or(self.depth),
                 name: own.name.or_else(|| self.name.clone()),
                 hides_name: own.hides_name || self.hides_name,

@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, Error};
 
+use super::pins::{CertificatePin, Pinned, log_rejection};
 use super::{AnyServer, ClientTls, ConfigTemplate, default_roots};
 use crate::client_auth::ClientAuthorities;
 use crate::path::{ChainError, ChainRefusal, PathCertificate, Purpose, Trust};
@@ -41,6 +42,8 @@ pub enum BackendTrust {
     /// Like `IssuedBy`, but the certificate must have one of these names instead of the server
     /// name.
     Named(Arc<ClientAuthorities>, Box<[ExpectedName]>),
+    /// Only these certificates, whatever their issuers, names and dates.
+    Pinned(Box<[CertificatePin]>),
 }
 
 impl BackendTrust {
@@ -48,6 +51,7 @@ impl BackendTrust {
         let expected = match self {
             Self::Any => return Arc::new(PeerVerifier::new(AnyServer)),
             Self::Public => return default_roots::verifier(),
+            Self::Pinned(pins) => return Arc::new(PeerVerifier::new(Pinned(pins.clone()))),
             Self::IssuedBy(authorities, limit) => IssuedBy {
                 max_intermediates: *limit,
                 ..IssuedBy::new(authorities.trust().clone())
@@ -90,7 +94,10 @@ impl ClientTls {
             config.enable_sni = options.sends_name;
         }
 
-        let verifies_names = !matches!(options.accepted, BackendTrust::Any);
+        let verifies_names = !matches!(
+            options.accepted,
+            BackendTrust::Any | BackendTrust::Pinned(_)
+        );
         Ok(Self::of(configs, verifies_names, Some(options.id())))
     }
 }
@@ -103,6 +110,7 @@ impl BackendTlsOptions<'_> {
         match &self.accepted {
             BackendTrust::Any => context.update(b"any"),
             BackendTrust::Public => context.update(b"public"),
+            BackendTrust::Pinned(pins) => context.update(format!("{pins:?}").as_bytes()),
             BackendTrust::IssuedBy(authorities, max_intermediates) => {
                 context.update(authorities.id().as_bytes());
                 context.update(&max_intermediates.to_be_bytes());
@@ -150,12 +158,12 @@ impl ExpectedPeer for IssuedBy {
             Ok(_) => ChainRefusal::about(ChainError::TooLong, chain.leaf),
             Err(refusal) => refusal,
         };
-        tracing::info!(cause = %refusal, "server certificate rejected");
+        log_rejection(&refusal, chain.leaf);
         Err(refusal.into())
     }
 
-    fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        let leaf = PathCertificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
+    fn admits_name(&self, der: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        let leaf = PathCertificate::parse(der).ok_or(CertificateError::BadEncoding)?;
         let has = |name: &ExpectedName| match name {
             ExpectedName::Host(host) => {
                 ServerName::try_from(&**host).is_ok_and(|name| leaf.has_name(&name))
@@ -172,7 +180,8 @@ impl ExpectedPeer for IssuedBy {
             Ok(())
         } else {
             let names = quoted(&leaf.dns_names().join(", "));
-            tracing::info!(%names, "server certificate lacks the expected name");
+            let fingerprint = CertificatePin::of(der);
+            tracing::info!(%names, %fingerprint, "server certificate lacks the expected name");
             Err(CertificateError::NotValidForName.into())
         }
     }

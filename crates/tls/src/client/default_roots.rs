@@ -13,6 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};
 
 use super::IssuedBy;
+use super::pins::log_rejection;
 use crate::path::{PathCertificate, Profile, Purpose, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 
@@ -71,6 +72,7 @@ impl ExpectedPeer for DefaultRoots {
             return Ok(());
         };
         let Some(private) = self.private() else {
+            log_rejection(&public_error, chain.leaf);
             return Err(public_error);
         };
 

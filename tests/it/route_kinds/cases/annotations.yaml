@@ -304,6 +304,11 @@ cases:
     with: {proxy-ssl-secret: ca, proxy-ssl-verify: "on"}
     service: secure
     steps: [{has: [status 502]}]
+  backend-not-pinned:
+    base: *https
+    with: {proxy-ssl-fingerprint: 5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8}
+    service: secure
+    steps: [{has: [status 502]}]
   backend-handshake:
     base: *https
     with: {proxy-ssl-server-name: "off", proxy-ssl-protocols: TLSv1.2, proxy-ssl-ciphers: ECDHE-ECDSA-CHACHA20-POLY1305}

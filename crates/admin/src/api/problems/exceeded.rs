@@ -75,6 +75,11 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
             Reason::BackendTlsFailed,
             "The log names the certificate and the cause.",
         )),
+        (_, "upstream_cert_not_pinned") => Some((
+            Reason::BackendTlsFailed,
+            "The log has its fingerprint. If you have replaced the certificate, put that into \
+             proxy-ssl-fingerprint.",
+        )),
         (_, "upstream_cert_unknown_ca") => Some((
             Reason::BackendTlsFailed,
             "If it was replaced, update the certificate or CA that you trust. Otherwise name its CA \
@@ -135,11 +140,20 @@ fn repair_for_proxy(reason: Reason, cause: Cause) -> Option<&'static str> {
     Some(match (reason, cause.name()) {
         (_, "upstream_cert_unknown_ca") => {
             "--target-ca FILE must have its CA or its current certificate: if that was replaced, \
-             update the file and start the command again."
+             update the file and start the command again. Or pin it: pass its fingerprint from the \
+             log to --target-fingerprint."
+        }
+        (_, "upstream_cert_expired" | "upstream_cert_invalid") => {
+            "Replace the certificate, or pin it: pass its fingerprint from the log to \
+             --target-fingerprint. Even then, an RSA key must have at least 2048 bits."
+        }
+        (_, "upstream_cert_not_pinned") => {
+            "The log has its fingerprint. If you have replaced the certificate, pass that to \
+             --target-fingerprint."
         }
         (_, "upstream_cert_wrong_name") => {
             "Set --target-name to a name that it has: the log lists them. If none is a host name, \
-             give the target a certificate with one."
+             pin it: pass its fingerprint from the log to --target-fingerprint."
         }
         (Reason::BackendTimeout, _) => {
             "Find out why the target is slow, or raise PORTCULLIS_PROXY_READ_TIMEOUT or \

@@ -58,6 +58,7 @@ fn validation(store: &Store, route: &Route) -> Option<Validation> {
         .tls
         .as_ref()?;
     if !tls.verify
+        || !tls.pins.is_empty()
         || tls.hides_name
         || tls.depth.is_some()
         || !tls.versions.is_empty()

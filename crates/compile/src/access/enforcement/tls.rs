@@ -163,7 +163,10 @@ impl Inquiry<'_> {
         };
         self.store.routes_of(ingress).is_some_and(|set| {
             let backend = &set.effects.backend;
-            let verifies = backend.tls.as_ref().is_some_and(|tls| tls.verify);
+            let verifies = backend
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.verify || !tls.pins.is_empty());
             backend.mtls || backend_tls::applies(backend) && verifies
         })
     }

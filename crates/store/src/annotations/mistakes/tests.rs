@@ -114,7 +114,12 @@ fn a_slip_in_another_guard_closes_the_routes_unless_ingress_nginx_serves_them() 
 
 #[test]
 fn a_slip_does_not_turn_off_the_verification_of_backends() {
-    for name in ["proxy-ssl-verify", "proxy-ssl-secret", "proxy-ssl-name"] {
+    for name in [
+        "proxy-ssl-verify",
+        "proxy-ssl-secret",
+        "proxy-ssl-name",
+        "proxy-ssl-fingerprint",
+    ] {
         let [own, of_nginx] = keys(name);
         assert_eq!(slips(&own).find(|slip| !closes(slip)), None);
         assert_eq!(slips(&of_nginx).find(|slip| closes(slip)), None);
