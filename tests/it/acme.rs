@@ -4,6 +4,7 @@ mod accounts;
 mod answers;
 mod clock;
 mod dns_hook;
+mod export;
 mod handover;
 mod names;
 mod other_cas;

@@ -138,3 +138,55 @@ fn cas_lists_and_credentials_are_listed_and_reported_in_advance() {
         reported().len() == 2
     });
 }
+
+#[test]
+fn cron_hears_only_of_what_expires_within_the_threshold() {
+    let (root, web) = (Authority::new("root"), Backend::echo());
+    let file = |days: i64| {
+        let leaf = root.leaf(&["file.example"]);
+        let pair = leaf.valid(now() - 60 * DAY, now() + days * DAY).issue();
+        pair.certificates_pem() + &pair.key_pem
+    };
+    let clients = root.intermediate_valid("clients", now() - DAY, now() + 40 * DAY);
+    let ingress = Ingress::new("web", "file.example").path("Prefix", "/", "web");
+    let gateway = Setup::new()
+        .service("web", &[web.address()])
+        .named("file.pem", &file(20))
+        .named("clients.crt", &clients.pem())
+        .ingress(&ingress.annotation("auth-tls-secret", "clients.crt"))
+        .start();
+    let run = |line: &str| {
+        let mut command = portcullis();
+        command.args(line.split(' '));
+        let admin = format!("--admin={}", gateway.admin);
+        let output = command.arg(admin).output().unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), printed)
+    };
+
+    assert_eq!(run("certs --expires-within 19d"), (0, String::new()));
+    assert_eq!(run("problems --strict").0, 0);
+    for (threshold, expected) in [("21d", [true, false]), ("3650d", [true, true])] {
+        let (code, table) = run(&format!("certs --expires-within {threshold}"));
+        let listed = ["file.example", "clients.crt"].map(|text| table.contains(text));
+        assert_eq!((code, listed), (1, expected), "{table}");
+        assert!(!table.contains("ingress.local"), "{table}");
+    }
+    for threshold in ["14", "3651d", "soon"] {
+        assert_eq!(run(&format!("certs --expires-within {threshold}")).0, 2);
+    }
+
+    gateway.write("file.pem", &file(1));
+    eventually("the warning", || run("problems --strict").0 == 1);
+    assert_eq!([run("problems").0, run("certs").0], [0, 0]);
+
+    let expired = root
+        .leaf(&["old.example"])
+        .valid(now() - 9 * DAY, now() - DAY);
+    let expired = expired.issue();
+    gateway.write("old.pem", &(expired.certificates_pem() + &expired.key_pem));
+    eventually("the expired file", || {
+        let (code, table) = run("certs --expires-within 1h");
+        code == 1 && table.contains("(expired)")
+    });
+}

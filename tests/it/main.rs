@@ -43,6 +43,7 @@ mod error_pages;
 mod expect;
 mod expiry;
 mod explain;
+mod export;
 mod external_auth;
 mod first_site;
 mod fixed_responses;

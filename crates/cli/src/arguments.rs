@@ -78,16 +78,19 @@ fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
             (name, []) if FOR_CLUSTERS.contains(&name) => command.push(word),
             // Any other command gets its arguments unchanged.
             (_, []) => return arguments,
-            ("wait" | "renew", [certs]) if certs == "certs" => command.push(word),
+            ("wait" | "renew" | "export", [certs]) if certs == "certs" => command.push(word),
             _ => rest.push(word),
         }
     }
 
-    // `--admin` selects one gateway, and `certs renew` does not ask the replicas.
+    // `--admin` selects one gateway, and `certs renew` and `export` do not ask the replicas.
     let names_a_port = rest
         .iter()
         .any(|word| word.as_encoded_bytes().starts_with(b"--admin"));
-    let is_for_cluster = command.last().is_some_and(|last| last != "renew") && !names_a_port;
+    let asks_replicas = command
+        .last()
+        .is_some_and(|last| last != "renew" && last != "export");
+    let is_for_cluster = asks_replicas && !names_a_port;
     let flag = is_for_cluster.then(|| "--cluster".into());
     arguments
         .into_iter()
@@ -149,6 +152,7 @@ mod tests {
             ),
             ("certs --admin 9000", "certs --admin 9000"),
             ("certs renew a.example", "certs renew a.example"),
+            ("certs export a.example", "certs export a.example"),
             ("check status", "check status"),
             ("--help", "--help"),
         ] {

@@ -1,11 +1,14 @@
 //! `portcullis certs`: lists the certificates of a running gateway.
 
 mod expiry;
+mod export;
 mod fallbacks;
 mod renew;
+mod state;
 mod wait;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use portcullis_base::clock::{self, Timestamp};
@@ -39,12 +42,18 @@ pub struct CertsArgs {
     /// List everything that expires by date: served chains, CAs, CRLs and client certificates
     #[arg(long, conflicts_with_all = ["ocsp", "revocation"])]
     pub expiry: bool,
+    /// For cron: list what has expired or expires within this time, such as 14d, and exit with 1.
+    /// Prints nothing if there is none
+    #[arg(long, value_name = "DURATION", value_parser = expiry::threshold)]
+    #[arg(conflicts_with_all = ["name", "ocsp", "revocation", "output"])]
+    expires_within: Option<Duration>,
     #[command(flatten)]
     target: TargetArgs,
 }
 
 #[derive(Subcommand, Clone, Debug)]
 enum Command {
+    Export(Box<export::ExportArgs>),
     Renew(renew::RenewArgs),
     Wait(Box<wait::WaitArgs>),
 }
@@ -106,6 +115,7 @@ impl CertsArgs {
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         match self.command {
+            Some(Command::Export(args)) => return args.run(),
             Some(Command::Renew(args)) => return args.run(),
             Some(Command::Wait(args)) => return args.run(),
             None => {}
@@ -128,6 +138,9 @@ impl CertsArgs {
             table,
             fails: |_| false,
         };
+        if self.expires_within.is_some() {
+            return self.target.alert(&report);
+        }
         self.target.print(&report, WatchArgs::default())
     }
 
@@ -141,6 +154,9 @@ impl CertsArgs {
 
         // The current second has begun, so it does not count as time that is left.
         let now = clock::now() + 1;
+        if let Some(threshold) = self.expires_within {
+            return expiry::until(now + threshold, answer, now, colors()).unwrap_or_default();
+        }
         if self.expiry {
             return expiry::of_all(answer, now, colors())
                 .unwrap_or_else(|| Text::from_line("Nothing expires."));

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_base::diagnostics::Reason;
 use portcullis_store::manifest::has_manifest_extension;
 use serde_json::Value;
 
@@ -19,7 +20,8 @@ use super::table::{Cell, Table};
 /// ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
-    /// Also exit with 1 if a host or port is degraded, as while a renewal is held
+    /// Also exit with 1 if a host or port is degraded, as while a renewal is held, or if a
+    /// certificate, CA or CRL expires soon
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -36,11 +38,7 @@ impl ProblemsArgs {
             path: "/api/v1/problems",
             aspect: Aspect::Problems,
             table: &table,
-            fails: if self.strict {
-                fails_or_is_degraded
-            } else {
-                fails
-            },
+            fails: if self.strict { fails_strictly } else { fails },
         };
         self.target.print(&report, self.watch)
     }
@@ -56,8 +54,22 @@ fn fails(answer: &Value) -> bool {
             .any(|diagnostic| diagnostic["severity"] == "error")
 }
 
-fn fails_or_is_degraded(answer: &Value) -> bool {
-    fails(answer) || !list(answer, "problems").is_empty()
+fn fails_strictly(answer: &Value) -> bool {
+    const EXPIRING: [Reason; 4] = [
+        Reason::CertificateExpiring,
+        Reason::RootExpiring,
+        Reason::CaExpiring,
+        Reason::CrlExpiring,
+    ];
+    let is_expiring = |diagnostic: &Value| {
+        EXPIRING
+            .iter()
+            .any(|reason| diagnostic["reason"] == reason.as_str())
+    };
+
+    fails(answer)
+        || !list(answer, "problems").is_empty()
+        || list(answer, "diagnostics").iter().any(is_expiring)
 }
 
 /// Lists each problem with its effect and repair, and then the other diagnostics with their origin.

@@ -55,17 +55,8 @@ impl TargetArgs {
         report: &Report<'_>,
         WatchArgs { watch }: WatchArgs,
     ) -> anyhow::Result<ExitCode> {
-        let cluster = if self.cluster.is_used() {
-            Some(Cluster::connect(&self.cluster)?)
-        } else {
-            None
-        };
-        let ask = || match &cluster {
-            Some(cluster) => {
-                Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas)
-            }
-            None => Ok(Answer::One(self.admin.get(report.path)?)),
-        };
+        let cluster = self.connect()?;
+        let ask = || self.ask(cluster.as_ref(), report);
         let mut answer = match ask() {
             Err(error) if matches!(error.downcast_ref(), Some(AdminError::Usage(_))) => {
                 return Ok(wrong_usage(error));
@@ -95,6 +86,39 @@ impl TargetArgs {
                 }
                 shown = Text::default();
             };
+        }
+    }
+
+    /// For cron: prints the report and exits with 1, unless the table of each gateway is empty.
+    pub fn alert(&self, report: &Report<'_>) -> anyhow::Result<ExitCode> {
+        let answer = self.ask(self.connect()?.as_ref(), report)?;
+        let is_empty = |document| (report.table)(document).is_empty();
+        let is_quiet = match &answer {
+            Answer::One(document) => is_empty(document),
+            Answer::Replicas(comparison) => {
+                comparison.agrees() && comparison.answers().all(is_empty)
+            }
+        };
+
+        if !is_quiet {
+            self.text(&answer, report, false)?.print()?;
+        }
+        Ok(exit_code(is_quiet))
+    }
+
+    fn connect(&self) -> anyhow::Result<Option<Cluster>> {
+        if !self.cluster.is_used() {
+            return Ok(None);
+        }
+        Cluster::connect(&self.cluster).map(Some)
+    }
+
+    fn ask(&self, cluster: Option<&Cluster>, report: &Report<'_>) -> anyhow::Result<Answer> {
+        match cluster {
+            Some(cluster) => {
+                Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas)
+            }
+            None => Ok(Answer::One(self.admin.get(report.path)?)),
         }
     }
 

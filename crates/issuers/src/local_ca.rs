@@ -22,8 +22,10 @@ use portcullis_certs::keys::KeyPair;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
+    PublicKeyData,
 };
 use time::{Duration, OffsetDateTime};
+use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 use zeroize::Zeroizing;
 
 const FOLDER: &str = "local-ca";
@@ -156,6 +158,16 @@ impl LocalCa {
     fn is_remainder(&self, text: &[u8]) -> bool {
         let intact = text.split(|byte| *byte == 0).next().unwrap_or_default();
         intact.len() < self.stored.len() && self.stored.starts_with(intact)
+    }
+
+    /// Whether `pair` was signed by this CA. For a pair from a file, which has no `local_root`.
+    pub fn has_issued(&self, pair: &KeyPair) -> bool {
+        let Ok((_, leaf)) = X509Certificate::from_der(pair.leaf()) else {
+            return false;
+        };
+        let key = self.issuer.key().subject_public_key_info();
+        SubjectPublicKeyInfo::from_der(&key)
+            .is_ok_and(|(_, key)| leaf.verify_signature(Some(&key)).is_ok())
     }
 
     pub fn issue(&self, host: &HostPattern) -> anyhow::Result<KeyPair> {

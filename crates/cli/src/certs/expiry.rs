@@ -1,6 +1,10 @@
-//! `portcullis certs --expiry`: everything that stops traffic when it expires.
+//! `portcullis certs --expiry` and `--expires-within`: everything that stops traffic when it
+//! expires.
+
+use std::time::Duration;
 
 use portcullis_base::clock::Timestamp;
+use portcullis_settings::value::parse_duration_up_to;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -37,8 +41,37 @@ pub(super) fn of_others(answer: &Value, now: Timestamp, colors: Colors) -> Optio
     table(others(answer).collect(), now, colors)
 }
 
-/// The same table with the served certificates, except the generated one.
+/// The same table with the served certificates.
 pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<Text> {
+    table(all(answer).collect(), now, colors)
+}
+
+/// The rows of [`of_all`] that expire by `deadline`.
+pub(super) fn until(
+    deadline: Timestamp,
+    answer: &Value,
+    now: Timestamp,
+    colors: Colors,
+) -> Option<Text> {
+    // A date that cannot be read is listed, because silence would mean that all is well.
+    let is_due = |row: &Other| {
+        let expires = row.expires.as_deref().and_then(Timestamp::from_rfc3339);
+        expires.is_none_or(|expires| expires <= deadline)
+    };
+    table(all(answer).filter(is_due).collect(), now, colors)
+}
+
+/// Requires a unit, because `14` would be seconds to the parser and days to most people.
+pub(super) fn threshold(text: &str) -> Result<Duration, &'static str> {
+    const TEN_YEARS: Duration = Duration::from_secs(3650 * 24 * 3600);
+    let has_unit = text.ends_with(|last: char| last.is_ascii_alphabetic());
+    parse_duration_up_to(text, TEN_YEARS)
+        .filter(|_| has_unit)
+        .ok_or("expected a duration with a unit, such as 14d or 36h, of at most 3650d")
+}
+
+/// Everything that expires, except the generated default certificate.
+fn all(answer: &Value) -> impl Iterator<Item = Other> {
     let served = certificates(answer).filter_map(|certificate| {
         Some(Other {
             kind: "server".into(),
@@ -53,7 +86,7 @@ pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<T
             expires: certificate.expires.or(certificate.not_after),
         })
     });
-    table(others(answer).chain(served).collect(), now, colors)
+    others(answer).chain(served)
 }
 
 /// The first to expire comes first. Without rows there is no table.

@@ -1,25 +1,17 @@
-//! `portcullis certs renew`. It writes to the ACME state, because the admin port is read-only and
-//! has no login.
+//! `portcullis certs renew`: leaves a request for a new certificate in the ACME state.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use portcullis_base::names::object::ObjectName;
 use portcullis_base::state_files;
 use portcullis_daemon::runtime;
-use portcullis_issuers::acme;
-use portcullis_issuers::acme::{Storage, Subject};
-use portcullis_kube::Collection;
-use portcullis_settings::Settings;
-use portcullis_settings::load::ConfigMapSettings;
-use serde_json::Value;
+use portcullis_issuers::acme::{self, Subject};
 
-use crate::own_container;
-use crate::tickets::secret_name;
+use super::state::{StateArgs, subject};
 
 /// Have a running gateway order a new ACME certificate for a host
 ///
@@ -31,22 +23,11 @@ pub struct RenewArgs {
     /// A name, a wildcard or an IP address
     #[arg(value_parser = subject)]
     host: Subject,
-    /// The setting `state-dir` of the gateway [default: ~/.local/share/portcullis]
-    #[arg(long, value_name = "DIR", env = "PORTCULLIS_STATE_DIR")]
-    state_dir: Option<PathBuf>,
-    /// In a cluster: the setting `acme-secret`
-    #[arg(long, value_name = "NAMESPACE/NAME", env = "PORTCULLIS_ACME_SECRET", value_parser = secret_name)]
-    acme_secret: Option<ObjectName>,
-    /// Kubeconfig file; the default is the ServiceAccount of the pod, then `~/.kube/config`
-    #[arg(long, value_name = "FILE", requires = "acme_secret")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    state: StateArgs,
     /// Seconds to wait for the certificate; with 0, the command only stores the request
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     timeout: u64,
-}
-
-fn subject(text: &str) -> Result<Subject, &'static str> {
-    Subject::parse(text).ok_or("expected a host such as shop.example.com")
 }
 
 impl RenewArgs {
@@ -57,36 +38,16 @@ impl RenewArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Where the ACME state is: as the flags say, or else as the gateway of this container has it.
-    async fn storage_settings(&self) -> anyhow::Result<Settings> {
-        let mut settings = Settings {
-            state_dir: self.state_dir.clone(),
-            acme_secret: self.acme_secret.clone(),
-            ..Settings::default()
-        };
-        if self.state_dir.is_none()
-            && self.acme_secret.is_none()
-            && let Some(own) = own_settings().await?
-        {
-            settings.state_dir = own.state_dir;
-            settings.acme_secret = own.acme_secret;
-        }
-        Ok(settings)
-    }
-
     /// Leaves a request in the ACME state, and waits until a gateway has ordered the certificate.
     async fn renew(&self) -> anyhow::Result<()> {
-        let settings = self.storage_settings().await?;
-        let api = if settings.acme_secret.is_some() {
-            Some(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
-        } else {
+        let settings = self.state.settings().await?;
+        if settings.acme_secret.is_none() {
             let state = state_files::folder(settings.state_dir.as_deref())?;
             // The folder of ACME exists only from the first order on.
             let acme = state.join("acme");
             check_owner(if acme.exists() { &acme } else { &state })?;
-            None
-        };
-        let storage = Storage::new(&settings, api.as_ref())?;
+        }
+        let storage = self.state.storage(&settings).await?;
 
         let timeout = Duration::from_secs(self.timeout);
         let (subject, pair) = acme::renew(&storage, &self.host, timeout).await?;
@@ -111,32 +72,6 @@ impl RenewArgs {
         }
         Ok(())
     }
-}
-
-/// The settings of the gateway in this container, including those in its ConfigMap.
-async fn own_settings() -> anyhow::Result<Option<Settings>> {
-    let Some(mut inputs) = own_container::gateway_inputs() else {
-        return Ok(None);
-    };
-
-    let settings = inputs.load()?.settings;
-    if let Some(name) = settings.configmap
-        && settings.source.capabilities().api_server
-    {
-        // The gateway may list it, but not get it.
-        let path = Collection::new(&["v1"], "configmaps")
-            .single(&name)
-            .path(&[]);
-        let found: Value =
-            serde_json::from_slice(&portcullis_kube::connect(None).await?.get(&path).await?)?;
-        let data = found
-            .pointer("/items/0/data")
-            .cloned()
-            .map(serde_json::from_value)
-            .transpose()?;
-        inputs.config_map = data.map(|data| ConfigMapSettings { name, data });
-    }
-    Ok(Some(inputs.load()?.settings))
 }
 
 /// A write replaces the file, so the gateway could not read what another user has written.

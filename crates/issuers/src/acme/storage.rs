@@ -489,7 +489,7 @@ impl Storage {
             .map(|fault| fault.message.clone())
     }
 
-    fn name(&self, place: Place) -> String {
+    pub(super) fn name(&self, place: Place) -> String {
         match &self.location {
             Location::Files(files) => files.file(place).path().display().to_string(),
             Location::Secrets(secrets) => format!("Secret {}", secrets.name(place)),

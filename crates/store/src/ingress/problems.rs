@@ -130,8 +130,19 @@ fn check_empty_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         "The rule has no paths and the Ingress no default backend, so it matches no request. Add a \
          path or spec.defaultBackend."
     };
+
+    // A rule with only a host claims it for a certificate, such as that of a mail server. An API
+    // server accepts no Ingress without a rule.
+    let is_for_certificate = |rule: &IngressRule| {
+        let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or_default()) else {
+            return false;
+        };
+        let is_for_requests = set.may_redirect() || responds(&set.effects);
+        !is_for_requests && host != HostPattern::Any && set.requests_certificate(&host)
+    };
     let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty());
     empty
+        .filter(|rule| !is_for_certificate(rule))
         .take(MAX_EMPTY_RULES)
         .map(|rule| format!("spec.rules[{}].http.paths", rule.index))
         .map(|field| set.warning(field, Reason::EmptyRule, message))

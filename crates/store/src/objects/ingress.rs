@@ -202,7 +202,12 @@ impl Decode for Ingress {
 
         // The API server rejects this too. A file that is still being written can look like this.
         if ingress.rules.is_empty() && ingress.default_backend.is_none() {
-            let message = "the Ingress has neither a rule nor a valid default backend";
+            let message = if spec.get("tls").is_some() {
+                "the Ingress has neither a rule nor a valid default backend (for only a \
+                 certificate, add a rule with the host and no paths)"
+            } else {
+                "the Ingress has neither a rule nor a valid default backend"
+            };
             diagnostics.error(&spec, Reason::EmptyIngress, message);
             return None;
         }

@@ -153,7 +153,7 @@ impl Checks<'_> {
         NameStatus::missing(
             "not_listed",
             "Nothing requests a certificate for it: list it in spec.tls, without secretName, of \
-             an Ingress that has a rule for it.",
+             an Ingress that has a rule for it. The rule needs no paths.",
         )
     }
 

@@ -1,0 +1,207 @@
+//! The files of another server, which are replaced atomically and keep their owner and mode.
+
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail, ensure};
+use portcullis_base::state_files::{self, Content, Loaded, StateFile};
+use portcullis_base::text::SecretText;
+use portcullis_certs::keys::{FileContents, KeyPair, MAX_PEM_BYTES};
+use tempfile::NamedTempFile;
+
+const READABLE_BY_OTHERS: u32 = 0o004;
+
+/// Where a pair is written.
+pub struct Destination {
+    chain: Target,
+    /// `None` if the key is in the file of the chain.
+    key: Option<Target>,
+}
+
+/// One file, as it was before the export.
+struct Target {
+    path: PathBuf,
+    holds: Holds,
+    /// Empty if the file does not exist.
+    content: Content,
+    metadata: Option<Metadata>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Holds {
+    Chain,
+    Key,
+    Both,
+}
+
+/// The next content of a file, complete but under a temporary name.
+pub struct Staged<'a> {
+    file: NamedTempFile,
+    path: &'a Path,
+}
+
+impl Destination {
+    pub fn one_file(path: &Path) -> anyhow::Result<Self> {
+        Ok(Self {
+            chain: Target::read(path, Holds::Both)?,
+            key: None,
+        })
+    }
+
+    pub fn two_files(chain: &Path, key: &Path) -> anyhow::Result<Self> {
+        Ok(Self {
+            chain: Target::read(chain, Holds::Chain)?,
+            key: Some(Target::read(key, Holds::Key)?),
+        })
+    }
+
+    pub fn chain_path(&self) -> &Path {
+        &self.chain.path
+    }
+
+    /// The pair in the files, if they form one.
+    pub fn pair(&self) -> Option<KeyPair> {
+        let key = self.key.as_ref().unwrap_or(&self.chain);
+        KeyPair::parse(&self.chain.content, &key.content).ok()
+    }
+
+    /// Prepares each file that differs from `pair`. All are staged before the first is replaced, so
+    /// that a full disk or a missing permission does not leave a key without its certificate.
+    pub fn stage(&self, pair: &KeyPair) -> anyhow::Result<Vec<Staged<'_>>> {
+        let text = SecretText::from(pair.to_pem());
+        let (chain, key) = text.split_at(text.rfind("-----BEGIN ").unwrap_or(0));
+        // Postfix requires the key before its chain.
+        let both = SecretText::from([key, chain].concat());
+
+        let mut staged = Vec::new();
+        for target in self.key.iter().chain([&self.chain]) {
+            let content = match target.holds {
+                Holds::Chain => chain,
+                Holds::Key => key,
+                Holds::Both => &both,
+            };
+            if *target.content != content.as_bytes() {
+                let file = target.stage(content.as_bytes());
+                staged.push(file.with_context(|| cannot_write(&target.path))?);
+            }
+        }
+        Ok(staged)
+    }
+}
+
+impl Target {
+    /// Reads the file, and checks that replacing it can do no harm.
+    fn read(path: &Path, holds: Holds) -> anyhow::Result<Self> {
+        let name = path.display();
+        let mut target = Self {
+            path: path.to_owned(),
+            holds,
+            content: Content::default(),
+            metadata: None,
+        };
+        let metadata = match fs::symlink_metadata(path) {
+            Ok(metadata) => metadata,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(target),
+            Err(error) => return Err(error).context(format!("cannot read {name}")),
+        };
+
+        // Packages link their certificate to a placeholder that other servers share.
+        ensure!(
+            !metadata.is_symlink(),
+            "{name} is a symbolic link: remove it, or name the file that it points to"
+        );
+        ensure!(metadata.is_file(), "{name} is not a regular file");
+
+        let file = StateFile::new(path.to_owned()).at_most(MAX_PEM_BYTES as u64);
+        target.content = match file.read() {
+            Loaded::Whole(content) => content,
+            Loaded::Absent => return Ok(target),
+            Loaded::Damaged(damage) => bail!("cannot read {name}: {damage}"),
+        };
+
+        let contents = FileContents::of(&target.content);
+        ensure!(
+            target.content.is_empty()
+                || !matches!(contents, FileContents::Other | FileContents::Pkcs12),
+            "{name} is neither a PEM certificate nor an unencrypted key: check the path, or remove \
+             the file"
+        );
+        // A file that already has a key keeps the mode that its owner has chosen for one.
+        let has_key = matches!(contents, FileContents::Key(_) | FileContents::Both);
+        ensure!(
+            holds == Holds::Chain || has_key || metadata.mode() & READABLE_BY_OTHERS == 0,
+            "all users can read {name}, and it would get the private key: run chmod o= on it"
+        );
+
+        target.metadata = Some(metadata);
+        Ok(target)
+    }
+
+    fn stage(&self, content: &[u8]) -> anyhow::Result<Staged<'_>> {
+        let folder = folder_of(&self.path);
+        ensure!(folder.is_dir(), "create the folder {}", folder.display());
+
+        // Only this user can read the file until it has its final owner.
+        let file = state_files::stage_in(folder, ".portcullis-", content)?;
+        let mode = match &self.metadata {
+            Some(old) => {
+                copy_owner(old, file.as_file()).with_context(|| {
+                    format!(
+                        "cannot keep its owner {}:{}, which may require root",
+                        old.uid(),
+                        old.gid()
+                    )
+                })?;
+                old.mode() & 0o777
+            }
+            None if self.holds == Holds::Chain => 0o644,
+            None => 0o600,
+        };
+        file.as_file()
+            .set_permissions(Permissions::from_mode(mode))?;
+
+        Ok(Staged {
+            file,
+            path: &self.path,
+        })
+    }
+}
+
+impl Staged<'_> {
+    pub fn commit(self) -> anyhow::Result<()> {
+        let failed = || cannot_write(self.path);
+        self.file.persist(self.path).with_context(failed)?;
+        state_files::sync_folder(folder_of(self.path)).with_context(failed)
+    }
+}
+
+fn copy_owner(old: &Metadata, file: &File) -> io::Result<()> {
+    let new = file.metadata()?;
+    // Some file systems refuse every change of the owner, even to the same one.
+    if (new.uid(), new.gid()) == (old.uid(), old.gid()) {
+        return Ok(());
+    }
+    fchown(file, Some(old.uid()), Some(old.gid()))
+}
+
+fn cannot_write(path: &Path) -> String {
+    format!("cannot write {}", path.display())
+}
+
+fn folder_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        _ => Path::new("."),
+    }
+}
+
+/// Whether two paths name one file, which need not exist yet.
+pub fn is_same_file(first: &Path, second: &Path) -> bool {
+    let folder = |path| {
+        let folder = folder_of(path);
+        folder.canonicalize().unwrap_or_else(|_| folder.to_owned())
+    };
+    first.file_name() == second.file_name() && folder(first) == folder(second)
+}
