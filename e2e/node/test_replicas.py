@@ -87,6 +87,7 @@ class Replicas(Case):
         for command, part in {
             "certs": "default/shop-tls",
             "changes": "Gateway started",
+            "handshakes": "Completed TLS handshakes since",
             "hosts": HOST,
             "problems": "No problems",
             "status": "ingresses: listed",

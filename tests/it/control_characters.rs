@@ -170,6 +170,8 @@ fn responses_of_servers_are_escaped() {
         for command in [
             "problems",
             "hosts",
+            "handshakes",
+            "handshakes a",
             "status",
             "certs",
             "explain a.test",

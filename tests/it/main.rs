@@ -84,6 +84,7 @@ mod migrate;
 mod mirror;
 mod mistakes;
 mod monitoring;
+mod negotiated;
 mod network;
 mod nginx_class;
 mod oauth2_proxy;

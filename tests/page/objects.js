@@ -2,9 +2,11 @@
 
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
+import { isIP } from "node:net";
 import path from "node:path";
 
 export const DAY = 86_400;
+export const NEW_RSA_KEY = "-newkey rsa:2048 -nodes";
 
 const NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 const CA_CONFIG = `
@@ -33,14 +35,15 @@ export class Authority {
   }
 
   /**
-   * Data of a Secret with a certificate for 90 days, of which `secondsLeft` remain.
-   * @type {(host: string, secondsLeft: number) => Record<string, string>}
+   * Data of a Secret with a certificate for 90 days, of which `secondsLeft` remain. `host` can be an IP address.
+   * @type {(host: string, secondsLeft: number, newKey?: string) => Record<string, string>}
    */
-  issue(host, secondsLeft) {
+  issue(host, secondsLeft, newKey = NEW_KEY) {
     /** @param {number} seconds */
     const after = (seconds) => new Date(Date.now() + seconds * 1000).toISOString().replace(/[-:T]|\.\d+/g, "");
     const validity = `-startdate ${after(secondsLeft - 90 * DAY)} -enddate ${after(secondsLeft)}`;
-    this.#openssl(`req ${NEW_KEY} -keyout tls.key -out tls.csr -subj /CN=${host} -addext subjectAltName=DNS:${host}`);
+    const [subject, name] = isIP(host) ? ["An address", `IP:${host}`] : [host, `DNS:${host}`];
+    this.#openssl(`req ${newKey} -keyout tls.key -out tls.csr -addext subjectAltName=${name} -subj`, `/CN=${subject}`);
     const issuer = "-config ca.conf -cert ca.crt -keyfile ca.key";
     this.#openssl(`ca -batch -notext -rand_serial ${issuer} ${validity} -in tls.csr -out tls.crt`);
     return { "tls.crt": this.#read("tls.crt"), "tls.key": this.#read("tls.key") };

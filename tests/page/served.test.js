@@ -1,14 +1,16 @@
-// Besides hosts, the page shows ports, listeners, TCP services, weights and access rules.
+// Besides hosts, the page shows ports, listeners, TCP services, weights, access rules and what clients negotiate.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import fs from "node:fs";
 import http from "node:http";
+import https from "node:https";
 import net from "node:net";
 import { after, afterEach, test } from "node:test";
 
-import { DESKTOP, PHONE, assertAccessible, openPage, screenshot, shows } from "./browser.js";
+import { DESKTOP, PHONE, assertAccessible, launch, openPage, screenshot, shows } from "./browser.js";
 import { Gateway, reservePort, startBackend } from "./gateway.js";
-import { Authority, DAY, httpRoute, ingress, secret, service } from "./objects.js";
+import { Authority, DAY, NEW_RSA_KEY, httpRoute, ingress, secret, service } from "./objects.js";
 
 const gateway = new Gateway();
 const authority = new Authority(gateway.folder);
@@ -109,4 +111,45 @@ test("the row of a host shows a configuration error, and how access differs", as
   await page.goto(`${gateway.url}#/`);
   await shows(page, "tr", "shop.example.com", "access by route: open; address or password", "configuration error");
   assert.equal(await page.locator(".tag.bad").count(), 1);
+});
+
+test("the counts of handshakes show what Chromium and an old client have negotiated", async () => {
+  await page.goto(`${gateway.url}#/tls`);
+  await shows(page, ".lead", "No handshake has completed since");
+
+  const visitor = await launch("--host-resolver-rules=MAP api.example.com 127.0.0.1", "--no-proxy-server");
+  const tab = await visitor.newPage({ ignoreHTTPSErrors: true });
+  await tab.goto(`https://api.example.com:${gateway.ports.https}/`);
+  await visitor.close();
+  await gateway.request(new https.Agent({ maxVersion: "TLSv1.2", rejectUnauthorized: false }), "shop.example.com");
+
+  await page.reload();
+  await shows(page, ".handshakes tbody tr:first-child", /^shop\.example\.com1 handshake110%/);
+  await shows(page, ".handshakes tr", /^api\.example\.com.*0100%/);
+  await assertAccessibleEverywhere("tls");
+  await page.getByRole("link", { name: "api.example.com" }).click();
+  await shows(page, "section", /^TLS handshakes/, "100% post-quantum", "TLSv1.3", "X25519MLKEM768", "ECDSA P-256");
+});
+
+test("a host shows each of its certificates, and the list their key types and addresses", async () => {
+  const metadata = { namespace: "shop", name: "rsa" };
+  const spec = { tls: [{ hosts: ["shop.example.com"], secretName: "rsa" }], rules: [{ host: "shop.example.com" }] };
+  gateway.write("rsa", [
+    { ...secret("shop", authority.issue("shop.example.com", 30 * DAY, NEW_RSA_KEY)), metadata },
+    { ...ingress("shop", []), metadata, spec },
+  ]);
+  const address = Object.values(authority.issue("192.0.2.7", 5 * DAY)).join("");
+  fs.writeFileSync(`${gateway.folder}/site/address.pem`, address);
+
+  await page.goto(`${gateway.url}#/host/shop.example.com`);
+  await shows(page, "section", /^Certificate RSA/, "shop/rsa");
+  await shows(page, "section", /^Certificate ECDSA P-256/, "shop/tls");
+  await shows(page, ".changes li", "Certificate added", "shop/rsa: RSA");
+  await assertAccessibleEverywhere("two-certificates");
+
+  await page.goto(`${gateway.url}#/certificates`);
+  await shows(page, "section", /^Valid certificates by week of expiry/);
+  await shows(page, ".certificates tr", "shop.example.com", "RSA");
+  await shows(page, ".certificates tr", "192.0.2.7", "ECDSA P-256");
+  await assertAccessibleEverywhere("key-types");
 });

@@ -7,6 +7,7 @@ pub mod changes;
 mod charts;
 pub mod expiry;
 pub mod explain;
+pub mod handshakes;
 pub mod host;
 pub mod issuance;
 pub mod overview;

@@ -61,6 +61,7 @@ pub fn render(
     traffic::write_requests(&mut out, &snapshot, &state.workers);
     workers::write(&mut out, &state.workers);
     workers::write_handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
+    workers::write_negotiated(&mut out, &state.monitor.negotiated_total());
     if let Some(logs) = &state.access_logs {
         out.family(&family::ACCESS_LOG_DROPPED)
             .add(&[], logs.dropped());

@@ -19,6 +19,7 @@ mod failure_series;
 pub mod history;
 pub mod hosts;
 pub mod inventory;
+pub mod negotiations;
 pub mod outages;
 pub mod preceding;
 pub mod problem;
@@ -44,6 +45,7 @@ use portcullis_base::clock::{Timestamp, now};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_telemetry::handshake_failures::FailureKey;
+use portcullis_telemetry::negotiations::NegotiationCounts;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +54,7 @@ use self::changes::{Change, ChangeLog};
 use self::configuration::Configuration;
 use self::failure_series::FailureSeries;
 use self::history::History;
+use self::negotiations::Negotiations;
 use self::outages::Outages;
 use self::publishing::Publishing;
 use self::rejected_secrets::RejectedSecrets;
@@ -75,6 +78,7 @@ pub struct Monitor {
     saved: Mutex<SavedMonitor>,
     /// Not part of `observed`, so that a scrape does not wait for a survey.
     failures: Mutex<FailureSeries>,
+    negotiations: Mutex<Negotiations>,
     /// The result of the last survey, for the same reason.
     rejected_secrets: Mutex<RejectedSecrets>,
     outages: Mutex<Outages>,
@@ -119,6 +123,7 @@ impl Monitor {
             observed: Mutex::new(observed),
             saved: Mutex::default(),
             failures: Mutex::default(),
+            negotiations: Mutex::default(),
             rejected_secrets: Mutex::default(),
             outages: Mutex::default(),
             publishing: Publishing::default(),
@@ -223,6 +228,9 @@ impl Monitor {
 
     /// Ends a step of the charts.
     pub fn sample(&self, now: Timestamp) {
+        // Even if nothing reads the counts, those of deleted hosts must not pile up.
+        drop(self.negotiations());
+
         let Observed { survey, history } = &mut *self.observe(now);
         history.sample(
             survey.verdicts.iter().map(|verdict| &verdict.host),
@@ -238,6 +246,23 @@ impl Monitor {
         now: Timestamp,
     ) -> BTreeMap<FailureKey, u64> {
         lock(&self.failures).collect(&self.workers, snapshot, now)
+    }
+
+    /// What the clients of the current hosts have negotiated so far.
+    pub fn negotiations(&self) -> MutexGuard<'_, Negotiations> {
+        let mut negotiations = lock(&self.negotiations);
+        negotiations.collect(&self.workers);
+        // The configuration is read last, so that a host that was just added is not taken for a
+        // deleted one.
+        negotiations.remove_deleted_hosts(&self.configuration().snapshot);
+        negotiations
+    }
+
+    /// The series of `portcullis_tls_versions_total` and its siblings.
+    pub fn negotiated_total(&self) -> NegotiationCounts {
+        let mut negotiations = lock(&self.negotiations);
+        negotiations.collect(&self.workers);
+        negotiations.total.clone()
     }
 
     /// The series of `portcullis_certificate_rejected`.

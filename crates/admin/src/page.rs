@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files![
     "parts/changes.js",
     "parts/charts.js",
     "parts/common.js",
+    "parts/handshakes.js",
     "parts/hosts.js",
     "parts/ports.js",
     "parts/problems.js",

@@ -48,7 +48,7 @@ type Answer = Response<Body>;
 /// The last argument is the current time.
 type Render = fn(&AdminState, &Query, Timestamp) -> Result<String, Rejection>;
 
-pub(super) const API: [(&str, Render); 15] = [
+pub(super) const API: [(&str, Render); 16] = [
     ("/api/v1/overview", |state, _, now| {
         Ok(overview::overview(state, now))
     }),
@@ -60,6 +60,9 @@ pub(super) const API: [(&str, Render); 15] = [
     ("/api/v1/issuance", api::issuance::issuance),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
+    ("/api/v1/handshakes", |state, query, _| {
+        api::handshakes::handshakes(state, query)
+    }),
     ("/api/v1/status", |state, _, now| {
         Ok(api::status(state, now))
     }),

@@ -95,7 +95,7 @@ impl Reply {
     }
 }
 
-const PATHS: [&str; 18] = [
+const PATHS: [&str; 19] = [
     "/",
     "/healthz",
     "/readyz",
@@ -113,6 +113,7 @@ const PATHS: [&str; 18] = [
     "/api/v1/explain?url=shop.example.com",
     "/api/v1/changes",
     "/api/v1/expiry",
+    "/api/v1/handshakes",
     "/page/main.js",
 ];
 

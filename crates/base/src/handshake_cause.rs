@@ -72,6 +72,18 @@ impl HandshakeCause {
         }
     }
 
+    /// Whether the gateway refused what the ClientHello offered, before it presented a certificate.
+    pub fn is_refused_offer(self) -> bool {
+        matches!(
+            self,
+            Self::ProtocolVersion
+                | Self::CipherSuite
+                | Self::KeyExchangeGroup
+                | Self::SignatureScheme
+                | Self::Alpn
+        )
+    }
+
     /// Whether the client claims that the certificate of the gateway is at fault. Any client can
     /// send these alerts.
     pub fn is_certificate_alert(self) -> bool {

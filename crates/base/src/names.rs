@@ -110,6 +110,17 @@ impl HostPattern {
         }
     }
 
+    /// A copy with its own allocation, which leaves the reference count of `self` untouched.
+    #[must_use]
+    pub fn unshared(&self) -> Self {
+        let copy = |name: &HostName| HostName(name.as_str().into());
+        match self {
+            Self::Exact(name) => Self::Exact(copy(name)),
+            Self::Wildcard(parent) => Self::Wildcard(copy(parent)),
+            Self::Any => Self::Any,
+        }
+    }
+
     /// The wildcard that covers an exact name.
     pub fn wildcard(&self) -> Option<Self> {
         let Self::Exact(name) = self else { return None };

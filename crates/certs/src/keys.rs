@@ -315,6 +315,20 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
+    /// The name for people and in metrics, such as `ECDSA P-256`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::MlDsa44 => "ML-DSA-44",
+            Self::MlDsa65 => "ML-DSA-65",
+            Self::MlDsa87 => "ML-DSA-87",
+            Self::EcdsaP256 => "ECDSA P-256",
+            Self::EcdsaP384 => "ECDSA P-384",
+            Self::EcdsaP521 => "ECDSA P-521",
+            Self::Ed25519 => "Ed25519",
+            Self::Rsa => "RSA",
+        }
+    }
+
     /// Equal for the curves of ECDSA and for the parameter sets of ML-DSA. Lower is preferred.
     pub fn family(self) -> u8 {
         match self {

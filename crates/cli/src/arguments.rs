@@ -10,8 +10,15 @@ use portcullis_settings::flags::INGRESS_NGINX_DEFAULTS;
 pub(super) const CONTROLLER: &str = "/nginx-ingress-controller";
 /// The name under which kubectl finds this program.
 const PLUGIN: &str = "kubectl-portcullis";
-const FOR_CLUSTERS: [&str; 7] = [
-    "certs", "changes", "explain", "grants", "hosts", "problems", "status",
+const FOR_CLUSTERS: [&str; 8] = [
+    "certs",
+    "changes",
+    "explain",
+    "grants",
+    "handshakes",
+    "hosts",
+    "problems",
+    "status",
 ];
 
 /// All arguments, including the program name.

@@ -12,8 +12,9 @@ use portcullis_telemetry::version;
 use super::arguments::{arguments, is_plugin};
 use super::output::{WRONG_USAGE, print_error, wrong_usage};
 use super::{
-    ca, certs, changes, check, diff, explain, generation, grants, hosts, manual, migrate, mistakes,
-    own_container, policy, problems, proxy, restart, serve, status, tickets, trust,
+    ca, certs, changes, check, diff, explain, generation, grants, handshakes, hosts, manual,
+    migrate, mistakes, own_container, policy, problems, proxy, restart, serve, status, tickets,
+    trust,
 };
 use crate::demo_command as demo;
 
@@ -49,6 +50,7 @@ enum Command {
     /// Run and inspect the workload CA
     Ca(ca::CaArgs),
     Certs(certs::CertsArgs),
+    Handshakes(handshakes::HandshakesArgs),
     Hosts(hosts::HostsArgs),
     Problems(problems::ProblemsArgs),
     Changes(changes::ChangesArgs),
@@ -142,6 +144,7 @@ pub fn run() -> ExitCode {
         Command::Policy(args) => args.run(),
         Command::Ca(args) => args.run(),
         Command::Certs(args) => args.run(),
+        Command::Handshakes(args) => args.run(),
         Command::Hosts(args) => args.run(),
         Command::Problems(args) => args.run(),
         Command::Changes(args) => args.run(),

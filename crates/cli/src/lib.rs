@@ -5,8 +5,8 @@
 //!
 //! - [`serve`], [`proxy`] and [`demo`] start a gateway, whose code is in `portcullis-daemon`.
 //! - [`check`], [`diff`] and [`migrate`] compile manifests without serving them, through `examine`.
-//! - [`status`], [`hosts`], [`problems`], [`changes`], [`explain`] and [`certs`] query a running
-//!   gateway: through its [`admin`] port, or through `cluster` for all replicas.
+//! - [`status`], [`hosts`], [`problems`], [`changes`], [`explain`], [`handshakes`] and [`certs`]
+//!   query a running gateway: through its [`admin`] port, or through `cluster` for all replicas.
 //!
 //! Commands print through `output::Text`, which escapes control characters. The doc comments on
 //! types that derive from clap are the help texts.
@@ -31,6 +31,7 @@ pub mod explain;
 mod fields;
 pub mod generation;
 pub mod grants;
+pub mod handshakes;
 pub mod hosts;
 mod manifests;
 pub mod manual;

@@ -30,6 +30,7 @@ pub enum ConnectionFact {
     ServerPort,
     TlsVersion,
     TlsCipher,
+    TlsGroup,
     TlsServerName,
     ClientVerify,
     ClientSubject,
@@ -56,6 +57,7 @@ impl ConnectionFact {
             }
             "ssl_protocol" => Self::TlsVersion,
             "ssl_cipher" => Self::TlsCipher,
+            "ssl_curve" => Self::TlsGroup,
             "ssl_server_name" => Self::TlsServerName,
             "ssl_client_verify" => Self::ClientVerify,
             "ssl_client_s_dn" => Self::ClientSubject,

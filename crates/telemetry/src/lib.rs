@@ -13,6 +13,7 @@ pub mod handshake_failures;
 pub mod histogram;
 pub mod host_events;
 pub mod logging;
+pub mod negotiations;
 pub mod overload;
 pub mod policy_stats;
 pub mod reasons;

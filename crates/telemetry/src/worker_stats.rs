@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 pub use super::gauge::Gauge;
 use super::handshake_failures::HandshakeFailures;
 use super::host_events::SharedHostEvents;
+use super::negotiations::WorkerNegotiations;
 use super::overload::OverloadStats;
 use super::policy_stats::PolicyStats;
 use super::route_stats::RouteStats;
@@ -43,6 +44,7 @@ pub struct WorkerStats {
     /// RFC 7633).
     pub must_staple_unstapled: Counter,
     pub handshakes_failed: HandshakeFailures,
+    pub negotiations: WorkerNegotiations,
     /// Handshakes with a server name that has no certificate; they got the default certificate.
     pub sni_no_match: Counter,
     /// Full handshakes with the default certificate for a host that has routes: its own certificate

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::{HostName, canonical_host};
-use portcullis_certs::keys::ClientKeys;
+use portcullis_certs::keys::{Algorithm, ClientKeys};
 use rustls::server::{Acceptor, ClientHello, ServerConnection};
 use rustls::sign::CertifiedKey;
 use rustls::{AlertDescription, HandshakeKind, InvalidMessage, ProtocolVersion};
@@ -26,6 +26,7 @@ use super::acme::{self, ChallengeTls};
 use super::causes;
 use super::client_auth::{ClientCertificate, Verification, with_verification};
 use super::hello::{Incoming, Plaintext, Unsupported};
+use super::key_exchange::KeyExchangeGroup;
 use super::mesh::MeshClient;
 use super::policy::{TlsPolicy, openssl_name};
 use super::stream::TlsStream;
@@ -76,6 +77,10 @@ pub struct ServedIdentity {
     pub version: &'static str,
     /// OpenSSL's name of the cipher suite, after the handshake.
     pub cipher: &'static str,
+    /// The key exchange group, after the handshake.
+    pub group: KeyExchangeGroup,
+    /// It differs from that of `certificate` if the client got the generated RSA certificate.
+    pub key_type: Algorithm,
     /// The Gateway listener that the server name selected.
     pub listener: Option<Arc<str>>,
     /// Identity of a mesh client that presented its certificate in this handshake.
@@ -85,7 +90,7 @@ pub struct ServedIdentity {
 }
 
 impl ServedIdentity {
-    /// Records the version and the cipher suite of a completed handshake.
+    /// Records the version, the cipher suite and the group of a completed handshake.
     #[inline]
     fn record_negotiated(&mut self, session: &ServerConnection) {
         self.version = match session.protocol_version() {
@@ -96,6 +101,7 @@ impl ServedIdentity {
         self.cipher = session
             .negotiated_cipher_suite()
             .map_or("", |cipher| openssl_name(cipher.suite()));
+        self.group = KeyExchangeGroup::of(session);
     }
 
     /// Records the client's certificate, if the policy requested one. A resumed session has the
@@ -285,8 +291,10 @@ pub async fn accept<P>(
     // supports only RSA gets a second one.
     if identity.certificate.secret.is_none()
         && generated::is_needed(identity.policy.keys(&start.client_hello()))
+        && let Some(with_rsa) = Box::pin(generated::with_rsa()).await
     {
-        certified = Box::pin(generated::with_rsa()).await.unwrap_or(certified);
+        certified = with_rsa;
+        identity.key_type = Algorithm::Rsa;
     }
 
     let mut config = identity.policy.for_certificate(certified);

@@ -20,6 +20,7 @@ pub mod fuzz;
 pub mod hbone;
 pub mod hbone_client;
 pub mod hello;
+pub mod key_exchange;
 pub mod mesh;
 pub mod own_identity;
 pub mod path;

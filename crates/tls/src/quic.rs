@@ -25,6 +25,7 @@ use rustls_pki_types::CertificateDer;
 use super::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use super::client_auth::{ClientCertificate, Verification, continue_verification};
 use super::hello::{CLIENT_HELLO, HANDSHAKE, find_extension};
+use super::key_exchange::KeyExchangeGroup;
 use super::policy::TlsPolicy;
 use super::{causes, compression};
 
@@ -213,6 +214,7 @@ enum Phase {
     Done {
         resumed: bool,
         cipher: &'static str,
+        group: KeyExchangeGroup,
         chain: Vec<CertificateDer<'static>>,
     },
 }
@@ -412,6 +414,7 @@ impl crypto::Session for Session {
                 self.phase = Phase::Done {
                     resumed,
                     cipher,
+                    group: KeyExchangeGroup::of(tls),
                     chain: tls.peer_certificates().unwrap_or_default().to_vec(),
                 };
                 None
@@ -428,6 +431,7 @@ impl crypto::Session for Session {
         let Phase::Done {
             resumed,
             cipher,
+            group,
             chain,
         } = &self.phase
         else {
@@ -458,6 +462,7 @@ impl crypto::Session for Session {
 
         let identity = ServedIdentity {
             sni,
+            key_type: certificate.pair.algorithm,
             certificate,
             default,
             known,
@@ -465,6 +470,7 @@ impl crypto::Session for Session {
             port: TlsPort::Https,
             version: "TLSv1.3",
             cipher,
+            group: *group,
             listener,
             client: None,
             client_certificate,

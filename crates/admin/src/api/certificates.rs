@@ -1,6 +1,7 @@
 //! `/api/v1/certificates`: the certificates in use and the hosts they are served for.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
@@ -249,24 +250,11 @@ impl RevocationJson {
     }
 }
 
-/// Name in the JSON API.
-pub fn algorithm_name(algorithm: Algorithm) -> &'static str {
-    match algorithm {
-        Algorithm::MlDsa44 => "ML-DSA-44",
-        Algorithm::MlDsa65 => "ML-DSA-65",
-        Algorithm::MlDsa87 => "ML-DSA-87",
-        Algorithm::EcdsaP256 => "ECDSA P-256",
-        Algorithm::EcdsaP384 => "ECDSA P-384",
-        Algorithm::EcdsaP521 => "ECDSA P-521",
-        Algorithm::Ed25519 => "Ed25519",
-        Algorithm::Rsa => "RSA",
-    }
-}
-
 /// A [`Served`] certificate as the API presents it.
 #[derive(Serialize)]
 pub struct CertificateJson<'a> {
     names: &'a [HostPattern],
+    addresses: &'a [IpAddr],
     /// Namespace and name; null for the generated certificate.
     secret: Option<String>,
     /// The certificate file that `secret` stands for.
@@ -313,13 +301,14 @@ impl<'a> CertificateJson<'a> {
             // No client gets this certificate if the backends of all its hosts terminate TLS.
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,
+            addresses: &pair.addresses,
             secret: certificate.secret.as_ref().map(ObjectName::to_string),
             file: certificate
                 .secret
                 .as_ref()
                 .and_then(|secret| view.certificate_files.path_of(secret)),
             serial: &pair.serial,
-            algorithm: algorithm_name(pair.algorithm),
+            algorithm: pair.algorithm.name(),
             not_before: Time(pair.not_before),
             not_after: Time(pair.not_after),
             expires: Time(pair.trusted_until()),

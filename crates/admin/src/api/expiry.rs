@@ -172,6 +172,7 @@ fn matches(served: &Served, search: &Search) -> bool {
     let ServedCertificate { secret, pair, .. } = &*served.certificate;
     let mut names = pair.names.iter().chain(&served.hosts);
     names.any(|name| search.finds(name))
+        || pair.addresses.iter().any(|address| search.finds(address))
         || secret.as_ref().is_some_and(|secret| search.finds(secret))
         || search.finds(&pair.serial)
 }

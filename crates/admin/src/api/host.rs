@@ -8,12 +8,14 @@ use ipnet::IpNet;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
 use serde::Serialize;
 
 use super::certificates::{Served, held};
 use super::changes::ChangeJson;
 use super::charts::Charts;
 use super::expiry::CertificateDetails;
+use super::handshakes::HostHandshakes;
 use super::problems::{ProblemJson, Reach};
 use super::query::{Query, Rejection};
 use super::routes::RouteDetails;
@@ -42,7 +44,10 @@ struct Answer<'a> {
     routes: Vec<RouteDetails<'a>>,
     errors: Vec<ErrorJson>,
     denied: Vec<ErrorJson>,
+    /// The worst of `certificates`.
     certificate: Option<CertificateDetails<'a>>,
+    certificates: Vec<CertificateDetails<'a>>,
+    negotiated: Option<HostHandshakes>,
 }
 
 #[derive(Serialize)]
@@ -88,18 +93,9 @@ pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String,
         .of(host)
         .iter()
         .partition(|entry| entry.error.is_denial());
-    let certificate = verdict.certificate.clone().map(|certificate| Served {
-        default: snapshot
-            .certificates
-            .default
-            .iter()
-            .any(|binding| binding.certificate.secret == certificate.secret),
-        hosts: vec![host.clone()],
-        held: held(snapshot)
-            .get(&(&certificate.secret, certificate.pair.digest))
-            .copied(),
-        certificate,
-    });
+    let certificates = served_certificates(verdict, snapshot);
+    let view = state.view();
+    let details = |served| CertificateDetails::new(served, snapshot, &view, now);
 
     Ok(to_json(&Answer {
         verdict: VerdictJson::new(verdict, &observed),
@@ -129,10 +125,30 @@ pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String,
         routes: RouteDetails::of(&verdict.host, configuration),
         errors: errors.into_iter().map(ErrorJson::new).collect(),
         denied: denied.into_iter().map(ErrorJson::new).collect(),
-        certificate: certificate
+        certificate: verdict
+            .certificate
             .as_ref()
-            .map(|served| CertificateDetails::new(served, snapshot, &state.view(), now)),
+            .and(certificates.first())
+            .map(details),
+        certificates: certificates.iter().map(details).collect(),
+        negotiated: HostHandshakes::of(state, host),
     }))
+}
+
+fn served_certificates(verdict: &HostVerdict, snapshot: &Snapshot) -> Vec<Served> {
+    let holds = held(snapshot);
+    let defaults = &snapshot.certificates.default;
+    let served = verdict.certificates().map(|certificate| Served {
+        certificate: certificate.clone(),
+        hosts: vec![verdict.host.pattern.clone()],
+        default: defaults
+            .iter()
+            .any(|binding| binding.certificate.secret == certificate.secret),
+        held: holds
+            .get(&(&certificate.secret, certificate.pair.digest))
+            .copied(),
+    });
+    served.collect()
 }
 
 fn find_host<'a>(survey: &'a Survey, name: &str) -> Result<&'a HostVerdict, Rejection> {

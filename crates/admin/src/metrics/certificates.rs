@@ -12,7 +12,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::exposition::Exposition;
 use super::{expiries, families as family, host_label, name_labels};
-use crate::api::certificates::{Ocsp, Served, algorithm_name, by_host, served};
+use crate::api::certificates::{Ocsp, Served, by_host, served};
 use crate::sum_by_key;
 
 /// A certificate that expires within this many seconds counts as `expiring`.
@@ -59,7 +59,7 @@ fn write_per_host(out: &mut Exposition, all: &[Served], class: &str) {
             common_name,
         } = &row.issuer;
         let serial = &row.pair.serial;
-        let algorithm = algorithm_name(row.pair.algorithm);
+        let algorithm = row.pair.algorithm.name();
         info.add(
             &[
                 namespace,

@@ -212,6 +212,14 @@ families! {
         "TLS handshakes by result: full, resumed or failed.";
     HANDSHAKE_FAILURES: Counter "portcullis_tls_handshake_failures_total" ["reason", "cause", "host"]
         "Failed TLS handshakes by reason, by the more precise cause, and by configured host.";
+    TLS_VERSIONS: Counter "portcullis_tls_versions_total" ["version"]
+        "Completed TLS handshakes by protocol version; portcullis handshakes shows them by host.";
+    TLS_CIPHER_SUITES: Counter "portcullis_tls_cipher_suites_total" ["cipher_suite"]
+        "Completed TLS handshakes by cipher suite.";
+    TLS_KEY_TYPES: Counter "portcullis_tls_key_types_total" ["key_type"]
+        "Full TLS handshakes by the key type of the certificate that the gateway presented.";
+    TLS_GROUPS: Counter "portcullis_tls_groups_total" ["group", "post_quantum"]
+        "Completed TLS handshakes by key exchange group; post_quantum is true for groups with ML-KEM. A resumed TLS 1.2 session has no group.";
     SNI_NO_MATCH: Counter "portcullis_sni_no_match_total" []
         "TLS handshakes with a server name (SNI) that has no certificate; they got the default certificate.";
     DEFAULT_CERTIFICATE: Counter "portcullis_default_certificate_served_total" ["host_configured"]

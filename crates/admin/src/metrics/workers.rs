@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::counter::Counter;
 use portcullis_telemetry::handshake_failures::FailureKey;
+use portcullis_telemetry::negotiations::{NegotiationCounts, is_post_quantum};
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::worker_stats::{Gauge, Relayed, WorkerStats};
 
@@ -197,6 +198,25 @@ pub(super) fn write_handshake_failures(out: &mut Exposition, series: &BTreeMap<F
     let mut family = out.family(&family::HANDSHAKE_FAILURES);
     for ((host, cause), count) in series {
         family.add(&[cause.reason(), cause.name(), &host.to_string()], count);
+    }
+}
+
+pub(super) fn write_negotiated(out: &mut Exposition, total: &NegotiationCounts) {
+    for (family, usages) in [
+        (&family::TLS_VERSIONS, &total.versions),
+        (&family::TLS_CIPHER_SUITES, &total.cipher_suites),
+        (&family::TLS_KEY_TYPES, &total.key_types),
+    ] {
+        let mut family = out.family(family);
+        for usage in usages.iter() {
+            family.add(&[usage.name], usage.count);
+        }
+    }
+
+    let mut family = out.family(&family::TLS_GROUPS);
+    for group in total.groups.iter() {
+        let post_quantum = is_post_quantum(group.name).to_string();
+        family.add(&[group.name, &post_quantum], group.count);
     }
 }
 

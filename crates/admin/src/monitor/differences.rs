@@ -7,6 +7,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 
@@ -14,7 +15,8 @@ use super::changes::{Change, ChangeKind};
 use super::hosts::{ServedRoute, positions};
 use super::problem::{State, date, plural};
 use super::relays::Relay;
-use super::survey::{HostVerdict, Survey};
+use super::rotations::likeness;
+use super::survey::{HostVerdict, Survey, secret_of};
 
 /// Further changes of one kind in one survey are only counted.
 const MAX_AT_ONCE: usize = 50;
@@ -70,7 +72,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
             );
             differences.diff_endpoints(new);
             if let Some(old) = old {
-                differences.diff_certificate(old, new);
+                differences.diff_certificates(old, new);
             }
         }
     }
@@ -168,33 +170,41 @@ impl<'a> Differences<'a> {
         self.add(key, &new.host.pattern, detail.into()).effect = Some(new.state());
     }
 
-    /// Records a change of the host's certificate. The generated default certificate counts as
-    /// none.
-    fn diff_certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
-        let pair = |verdict: &HostVerdict| {
-            let own = verdict
-                .certificate
-                .as_ref()
-                .filter(|certificate| certificate.secret.is_some());
-            own.map(|certificate| (certificate.pair.digest, certificate.pair.accepted_until))
+    /// Records the certificates of a host that were added, replaced or removed.
+    fn diff_certificates(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
+        let mut record = |text, certificate: &ServedCertificate, detail| {
+            let key = (ChangeKind::Certificate, text, secret_of(certificate));
+            self.add(key, &new.host.pattern, detail);
         };
 
-        let (text, detail) = match (pair(old), pair(new)) {
-            (Some(old @ (_, was)), Some(new @ (_, until))) if old != new => (
+        let mut removed = certificates_only_in(old, new);
+        let mut added = certificates_only_in(new, old);
+        while let Some((successor, replaced)) = take_most_alike(&mut added, &mut removed) {
+            let until = date(successor.pair.accepted_until);
+            let was = date(replaced.pair.accepted_until);
+            record(
                 "Certificate replaced",
-                format!("valid until {}, was {}", date(until), date(was)),
-            ),
-            (None, Some((_, until))) => {
-                ("Certificate added", format!("valid until {}", date(until)))
-            }
-            (Some(_), None) => ("Certificate removed", String::new()),
-            _ => return,
-        };
-        self.add(
-            (ChangeKind::Certificate, text, new.secret().or(old.secret())),
-            &new.host.pattern,
-            detail,
-        );
+                successor,
+                format!("valid until {until}, was {was}"),
+            );
+        }
+
+        for certificate in added {
+            let key_type = certificate.pair.algorithm.name();
+            let until = date(certificate.pair.accepted_until);
+            record(
+                "Certificate added",
+                certificate,
+                format!("{key_type}, valid until {until}"),
+            );
+        }
+        for certificate in removed {
+            record(
+                "Certificate removed",
+                certificate,
+                certificate.pair.algorithm.name().into(),
+            );
+        }
     }
 
     /// Records the routes of `host` that were added, changed or removed.
@@ -313,6 +323,30 @@ impl<'a> Differences<'a> {
         }
         changes
     }
+}
+
+/// The generated default certificate counts as none.
+fn certificates_only_in<'a>(
+    verdict: &'a HostVerdict,
+    other: &HostVerdict,
+) -> Vec<&'a ServedCertificate> {
+    let is_in_other = |certificate: &ServedCertificate| {
+        let mut others = other.certificates();
+        others.any(|known| known.pair.digest == certificate.pair.digest)
+    };
+    let all = verdict.certificates().map(Arc::as_ref);
+    all.filter(|certificate| certificate.secret.is_some() && !is_in_other(certificate))
+        .collect()
+}
+
+/// Takes out the added and the removed certificate that most likely are a replacement.
+fn take_most_alike<'a>(
+    added: &mut Vec<&'a ServedCertificate>,
+    removed: &mut Vec<&'a ServedCertificate>,
+) -> Option<(&'a ServedCertificate, &'a ServedCertificate)> {
+    let pairs = (0..added.len()).flat_map(|new| (0..removed.len()).map(move |old| (new, old)));
+    let (new, old) = pairs.max_by_key(|&(new, old)| likeness(added[new], removed[old]))?;
+    Some((added.remove(new), removed.remove(old)))
 }
 
 fn share(route: &ServedRoute) -> String {

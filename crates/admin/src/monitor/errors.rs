@@ -10,6 +10,9 @@ use portcullis_telemetry::host_events::HostError;
 const HOSTS: usize = 1000;
 const ERRORS_PER_HOST: usize = 12;
 const NETWORKS_PER_ERROR: usize = 4;
+/// Seconds in a period of [`ErrorCount::recent`]. One covers a whole run of a TLS scanner, whose
+/// phases fail in different ways.
+const PERIOD: i64 = 300;
 
 /// A bounded list of the latest errors of each host.
 #[derive(Default)]
@@ -25,9 +28,26 @@ pub struct ErrorCount {
     pub last: Timestamp,
     /// The latest first.
     pub networks: Vec<(IpNet, u64)>,
+    /// The counts of the period before that of `last`, and of that period.
+    periods: [u64; 2],
 }
 
 impl ErrorCount {
+    /// The count of the last five to ten minutes.
+    pub fn recent(&self, now: Timestamp) -> u64 {
+        self.periods_at(now).iter().sum()
+    }
+
+    /// The counts of the period before that of `now`, and of that period.
+    fn periods_at(&self, now: Timestamp) -> [u64; 2] {
+        let [_, latest] = self.periods;
+        match now.unix() / PERIOD - self.last.unix() / PERIOD {
+            0 => self.periods,
+            1 => [latest, 0],
+            _ => [0, 0],
+        }
+    }
+
     /// Adds to the count of `network`, and moves it to the front.
     fn add_network(&mut self, network: IpNet, count: u64) {
         let known = self
@@ -69,8 +89,11 @@ impl RecentErrors {
                 first: now,
                 last: now,
                 networks: Vec::new(),
+                periods: [0, 0],
             });
 
+            let [previous, current] = entry.periods_at(now);
+            entry.periods = [previous, current + count];
             entry.count += count;
             entry.last = now;
             if let Some(network) = network {

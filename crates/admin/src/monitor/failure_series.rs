@@ -1,7 +1,7 @@
 //! The series of the metric for failed handshakes. All workers share one limit, and a series keeps
 //! its place, so that its count never moves to another one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -11,8 +11,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_telemetry::handshake_failures::{FailedHost, FailureKey, MAX_SERIES, bounded_entry};
 use portcullis_telemetry::worker_stats::WorkerStats;
 
-use super::affected::Affected;
-use super::hosts::served_hosts_among;
+use super::hosts::deleted_hosts;
 
 /// Seconds without a failure after which a series gives way to new ones.
 const IDLE: i64 = 3600;
@@ -69,16 +68,11 @@ impl FailureSeries {
     }
 
     fn remove_deleted_hosts(&mut self, snapshot: &Snapshot) {
-        let without_ingress = self.0.keys().filter_map(|(host, _)| match host {
-            FailedHost::Configured(host) if snapshot.hosts.get(host).is_none() => {
-                Some(host.clone())
-            }
-            _ => None,
+        let named = self.0.keys().filter_map(|(host, _)| match host {
+            FailedHost::Configured(host) => Some(host),
+            FailedHost::Unknown | FailedHost::Other => None,
         });
-        let mut deleted: BTreeSet<_> = without_ingress.collect();
-        for served in served_hosts_among(snapshot, &Affected::Hosts(deleted.clone())) {
-            deleted.remove(&served.pattern);
-        }
+        let deleted = deleted_hosts(snapshot, named);
         self.0.retain(
             |(host, _), _| !matches!(host, FailedHost::Configured(host) if deleted.contains(host)),
         );

@@ -1,6 +1,6 @@
 //! Hosts of Ingresses and of the Gateway API in one form: a name with a flat list of routes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::Hash;
 use std::iter::{once, successors};
@@ -131,6 +131,19 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     sorted.extend(added.into_values());
     sorted.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
     sorted
+}
+
+/// Those of `hosts` that neither an Ingress nor a listener has any more.
+pub(super) fn deleted_hosts<'a>(
+    snapshot: &Snapshot,
+    hosts: impl Iterator<Item = &'a HostPattern>,
+) -> BTreeSet<HostPattern> {
+    let without_ingress = hosts.filter(|host| snapshot.hosts.get(host).is_none());
+    let mut deleted: BTreeSet<_> = without_ingress.cloned().collect();
+    for served in served_hosts_among(snapshot, &Affected::Hosts(deleted.clone())) {
+        deleted.remove(&served.pattern);
+    }
+    deleted
 }
 
 /// The sorted hosts of Ingresses, and those that Gateways add. One map for all hosts would take

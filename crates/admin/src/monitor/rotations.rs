@@ -49,6 +49,14 @@ pub fn id(certificate: &ServedCertificate) -> CertificateId {
     CertificateId::of(&certificate.pair.digest)
 }
 
+/// Greater if one certificate is more likely to have replaced the other.
+pub(super) fn likeness(new: &ServedCertificate, old: &ServedCertificate) -> (bool, bool) {
+    (
+        new.secret == old.secret,
+        new.pair.algorithm == old.pair.algorithm,
+    )
+}
+
 impl Rotations {
     pub fn of(&self, host: &HostPattern) -> Option<&WatchedHost> {
         self.0.get(&host.to_string())
@@ -68,13 +76,7 @@ impl Rotations {
         for added in new.iter().filter(|certificate| !has(old, id(certificate))) {
             let removed = old.iter().filter(|certificate| !has(new, id(certificate)));
             // A host can have several certificates, so the most similar one counts as replaced.
-            let likeness = |candidate: &&Arc<ServedCertificate>| {
-                (
-                    candidate.secret == added.secret,
-                    candidate.pair.algorithm == added.pair.algorithm,
-                )
-            };
-            let Some(replaced) = removed.max_by_key(likeness) else {
+            let Some(replaced) = removed.max_by_key(|candidate| likeness(added, candidate)) else {
                 return;
             };
 

@@ -50,7 +50,10 @@ pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
     pub certificate: Option<Arc<ServedCertificate>>,
-    /// All certificates that clients can get, of which `certificate` is the worst.
+    /// Those of other key types or listeners. `certificate` is the worst.
+    other_certificates: Box<[Arc<ServedCertificate>]>,
+    /// The certificates whose rotations are watched. For a wildcard, they include those of the names
+    /// that it covers.
     presented: Few<Arc<ServedCertificate>>,
     /// The worst first, and one for each cause. Hosts share equal ones.
     pub problems: Box<[Arc<Problem>]>,
@@ -297,6 +300,11 @@ impl Survey {
     }
 }
 
+/// `None` for the generated default certificate.
+pub(super) fn secret_of(certificate: &ServedCertificate) -> Option<ObjectRef> {
+    Some(ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?))
+}
+
 fn ids(certificates: &[Arc<ServedCertificate>]) -> impl Iterator<Item = CertificateId> {
     certificates.iter().map(|certificate| id(certificate))
 }
@@ -348,6 +356,7 @@ fn judge_host(
         host,
         tls: tls.state,
         certificate: tls.certificate,
+        other_certificates: tls.other_certificates.into(),
         presented,
         problems: pool.intern(problems),
         explained_until,
@@ -463,11 +472,9 @@ impl HostVerdict {
             .map_or(State::Works, |problem| problem.state)
     }
 
-    pub fn secret(&self) -> Option<ObjectRef> {
-        Some(ObjectRef::new(
-            Kind::Secret,
-            self.certificate.as_ref()?.secret.as_ref()?,
-        ))
+    /// All certificates that clients of the host get, the worst first.
+    pub fn certificates(&self) -> impl Iterator<Item = &Arc<ServedCertificate>> {
+        self.certificate.iter().chain(&self.other_certificates)
     }
 
     /// The objects that the host depends on.
@@ -488,7 +495,10 @@ impl HostVerdict {
                     .iter()
                     .filter_map(|problem| problem.object.clone()),
             )
-            .chain(self.secret())
+            .chain(
+                self.certificates()
+                    .filter_map(|certificate| secret_of(certificate)),
+            )
             .collect()
     }
 

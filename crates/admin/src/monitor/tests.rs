@@ -1,5 +1,6 @@
 //! A survey of the affected hosts must find what a survey of all hosts finds.
 
+mod negotiations;
 mod outages;
 mod rotations;
 

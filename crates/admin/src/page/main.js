@@ -10,7 +10,7 @@ import { hostLink, link, place } from "./place.js";
 import { gatewayView } from "./views/gateway.js";
 import { home } from "./views/home.js";
 import { hostView } from "./views/host.js";
-import { certificatesView, changesView, portsView, problemsView } from "./views/lists.js";
+import { certificatesView, changesView, portsView, problemsView, tlsView } from "./views/lists.js";
 
 const REFRESH_MS = 5000;
 const ICON_COLORS = { fails: "#d92d20", degraded: "#d98e1f", works: "#888" };
@@ -22,6 +22,7 @@ const VIEWS = new Map(
     certificates: certificatesView,
     changes: changesView,
     gateway: gatewayView,
+    tls: tlsView,
   }),
 );
 

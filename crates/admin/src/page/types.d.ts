@@ -88,7 +88,21 @@ interface Host extends Verdict {
   routes: Route[];
   errors: HostError[];
   denied: HostError[];
-  certificate: Certificate | null;
+  certificates: Certificate[];
+  negotiated: (HandshakeCounts & { since: Time }) | null;
+}
+
+type Parameter = "versions" | "cipher_suites" | "groups" | "key_types";
+
+interface HandshakeCounts extends Record<Parameter, Record<string, { count: number; last: Time }>> {
+  handshakes: number;
+  resumed: number;
+  http3: number;
+  post_quantum: number;
+}
+
+interface HostHandshakes extends HandshakeCounts {
+  host: string;
 }
 
 interface ObjectRef {
@@ -190,6 +204,7 @@ interface Expiring {
 
 interface Certificate {
   names: string[];
+  addresses: string[];
   hosts: string[];
   secret: string | null;
   file?: string;
@@ -248,5 +263,6 @@ interface Answers {
   issuance: { served: boolean; state: string; message: string };
   changes: { changes: Change[] };
   expiry: { weeks: number[]; weeks_soon: number[]; rows: number; certificates: Certificate[]; others: Expiring[] };
+  handshakes: { since: Time; total: HandshakeCounts; rows: number; hosts: HostHandshakes[] };
   status: Status;
 }

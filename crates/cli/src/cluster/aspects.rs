@@ -14,6 +14,7 @@ use crate::output::counted;
 pub enum Aspect {
     Certificates,
     Changes,
+    Handshakes,
     Hosts,
     Issuance,
     Routes,
@@ -42,7 +43,7 @@ impl Aspect {
         match self {
             Self::Certificates => certificate_facts(answer, facts),
             // Replicas start at different times, so their histories differ.
-            Self::Changes => {}
+            Self::Changes | Self::Handshakes => {}
             Self::Hosts => host_facts(answer, facts),
             Self::Issuance => add(facts, "served", answer["served"].to_string()),
             Self::Routes => route_facts(answer, facts),
@@ -56,6 +57,7 @@ impl Aspect {
     pub fn merge(self, answer: &mut Value, other: &Value) {
         match self {
             Self::Changes => merge_changes(answer, other),
+            Self::Handshakes => merge_handshakes(answer, other),
             Self::Problems => merge_problems(answer, other),
             Self::Hosts => merge_traffic(answer, other),
             // Only the replica that got the handshake has asked.
@@ -224,6 +226,55 @@ fn merge_traffic(answer: &mut Value, other: &Value) {
     }
 }
 
+/// Adds up the counts of each host. `since` becomes the start of the oldest replica, and
+/// `newest_since` that of the newest.
+fn merge_handshakes(answer: &mut Value, other: &Value) {
+    let starts = [string(answer, "since"), string(other, "since")];
+    let oldest = starts[0].min(starts[1]).to_owned();
+    let newest = starts[0]
+        .max(starts[1])
+        .max(string(answer, "newest_since"))
+        .to_owned();
+
+    let Some(answer) = answer.as_object_mut() else {
+        return;
+    };
+    answer.insert("since".into(), oldest.into());
+    answer.insert("newest_since".into(), newest.into());
+    add_counts(
+        answer.entry("total").or_insert(Value::Null),
+        &other["total"],
+    );
+
+    let Some(Value::Array(rows)) = answer.get_mut("hosts") else {
+        return;
+    };
+    let mut by_name = BTreeMap::new();
+    for host in rows.iter().chain(list(other, "hosts")) {
+        let name = string(host, "host").to_owned();
+        add_counts(by_name.entry(name).or_default(), host);
+    }
+    *rows = by_name.into_values().collect();
+}
+
+/// Adds numbers at any depth, and keeps the later of two times.
+fn add_counts(sum: &mut Value, added: &Value) {
+    match (sum, added) {
+        (Value::Object(sums), Value::Object(fields)) => {
+            for (key, field) in fields {
+                add_counts(sums.entry(key).or_insert(Value::Null), field);
+            }
+        }
+        (Value::Number(count), Value::Number(more)) => {
+            let [known, more] = [&*count, more].map(|count| count.as_u64().unwrap_or_default());
+            *count = known.saturating_add(more).into();
+        }
+        // Times in RFC 3339 and UTC sort as text.
+        (Value::String(time), Value::String(other)) if *time >= *other => {}
+        (sum, added) => sum.clone_from(added),
+    }
+}
+
 fn plain(value: &Value) -> String {
     value
         .as_str()
@@ -243,6 +294,27 @@ mod tests {
         let mut answer = json!({"problems": [symptom]});
         Aspect::Problems.merge(&mut answer, &json!({"problems": [cause, symptom]}));
         assert_eq!(answer["problems"], json!([cause, symptom]));
+    }
+
+    #[test]
+    fn the_handshakes_of_replicas_add_up() {
+        let host = |name, count: u64, last| {
+            let versions = json!({"TLSv1.2": {"count": count, "last": last}});
+            json!({"host": name, "handshakes": count, "versions": versions})
+        };
+        let replica = |since, total: u64, hosts: &[Value]| json!({"since": since, "total": {"handshakes": total}, "hosts": hosts});
+
+        let mut answer = replica("09:00", 3, &[host("a", 1, "10:30"), host("b", 2, "09:10")]);
+        let other = replica("10:00", 12, &[host("c", 8, "10:10"), host("a", 4, "10:20")]);
+        Aspect::Handshakes.merge(&mut answer, &other);
+        let sums = [
+            host("a", 5, "10:30"),
+            host("b", 2, "09:10"),
+            host("c", 8, "10:10"),
+        ];
+        let mut expected = replica("09:00", 15, &sums);
+        expected["newest_since"] = "10:00".into();
+        assert_eq!(answer, expected);
     }
 
     #[test]

@@ -207,7 +207,7 @@ impl Comparison {
         match self.replicas.len() {
             _ if !is_fine || self.aspect == Aspect::Status => text.append(&self.table(reference)),
             1 => text.line("The gateway has 1 replica."),
-            count if self.aspect == Aspect::Changes => {
+            count if matches!(self.aspect, Aspect::Changes | Aspect::Handshakes) => {
                 text.line(format_args!("All {count} replicas have answered."))
             }
             count => text.line(format_args!("All {count} replicas agree.")),

@@ -6,7 +6,15 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Serve", &["proxy", "serve", "trust", "demo"]),
     (
         "Inspect a running gateway",
-        &["status", "problems", "hosts", "certs", "changes", "explain"],
+        &[
+            "status",
+            "problems",
+            "hosts",
+            "certs",
+            "handshakes",
+            "changes",
+            "explain",
+        ],
     ),
     ("Prepare a change", &["check", "diff", "migrate"]),
     ("Operate", &["restart", "grants", "tickets"]),

@@ -26,6 +26,7 @@ use portcullis_tls::mesh::MeshClient;
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
+use super::handshake::Transport;
 use super::shared::Worker;
 use crate::client::hbone::Hbone;
 use crate::client::http2::limits::Http2Limits;
@@ -253,7 +254,12 @@ pub async fn serve(
     .await
     {
         Some(AcceptOutcome::Accepted(accepted)) => {
-            worker.count_handshake(&accepted.identity, accepted.resumed, accepted.stapled);
+            worker.count_handshake(
+                Transport::Tcp(site),
+                &accepted.identity,
+                accepted.resumed,
+                accepted.stapled,
+            );
             if let Some(host) = worker.backend_without_http(site, &accepted) {
                 return open
                     .relay(

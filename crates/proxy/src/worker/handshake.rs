@@ -14,6 +14,7 @@ use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::PassedHost;
 use portcullis_telemetry::host_events::CertificateId;
 use portcullis_telemetry::logging::is_debug;
+use portcullis_telemetry::negotiations::Negotiated;
 use portcullis_tls::accept::{
     AcceptOutcome, HandshakeError, Hello, HelloAction, ServedIdentity, TlsPort, accept,
 };
@@ -23,6 +24,14 @@ use tokio::net::TcpStream;
 use super::debug_log;
 use super::plain_http;
 use super::shared::Worker;
+
+/// What carried a handshake.
+#[derive(Clone, Copy)]
+pub(super) enum Transport {
+    Tcp(SiteKey),
+    /// Only the HTTPS port serves it.
+    Quic,
+}
 
 impl Worker {
     /// Reads the ClientHello, and then finishes the handshake, answers an ACME challenge or hands
@@ -193,7 +202,16 @@ impl Worker {
         }
     }
 
-    pub(super) fn count_handshake(&self, identity: &ServedIdentity, resumed: bool, stapled: bool) {
+    /// Counts a completed handshake.
+    pub(super) fn count_handshake(
+        &self,
+        transport: Transport,
+        identity: &ServedIdentity,
+        resumed: bool,
+        stapled: bool,
+    ) {
+        self.count_negotiated(transport, identity, resumed);
+
         let stats = self.stats();
         if identity.default && identity.sni.is_some() {
             stats.sni_no_match.add_one();
@@ -211,6 +229,28 @@ impl Worker {
             (false, _) => {}
         }
         self.count_staple(identity, stapled);
+    }
+
+    fn count_negotiated(&self, transport: Transport, identity: &ServedIdentity, resumed: bool) {
+        let (site, is_http3) = match transport {
+            Transport::Tcp(site) => (site, false),
+            Transport::Quic => (SiteKey::Https, true),
+        };
+        let negotiated = Negotiated {
+            version: identity.version,
+            cipher_suite: identity.cipher,
+            group: identity.group.name(),
+            key_type: (!resumed).then(|| identity.key_type.name()),
+            is_resumed: resumed,
+            is_http3,
+        };
+
+        let negotiations = &self.stats().negotiations;
+        let name = identity.sni.as_ref().map(HostName::as_str);
+        self.state.with_snapshot(|snapshot| {
+            let host = snapshot.host_pattern(site, name);
+            negotiations.count(host, &negotiated, clock::now());
+        });
     }
 
     fn count_staple(&self, identity: &ServedIdentity, stapled: bool) {

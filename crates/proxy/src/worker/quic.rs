@@ -22,6 +22,7 @@ use tokio::task::spawn_local;
 
 use super::connection::CountedConnection;
 use super::debug_log;
+use super::handshake::Transport;
 use super::shared::Worker;
 use crate::client::http3::{self, Server};
 use crate::pipeline::connection::ClientConnection;
@@ -169,7 +170,7 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
         if is_debug() {
             debug_log::certificate(peer, &tls.identity);
         }
-        worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
+        worker.count_handshake(Transport::Quic, &tls.identity, tls.resumed, tls.stapled);
         worker.stats().quic.established.add_one();
         let client = ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity))
             .counted_on(counted);

@@ -13,6 +13,7 @@ use portcullis_base::names::HostName;
 use portcullis_certs::keys::ClientKeys;
 use portcullis_certs::map::{self, Fallback, HostCertificates, ServedCertificate};
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
+use portcullis_tls::key_exchange::KeyExchangeGroup;
 use portcullis_tls::policy::TlsPolicy;
 
 use crate::Snapshot;
@@ -246,6 +247,7 @@ impl Snapshot {
             is_relayed: false,
             identity: ServedIdentity {
                 sni,
+                key_type: certificate.pair.algorithm,
                 certificate,
                 default,
                 known,
@@ -255,6 +257,7 @@ impl Snapshot {
                 // These are known only when the handshake is complete.
                 version: "",
                 cipher: "",
+                group: KeyExchangeGroup::default(),
                 client: None,
                 client_certificate: None,
             },

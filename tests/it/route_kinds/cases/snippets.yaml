@@ -184,7 +184,7 @@ cases:
     base: {auth-tls-secret: ca}
     with:
       configuration-snippet: |
-        add_header X-Tls "$ssl_protocol $ssl_server_name $ssl_cipher";
+        add_header X-Tls "$ssl_protocol $ssl_server_name $ssl_cipher $ssl_curve";
         add_header X-Client "$ssl_client_verify $ssl_client_s_dn $ssl_client_i_dn $ssl_client_escaped_cert";
     steps: [{tls: certificate, has: ["x-tls: TLSv1.3 <host> TLS", "x-client: SUCCESS CN=ann CN=test", BEGIN]}]
   route-variables:

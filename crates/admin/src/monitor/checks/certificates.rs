@@ -42,7 +42,10 @@ pub enum TlsState {
 /// The result of checking the certificates of a host.
 pub struct Tls {
     pub state: TlsState,
+    /// The one that `state` and `problem` are about.
     pub certificate: Option<Arc<ServedCertificate>>,
+    /// Those of other key types or listeners, which are no worse.
+    pub other_certificates: Vec<Arc<ServedCertificate>>,
     pub problem: Option<Problem>,
     /// When the first of the certificates that were checked expires.
     pub valid_until: Timestamp,
@@ -53,9 +56,26 @@ impl Tls {
         Self {
             state,
             certificate: None,
+            other_certificates: Vec::new(),
             problem: None,
             valid_until: Timestamp::MAX,
         }
+    }
+
+    /// Adds the certificates of a result that is no worse than this one.
+    fn absorb(mut self, other: Self) -> Self {
+        self.valid_until = self.valid_until.min(other.valid_until);
+        for added in other
+            .certificate
+            .into_iter()
+            .chain(other.other_certificates)
+        {
+            let mut known = self.certificate.iter().chain(&self.other_certificates);
+            if !known.any(|known| known.pair.digest == added.pair.digest) {
+                self.other_certificates.push(added);
+            }
+        }
+        self
     }
 }
 
@@ -224,6 +244,7 @@ impl Checks<'_> {
         Tls {
             state,
             certificate: certificate.cloned(),
+            other_certificates: Vec::new(),
             problem,
             valid_until,
         }
@@ -550,10 +571,10 @@ fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
             .map_or(State::Works, |problem| problem.state)
     };
     all.reduce(|first, second| {
-        let valid_until = first.valid_until.min(second.valid_until);
-        Tls {
-            valid_until,
-            ..std::cmp::min_by_key(first, second, state)
+        if state(&second) < state(&first) {
+            second.absorb(first)
+        } else {
+            first.absorb(second)
         }
     })
 }

@@ -12,7 +12,9 @@ use crate::monitor::problem::{Problem, State};
 use crate::monitor::reasons::describe;
 use crate::monitor::rotations::{Rotations, id};
 use crate::monitor::series::LONGEST_MILLISECONDS;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::reasons::{Cause, Reason as Refusal};
@@ -57,6 +59,27 @@ fn is_judged_by_handshakes(host: &ServedHost, tls: TlsState, history: &History) 
 
     // Rules without a host get all unknown server names, so any working client speaks for them.
     host.pattern != HostPattern::Any || history.gateway.handshake_failure_streak().is_some()
+}
+
+/// If most recent failures are offers that the gateway refused, the most frequent cause among them.
+fn main_refusal(host: &HostPattern, history: &History, now: Timestamp) -> Option<HandshakeCause> {
+    let mut refusals = Vec::new();
+    let mut other_failures = 0;
+    for entry in history.errors.of(host) {
+        match entry.error.cause {
+            Cause::Handshake(cause) if cause.is_refused_offer() => {
+                refusals.push((entry.recent(now), cause));
+            }
+            Cause::Handshake(_) => other_failures += entry.recent(now),
+            _ => {}
+        }
+    }
+
+    let refused: u64 = refusals.iter().map(|(count, _)| count).sum();
+    if refused <= other_failures {
+        return None;
+    }
+    refusals.into_iter().max().map(|(_, cause)| cause)
 }
 
 impl Checks<'_> {
@@ -227,7 +250,7 @@ impl Checks<'_> {
             minute.handshakes + minute.handshakes_failed,
         );
 
-        let (state, message) = if let Some(streak) = series.handshake_failure_streak()
+        let (state, mut message) = if let Some(streak) = series.handshake_failure_streak()
             && streak >= MIN_ERRORS
             && is_judged_by_handshakes(host, tls, history)
         {
@@ -244,13 +267,21 @@ impl Checks<'_> {
             return None;
         };
 
+        // A client that is refused never sees the certificate, so advice about that would mislead.
+        let repair = match main_refusal(&host.pattern, history, self.now) {
+            Some(cause) => {
+                message = format!("{message} {}", cause.description());
+                self.repairs.refused_offers(&host.pattern)
+            }
+            None => self.repairs.handshakes(&host.pattern),
+        };
         Some(Problem {
             state,
             reason: Reason::HandshakesFail,
             symptom: "Failed handshakes",
             object: host.routes.first().map(ServedRoute::owner),
             message,
-            repair: self.repairs.handshakes(&host.pattern),
+            repair,
             since: self.now,
         })
     }

@@ -272,6 +272,16 @@ impl Repairs<'_> {
         }
     }
 
+    /// What to do when clients of `host` offer no version or algorithm that the gateway accepts.
+    pub fn refused_offers(self, host: &HostPattern) -> Instructions {
+        Instructions {
+            text: "If this is a TLS scanner, do nothing. Otherwise update the clients, or allow \
+                   what they offer. To see what other clients negotiate"
+                .into(),
+            code: self.command(&format!("handshakes {}", quote(&host.to_string()))),
+        }
+    }
+
     /// Clients reject the certificate that replaced the one with `old_serial`.
     pub fn rejected(
         self,

@@ -52,6 +52,7 @@ fn all(repairs: Repairs<'_>, host: &HostPattern) -> Vec<Instructions> {
         repairs.no_certificate(host),
         repairs.not_issued(host),
         repairs.handshakes(host),
+        repairs.refused_offers(host),
         repairs.endpoints(&name),
         repairs.backend(&name, &endpoint, None),
         repairs.backend(&name, &endpoint, Some(Transport::Udp)),

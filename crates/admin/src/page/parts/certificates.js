@@ -10,6 +10,7 @@ const FALLBACKS = { held: "Renewal held", completed: "Chain completed", deleted:
 const COLUMNS = {
   Left: "",
   Name: "",
+  Key: "wide",
   Secret: "wide",
   Issuer: "wide",
   Revocation: "wide",
@@ -19,6 +20,9 @@ const COLUMNS = {
 
 /** @param {Certificate} certificate */
 const isInvalid = ({ state }) => state !== "valid" && state !== "fake";
+
+/** @param {Certificate} certificate */
+const namesOf = ({ names, addresses }) => [...names, ...addresses];
 
 /** @param {Certificate[]} certificates invalid ones first, then fallbacks, then by expiry */
 export function certificateTable(certificates) {
@@ -64,7 +68,8 @@ function term(certificate) {
 
 /** @param {Certificate} certificate */
 function certificateRow(certificate) {
-  const { hosts, names, secret, chain, expires } = certificate;
+  const { hosts, algorithm, secret, chain, expires } = certificate;
+  const names = namesOf(certificate);
   const name = names[0] ?? "No name";
   return h(
     "tr",
@@ -75,8 +80,10 @@ function certificateRow(certificate) {
       { scope: "row", class: "host" },
       hosts.length > 0 ? h("a", { href: hostLink(hosts[0]), "data-row": true }, name) : name,
       names.length > 1 && small(` and ${names.length - 1} more`),
+      h("p", { class: "phone" }, algorithm),
       certificate.fallback && h("div", {}, fallbackNote(certificate)),
     ),
+    h("td", { class: "wide key" }, algorithm),
     h("td", { class: "wide faint secret" }, certificate.file ?? secret ?? GENERATED),
     h("td", { class: "wide" }, chain[0]?.issuer),
     h("td", { class: "wide" }, revocation(certificate)),
@@ -130,7 +137,7 @@ export function weekHistogram(weeks, soon) {
     const label = week === weeks.length - 1 ? "later" : shortDate(now + week * 7 * DAY_MS);
     return h("li", {}, h("span", {}, count > 0 && whole(count)), h("svg", { "aria-hidden": true }, bar), small(label));
   });
-  return h("ol", { class: "weeks", "aria-label": "Certificates by week of expiry" }, bars);
+  return h("ol", { class: "weeks" }, bars);
 }
 
 /** @param {Certificate} certificate */
@@ -141,12 +148,12 @@ export function certificateDetails(certificate) {
       Date.parse(end) < now
         ? h("p", { class: "bad" }, `expired ${isoDate(end)}, ${distance(end)} ago`)
         : h("p", { class: "faint" }, `until ${isoDate(end)}, ${distance(end)} left`);
-    return h("li", {}, h("strong", {}, subject || certificate.names[0]), validity);
+    return h("li", {}, h("strong", {}, subject || namesOf(certificate)[0]), validity);
   });
   return [
     h("ol", { class: "chain", "aria-label": "Chain" }, chain),
     facts({
-      Names: certificate.names.join(", "),
+      Names: namesOf(certificate).join(", "),
       Issuer: certificate.chain[0]?.issuer,
       [certificate.file ? "File" : "Secret"]: certificate.file ?? certificate.secret ?? GENERATED,
       Fallback: fallbackNote(certificate),
@@ -156,7 +163,6 @@ export function certificateDetails(certificate) {
       "ARI error": ari?.last_error,
       Staple: staple(certificate),
       "OCSP error": certificate.ocsp.last_error,
-      Key: certificate.algorithm,
       Serial: code(certificate.serial),
       "SHA-256": code(certificate.fingerprint),
     }),

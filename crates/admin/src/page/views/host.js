@@ -6,7 +6,8 @@ import { distance } from "../format.js";
 import { certificateDetails } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
-import { columns, empty, faint, mark, section, when } from "../parts/common.js";
+import { columns, empty, faint, mark, section, small, when } from "../parts/common.js";
+import { countedSince, negotiatedTable } from "../parts/handshakes.js";
 import { diagnosticArticle, explainedSteps, precedingChange, problemArticle, repairBox } from "../parts/problems.js";
 import { errorTable, routeList } from "../parts/routes.js";
 
@@ -18,7 +19,7 @@ export async function hostView({ name, query }) {
   const host = await read("host", { name });
   const url = query.url ?? exampleUrl(host);
   const explanation = await read("explain", { url }).catch(rejection);
-  const { problems, diagnostics, errors, denied, certificate } = host;
+  const { problems, diagnostics, errors, denied, certificates, negotiated } = host;
   const [worst, ...others] = problems;
   const recent = worst ? host.changes.slice(0, BESIDE_REPAIR) : host.changes;
   const changes = section("Changes", changeList(recent, { withoutHosts: true }));
@@ -26,6 +27,8 @@ export async function hostView({ name, query }) {
   const evidence = [
     section("What happens to a URL", urlForm(url), explainedSteps(explanation, problems)),
     section("Routes", routeList(host.routes), listeners),
+    negotiated &&
+      section("TLS handshakes", h("p", {}, countedSince(negotiated, negotiated.since)), negotiatedTable(negotiated)),
     section("Last errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
     section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No client was denied recently.")),
     diagnostics.length > 0 && section("Other problems of its objects", diagnostics.map(diagnosticArticle)),
@@ -36,8 +39,13 @@ export async function hostView({ name, query }) {
     // Always present, so that the elements after it keep their place, and their focus, when the state changes.
     h("div", {}, worst && columns(section("Repair", repairBox(worst.repair), others.map(problemArticle)), changes)),
     charts(host.traffic),
-    columns(evidence, [certificate && section("Certificate", certificateDetails(certificate)), !worst && changes]),
+    columns(evidence, [certificates.map(certificateSection), !worst && changes]),
   ];
+}
+
+/** @param {Certificate} certificate */
+function certificateSection(certificate) {
+  return section(["Certificate ", small(certificate.algorithm)], certificateDetails(certificate));
 }
 
 /** @param {Host} host */

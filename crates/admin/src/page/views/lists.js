@@ -1,11 +1,12 @@
-// The views that are one list: ports, problems, certificates and changes.
+// The views that are one list: ports, problems, certificates, changes and TLS handshakes.
 
 import { read } from "../api.js";
 import { h } from "../dom.js";
 import { isoDate, whole } from "../format.js";
 import { certificateTable, otherTable, weekHistogram } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
-import { ROWS, empty, faint, pages, section } from "../parts/common.js";
+import { ROWS, columns, empty, faint, pages, section } from "../parts/common.js";
+import { countedSince, handshakeTable, negotiatedTable } from "../parts/handshakes.js";
 import { portTable } from "../parts/ports.js";
 import { diagnosticArticle, problemArticle } from "../parts/problems.js";
 import { link } from "../place.js";
@@ -45,7 +46,7 @@ export async function problemsView() {
 export async function certificatesView(place) {
   const query = { offset: place.query.offset, limit: ROWS };
   const { weeks, weeks_soon, certificates, rows, others } = await read("expiry", query);
-  const histogram = weekHistogram(weeks, weeks_soon);
+  const histogram = section("Valid certificates by week of expiry", weekHistogram(weeks, weeks_soon));
   const rest = others.length > 0 && otherTable(others);
   return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows), rest];
 }
@@ -63,4 +64,13 @@ export async function changesView({ query }) {
     days.map(([day, list]) => section(day, changeList(list, { full: true }))),
     days.length === 0 && empty("No changes of this kind since the gateway started."),
   ];
+}
+
+/** @type {(place: Place) => Promise<Child>} */
+export async function tlsView(place) {
+  const { since, total, rows, hosts } = await read("handshakes", { offset: place.query.offset, limit: ROWS });
+  const lead = h("div", { class: "lead" }, h("h1", {}, "TLS handshakes"), h("p", {}, countedSince(total, since)));
+  if (rows === 0) return lead;
+  const byHost = section("By host", handshakeTable(hosts), pages(place, rows));
+  return [lead, columns(byHost, section("All hosts", negotiatedTable(total)))];
 }

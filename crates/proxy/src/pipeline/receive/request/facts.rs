@@ -67,6 +67,10 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
 
             ConnectionFact::TlsVersion => write!(out, "{}", tls.map_or("", |tls| tls.version)),
             ConnectionFact::TlsCipher => write!(out, "{}", tls.map_or("", |tls| tls.cipher)),
+            ConnectionFact::TlsGroup => {
+                let group = tls.and_then(|tls| tls.group.name());
+                write!(out, "{}", group.unwrap_or_default())
+            }
             ConnectionFact::TlsServerName => {
                 write!(out, "{}", connection.sni().unwrap_or_default())
             }

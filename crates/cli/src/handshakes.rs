@@ -1,0 +1,193 @@
+//! `portcullis handshakes`: what the clients of each host negotiate.
+
+use std::cmp::Reverse;
+use std::process::ExitCode;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::admin::encoded;
+use super::cluster::comparison::Aspect;
+use super::fields::{list, number, string};
+use super::output::{Text, colors};
+use super::report::{Report, TargetArgs, WatchArgs};
+use super::table::Table;
+
+/// What the other columns leave of 80.
+const HOST_WIDTH: usize = 33;
+
+/// The fields with counts by name, and their titles.
+const PARAMETERS: [(&str, &str); 4] = [
+    ("versions", "version"),
+    ("cipher_suites", "suite"),
+    ("groups", "group"),
+    ("key_types", "key"),
+];
+
+/// Count the TLS versions, cipher suites, groups and key types that clients negotiate, by host
+#[derive(Args, Clone, Debug)]
+pub struct HandshakesArgs {
+    /// Show the details of each host with this text in its name
+    search: Option<String>,
+    #[command(flatten)]
+    watch: WatchArgs,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+impl HandshakesArgs {
+    /// # Errors
+    /// The gateway does not respond, or the output cannot be written.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let search = self.search.as_deref();
+        let query = encoded(search.unwrap_or_default());
+        let report = Report {
+            path: &format!("/api/v1/handshakes?q={query}"),
+            aspect: Aspect::Handshakes,
+            table: &|answer| text(answer, search),
+            fails: |_| false,
+        };
+        self.target.print(&report, self.watch)
+    }
+}
+
+/// A row for each host and the details of all together, or the details of each host of a search.
+fn text(answer: &Value, search: Option<&str>) -> Text {
+    let since = string(answer, "since");
+    let mut text = Text::from_line(format_args!("Completed TLS handshakes since {since}"));
+    if let Some(newest) = answer["newest_since"].as_str() {
+        text.line(format_args!(
+            "The newest replica has counted since {newest}"
+        ));
+    }
+
+    let mut hosts: Vec<_> = list(answer, "hosts").iter().collect();
+    // The sums of several replicas are not in the order of any of them.
+    hosts.sort_by_key(|host| Reverse((tls12(host), number(host, "handshakes"))));
+
+    match search {
+        None if hosts.is_empty() => text.line("No host has had one."),
+        None => {
+            text.line("");
+            text.append(&host_table(&hosts));
+            text.append(&details("All hosts", &answer["total"]));
+        }
+        Some(search) if hosts.is_empty() => {
+            text.line(format_args!(
+                "No host that matches \"{search}\" has had one."
+            ));
+        }
+        Some(_) => {
+            for host in hosts {
+                text.append(&details(string(host, "host"), host));
+            }
+        }
+    }
+    text
+}
+
+fn host_table(hosts: &[&Value]) -> Text {
+    let mut table = Table::new(["HOST", "HANDSHAKES", "TLS 1.2", "POST-QUANTUM", "RESUMED"]);
+    for host in hosts {
+        table.add([
+            shortened(string(host, "host")).into(),
+            number(host, "handshakes").to_string().into(),
+            tls12(host).to_string().into(),
+            share(number(host, "post_quantum"), host).into(),
+            share(number(host, "resumed"), host).into(),
+        ]);
+    }
+    table.render(colors())
+}
+
+/// Each value that clients have negotiated, the most frequent of each kind first.
+fn details(title: &str, counts: &Value) -> Text {
+    let mut text = Text::from_line("");
+    text.line(title);
+    let [post_quantum, resumed, http3] =
+        ["post_quantum", "resumed", "http3"].map(|key| share(number(counts, key), counts));
+    text.line(format_args!(
+        "{} in total: {post_quantum} post-quantum, {resumed} resumed, {http3} HTTP/3",
+        number(counts, "handshakes")
+    ));
+
+    let mut table = Table::new(["KIND", "NEGOTIATED", "COUNT", "SHARE", "LAST SEEN"]);
+    for (key, kind) in PARAMETERS {
+        let mut usages: Vec<_> = counts[key].as_object().into_iter().flatten().collect();
+        usages.sort_by_key(|(_, usage)| Reverse(number(usage, "count")));
+        for (name, usage) in usages {
+            let count = number(usage, "count");
+            table.add([
+                kind.into(),
+                name.into(),
+                count.to_string().into(),
+                share(count, counts).into(),
+                string(usage, "last").into(),
+            ]);
+        }
+    }
+    text.append(&table.render(colors()));
+    text
+}
+
+fn tls12(counts: &Value) -> u64 {
+    number(&counts["versions"]["TLSv1.2"], "count")
+}
+
+/// `count` as a share of all handshakes. Rounding must not hide the last old client, so only none
+/// is 0% and only all are 100%.
+fn share(count: u64, counts: &Value) -> String {
+    let all = number(counts, "handshakes");
+    let percent = count as f64 * 100.0 / all as f64;
+    if count == 0 {
+        "0%".into()
+    } else if percent < 1.0 {
+        "<1%".into()
+    } else if percent > 99.0 && count < all {
+        ">99%".into()
+    } else {
+        format!("{percent:.0}%")
+    }
+}
+
+/// Cuts the middle out of a long name, because hosts can differ at either end.
+fn shortened(host: &str) -> String {
+    let letters: Vec<_> = host.chars().collect();
+    if letters.len() <= HOST_WIDTH {
+        return host.into();
+    }
+
+    let kept = (HOST_WIDTH - 1) / 2;
+    let start = letters.iter().take(kept);
+    let end = letters.iter().skip(letters.len() - kept);
+    start.chain(&['…']).chain(end).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_none_and_all_are_round_shares() {
+        let counts = json!({"handshakes": 10_000});
+        assert_eq!(
+            [0, 1, 100, 5000, 9900, 9999, 10_000].map(|count| share(count, &counts)),
+            ["0%", "<1%", "1%", "50%", "99%", ">99%", "100%"]
+        );
+    }
+
+    #[test]
+    fn billions_of_handshakes_of_a_long_name_fit_80_columns() {
+        let count = 9_999_999_999_u64;
+        let usage = json!({"count": count, "last": "2027-01-01T00:00:00Z"});
+        let counts = json!({
+            "host": "a".repeat(253), "handshakes": count, "post_quantum": count,
+            "versions": {"TLSv1.2": usage}, "cipher_suites": {"ECDHE-ECDSA-CHACHA20-POLY1305": usage},
+        });
+        let text = text(&json!({"hosts": [counts], "total": counts}), None);
+        let widths = text.lines().map(|line| line.chars().count());
+        assert_eq!(widths.max(), Some(80), "{}", &*text);
+    }
+}
