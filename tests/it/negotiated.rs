@@ -210,8 +210,9 @@ fn server_names_add_no_rows_and_deleted_hosts_are_forgotten() {
     let before = series(&gateway);
     assert_eq!(before.len(), series_of_one_host);
 
-    gateway.write("shop.yaml", "");
-    gateway.write("edge.yaml", "");
+    for file in ["manifests/shop.yaml", "manifests/edge.yaml"] {
+        std::fs::remove_file(gateway.path(file)).unwrap();
+    }
     eventually("the deletion", || handshakes(&gateway) == ["_unknown 10"]);
     assert_eq!(series(&gateway), before);
 

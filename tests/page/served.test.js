@@ -132,24 +132,29 @@ test("the counts of handshakes show what Chromium and an old client have negotia
 });
 
 test("a host shows each of its certificates, and the list their key types and addresses", async () => {
-  const metadata = { namespace: "shop", name: "rsa" };
-  const spec = { tls: [{ hosts: ["shop.example.com"], secretName: "rsa" }], rules: [{ host: "shop.example.com" }] };
-  gateway.write("rsa", [
-    { ...secret("shop", authority.issue("shop.example.com", 30 * DAY, NEW_RSA_KEY)), metadata },
-    { ...ingress("shop", []), metadata, spec },
+  const host = "blog.example.com";
+  const rsa = secret("blog", authority.issue(host, 30 * DAY, NEW_RSA_KEY));
+  gateway.write("blog-service", [
+    secret("blog", authority.issue(host, 60 * DAY)),
+    { ...rsa, metadata: { namespace: "blog", name: "rsa" } },
+    ...service("blog", [backend.port]),
   ]);
+  const blog = JSON.parse(JSON.stringify(ingress("blog", [host])));
+  gateway.write("blog", [blog]);
+  await page.goto(`${gateway.url}#/host/${host}`);
+  await shows(page, "section", /^Certificate ECDSA P-256/, "blog/tls");
+
   const address = Object.values(authority.issue("192.0.2.7", 5 * DAY)).join("");
   fs.writeFileSync(`${gateway.folder}/site/address.pem`, address);
-
-  await page.goto(`${gateway.url}#/host/shop.example.com`);
-  await shows(page, "section", /^Certificate RSA/, "shop/rsa");
-  await shows(page, "section", /^Certificate ECDSA P-256/, "shop/tls");
-  await shows(page, ".changes li", "Certificate added", "shop/rsa: RSA");
+  blog.spec.tls.push({ hosts: [host], secretName: "rsa" });
+  gateway.write("blog", [blog]);
+  await shows(page, ".changes li", "Certificate added", "blog/rsa: RSA");
+  await shows(page, "main", /29 days left.*Certificate RSA.*blog\/rsa.*Certificate ECDSA P-256.*blog\/tls/);
   await assertAccessibleEverywhere("two-certificates");
 
   await page.goto(`${gateway.url}#/certificates`);
   await shows(page, "section", /^Valid certificates by week of expiry/);
-  await shows(page, ".certificates tr", "shop.example.com", "RSA");
+  await shows(page, ".certificates tr", host, "RSA");
   await shows(page, ".certificates tr", "192.0.2.7", "ECDSA P-256");
   await assertAccessibleEverywhere("key-types");
 });

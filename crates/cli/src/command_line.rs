@@ -50,10 +50,10 @@ enum Command {
     /// Run and inspect the workload CA
     Ca(ca::CaArgs),
     Certs(certs::CertsArgs),
-    Handshakes(handshakes::HandshakesArgs),
     Hosts(hosts::HostsArgs),
     Problems(problems::ProblemsArgs),
     Changes(changes::ChangesArgs),
+    Handshakes(handshakes::HandshakesArgs),
     Explain(explain::ExplainArgs),
     Status(status::StatusArgs),
     Grants(grants::GrantsArgs),

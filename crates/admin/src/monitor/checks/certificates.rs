@@ -565,13 +565,13 @@ impl Checks<'_> {
 }
 
 fn worst(all: impl Iterator<Item = Tls>) -> Option<Tls> {
-    let state = |tls: &Tls| {
-        tls.problem
-            .as_ref()
-            .map_or(State::Works, |problem| problem.state)
+    // Of certificates without a problem, the first to expire is the worst.
+    let rank = |tls: &Tls| match &tls.problem {
+        Some(problem) => (problem.state, None),
+        None => (State::Works, Some(tls.valid_until)),
     };
     all.reduce(|first, second| {
-        if state(&second) < state(&first) {
+        if rank(&second) < rank(&first) {
             second.absorb(first)
         } else {
             first.absorb(second)

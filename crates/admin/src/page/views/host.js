@@ -27,11 +27,11 @@ export async function hostView({ name, query }) {
   const evidence = [
     section("What happens to a URL", urlForm(url), explainedSteps(explanation, problems)),
     section("Routes", routeList(host.routes), listeners),
-    negotiated &&
-      section("TLS handshakes", h("p", {}, countedSince(negotiated, negotiated.since)), negotiatedTable(negotiated)),
     section("Last errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
     section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No client was denied recently.")),
     diagnostics.length > 0 && section("Other problems of its objects", diagnostics.map(diagnosticArticle)),
+    negotiated &&
+      section("TLS handshakes", h("p", {}, countedSince(negotiated, negotiated.since)), negotiatedTable(negotiated)),
   ];
   const verdict = h("p", { class: "verdict" }, mark(host.state), h("span", {}, verdictText(host)));
   return [
