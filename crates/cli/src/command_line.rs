@@ -12,8 +12,9 @@ use portcullis_telemetry::version;
 use super::arguments::{arguments, is_plugin};
 use super::output::{WRONG_USAGE, print_error, wrong_usage};
 use super::{
-    ca, certs, changes, check, diff, explain, generation, grants, hosts, manual, migrate, mistakes,
-    own_container, policy, problems, proxy, restart, serve, status, tickets, trust,
+    ca, certs, changes, check, diff, explain, generation, grants, handshakes, hosts, manual,
+    migrate, mistakes, own_container, policy, problems, proxy, restart, serve, status, tickets,
+    trust,
 };
 use crate::demo_command as demo;
 
@@ -52,6 +53,7 @@ enum Command {
     Hosts(hosts::HostsArgs),
     Problems(problems::ProblemsArgs),
     Changes(changes::ChangesArgs),
+    Handshakes(handshakes::HandshakesArgs),
     Explain(explain::ExplainArgs),
     Status(status::StatusArgs),
     Grants(grants::GrantsArgs),
@@ -142,6 +144,7 @@ pub fn run() -> ExitCode {
         Command::Policy(args) => args.run(),
         Command::Ca(args) => args.run(),
         Command::Certs(args) => args.run(),
+        Command::Handshakes(args) => args.run(),
         Command::Hosts(args) => args.run(),
         Command::Problems(args) => args.run(),
         Command::Changes(args) => args.run(),

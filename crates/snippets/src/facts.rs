@@ -30,6 +30,7 @@ pub enum ConnectionFact {
     ServerPort,
     TlsVersion,
     TlsCipher,
+    TlsGroup,
     TlsServerName,
     ClientVerify,
     Client(CertificateFact),
@@ -103,6 +104,7 @@ impl ConnectionFact {
             }
             "ssl_protocol" => Self::TlsVersion,
             "ssl_cipher" => Self::TlsCipher,
+            "ssl_curve" => Self::TlsGroup,
             "ssl_server_name" => Self::TlsServerName,
             "ssl_client_verify" => Self::ClientVerify,
             "time_local" => Self::LocalTime,
