@@ -37,6 +37,7 @@ const WITHOUT_CASE: &[&str] = &[
     "oidc-",
     "prefer-gateway-api",
     "proxy-protocol",
+    "ssl-protocols",
 ];
 
 #[test]

@@ -49,6 +49,8 @@ faults! {
     Closed: "The backend closes the connection during the TLS handshake.",
         "Check that this port speaks TLS 1.2 or 1.3 with an ECDHE suite and AES-GCM, and whether it needs \
          proxy-ssl-server-name.";
+    SslRequestRefused: "The backend does not accept the SSLRequest of PostgreSQL.",
+        "Set ssl = on in PostgreSQL, or use a listener that terminates TLS, without a BackendTLSPolicy.";
     Other: "The TLS handshake with the backend fails.",
         "Enable TLS 1.3 in the backend, which a key for RSA-PSS requires. Otherwise read the log of the backend.";
 }

@@ -16,6 +16,7 @@ compile_error!("Portcullis requires Linux: on this system, use a container (docs
 pub mod backend_tls_fault;
 pub mod backoff;
 pub mod causes;
+pub mod cipher_suites;
 pub mod clock;
 pub mod counter;
 pub mod crash_marks;

@@ -13,6 +13,7 @@ pub(crate) mod cipher_suites;
 pub(crate) mod client_auth;
 pub(crate) mod expiries;
 pub(crate) mod host_certificates;
+pub(crate) mod host_policy;
 pub(crate) mod inherited_certificates;
 pub mod issuance;
 pub(crate) mod issued;

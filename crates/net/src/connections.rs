@@ -46,6 +46,7 @@ pub struct OpenConnection {
     evicted: Cell<bool>,
     is_shed: Cell<bool>,
     is_retired: Cell<bool>,
+    is_outdated: Cell<bool>,
     /// Its key in [`Connections`], while it is counted.
     key: Cell<Option<usize>>,
     /// The number of busy connections of its worker.
@@ -230,6 +231,7 @@ impl OpenConnection {
             evicted: Cell::default(),
             is_shed: Cell::default(),
             is_retired: Cell::default(),
+            is_outdated: Cell::default(),
             key: Cell::default(),
             busy,
             socket,
@@ -312,6 +314,18 @@ impl OpenConnection {
 
     pub(crate) fn is_retired(&self) -> bool {
         self.is_retired.get()
+    }
+
+    /// Tells the client with the current response to use another connection. Unlike
+    /// [`Self::retire`], it does not wait for a further request.
+    pub fn set_outdated(&self) {
+        if !self.is_outdated.replace(true) {
+            self.wake();
+        }
+    }
+
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.get()
     }
 
     /// Registers the current task to be woken on eviction.

@@ -112,7 +112,7 @@ impl DrainWatch {
 
     /// Whether the current request is the last one on this connection.
     pub fn is_ending(&self) -> bool {
-        self.started() || self.connection.is_evicted()
+        self.started() || self.connection.is_evicted() || self.connection.is_outdated()
     }
 
     /// Ready when the worker drains or this connection is retired. Only the drain wakes the task.

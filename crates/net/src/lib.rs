@@ -26,6 +26,7 @@ pub mod memory;
 #[cfg(target_env = "gnu")]
 pub mod name_services;
 pub mod pace;
+pub mod postgres;
 pub mod proxy_protocol;
 pub mod quic;
 pub mod relay;

@@ -200,7 +200,7 @@ fn accept(
     });
     let answer =
         answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))?;
-    let decision = match answer {
+    let mut decision = match answer {
         Ok(HelloAction::Handshake(decision)) => decision,
         Ok(HelloAction::Passthrough(passed)) => {
             let routing = relay(pipeline, &passed, client);
@@ -211,6 +211,8 @@ fn accept(
         }
         Err(error) => return Ok(DryRun::HandshakeRejected(error)),
     };
+
+    decision.identity.simulate_negotiation();
 
     // A TLS listener terminates the handshake, but relays what follows without reading HTTP.
     let certificate = decision.identity.certificate.clone();

@@ -12,6 +12,7 @@ pub mod udp;
 
 use std::future::poll_fn;
 use std::io;
+use std::mem;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
@@ -27,6 +28,7 @@ use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::worker_stats::Relayed;
+use portcullis_tls::hello::TlsStart;
 
 use self::outcome::{Outcome, Progress};
 pub use self::passthrough::pass_through;
@@ -36,13 +38,16 @@ use super::exchange::guards::{ExchangeGuard, Peer};
 use super::exchange::record::Record;
 use super::pipeline::shared::Pipeline;
 use super::upstream::admission::admit_relayed;
-use super::upstream::error::FailureReason;
+use super::upstream::error::{FailureReason, UpstreamError};
+use super::upstream::pool::PoolProtocol;
+use super::upstream::postgres;
 use super::upstream::stream::BackendStream;
 
 struct Client {
     stream: ClientStream,
     /// Data that was already read.
     sent: Vec<u8>,
+    start: TlsStart,
     address: SocketAddr,
     /// Original destination from the PROXY protocol header of a load balancer.
     destination: Option<SocketAddr>,
@@ -71,7 +76,7 @@ impl Client {
 struct RecordedRelay<'a> {
     relay: Relay<ClientStream, BackendStream>,
     record: &'a mut Record,
-    /// Length of the PROXY protocol header.
+    /// Length of the PROXY protocol header, if the relay sends it.
     header_length: u64,
     started: Instant,
     outcome: Option<Outcome>,
@@ -162,17 +167,43 @@ async fn relay(
         connection: None,
     });
 
+    let mut header = target
+        .proxy_header
+        .and_then(|version| Some(client.proxied()?.header(version)))
+        .unwrap_or_default();
+    let protocol = match client.start {
+        TlsStart::Direct => PoolProtocol::Opaque,
+        TlsStart::Postgres => PoolProtocol::Postgres,
+    };
+    // The gateway has answered the `SSLRequest`, which the backend needs before the ClientHello.
+    let repeats_request =
+        client.start == TlsStart::Postgres && matches!(client.stream, ClientStream::Plain(_));
+
     // The guard ends the connection, or the attempt to open it, if a new policy denies it.
     let admit = |endpoint: &Endpoint| admit_relayed(worker, &guard, target.cluster, endpoint);
     let retries = pipeline.settings().retries;
     let connected = {
-        let opening = pipeline.upstream.open_stream(
-            target.cluster,
-            target.tls,
-            target.connect_timeout,
-            retries,
-            &admit,
-        );
+        let opening = async {
+            let timeout = target.connect_timeout;
+            let (mut backend, health) = pipeline
+                .upstream
+                .open_stream(
+                    target.cluster,
+                    protocol,
+                    target.tls,
+                    timeout,
+                    retries,
+                    &admit,
+                )
+                .await?;
+            if repeats_request {
+                let header = mem::take(&mut header);
+                let request = postgres::request_tls(&mut backend, &header);
+                let answer = worker.deadlines.timeout(timeout, request).await;
+                answer.map_err(|_| FailureReason::ConnectTimeout)??;
+            }
+            Ok::<_, UpstreamError>((backend, health))
+        };
         let mut opening = pin!(opening);
         poll_fn(|cx| match guard.poll_denied(cx) {
             Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
@@ -201,10 +232,6 @@ async fn relay(
 
     // The backend first receives the PROXY protocol header, then what was read from the client.
     let started = Instant::now();
-    let header = target
-        .proxy_header
-        .and_then(|version| Some(client.proxied()?.header(version)));
-    let header = header.unwrap_or_default();
     let header_length = header.len() as u64;
     let first = if header.is_empty() {
         client.sent

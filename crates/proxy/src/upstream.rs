@@ -23,6 +23,7 @@ mod interim;
 pub(crate) mod multiplexed;
 pub mod pool;
 mod pools;
+pub mod postgres;
 mod relayed;
 mod replay;
 pub mod resolver;
@@ -437,7 +438,7 @@ impl Upstream {
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         let sent = pin!(async {
             match attempt.key.protocol {
-                PoolProtocol::Http1 | PoolProtocol::Opaque => {
+                PoolProtocol::Http1 | PoolProtocol::Opaque | PoolProtocol::Postgres => {
                     self.send_http1(attempt, head, body).await
                 }
                 PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,

@@ -12,6 +12,7 @@ mod listeners;
 mod mesh_services;
 pub mod meter;
 mod plain_http;
+mod postgres;
 mod quic;
 mod shared;
 mod shedding;

@@ -1,5 +1,6 @@
 //! Enums for settings with a fixed set of values.
 
+use portcullis_base::cipher_suites::SuiteSet;
 use serde_json::Value as Json;
 
 use super::field::Unit;
@@ -230,6 +231,17 @@ choice! {
         Tls12 = "TLSv1.2",
         /// RFC 8446.
         Tls13 = "TLSv1.3",
+    }
+}
+
+impl TlsVersion {
+    /// The cipher suites of `versions`.
+    pub fn suites(versions: &[Self]) -> SuiteSet {
+        let suites = versions.iter().map(|version| match version {
+            Self::Tls12 => SuiteSet::TLS12,
+            Self::Tls13 => SuiteSet::TLS13,
+        });
+        suites.fold(SuiteSet::NONE, SuiteSet::or)
     }
 }
 

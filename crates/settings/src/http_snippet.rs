@@ -62,10 +62,13 @@ impl HttpSnippet {
                 let why = "`error_page` must name a URL or a named location";
                 vec![Treatment::Unsupported(why.into()); snippet.left_out.len()]
             }
-            // The only other inherited directive is `limit_req`, which restricts access.
-            _ => {
+            // The other inherited directives restrict access.
+            outcome => {
                 self.inherited = String::new();
-                let why = "`limit_req` is invalid, or its zone is not defined";
+                let why = match outcome {
+                    Err(error) if directives.contains("ssl_") => error.to_string(),
+                    _ => "`limit_req` is invalid, or its zone is not defined".to_owned(),
+                };
                 vec![Treatment::Unenforced(why.into())]
             }
         }

@@ -340,7 +340,9 @@ impl Merge<'_> {
             return;
         };
 
-        let (severity, effect, outcome) = match self.fall_back(field) {
+        let restricts = RESTRICTIONS.contains(&field.key)
+            || matches!(&fault, SettingError::Invalid(invalid) if openssl::may_be_strict(key, invalid));
+        let (severity, effect, outcome) = match self.fall_back(field, restricts) {
             Fallback::Closed => (Severity::Error, Effect::UNAVAILABLE, CLOSED),
             Fallback::NoGateways => (Severity::Error, Effect::Ignored, "No Gateway is served."),
             Fallback::Default => (Severity::Warning, Effect::Ignored, "The default is used."),
@@ -356,7 +358,8 @@ impl Merge<'_> {
     }
 
     /// Replaces an invalid value with the one in force, or at the start with the default.
-    fn fall_back(&mut self, field: &Field) -> Fallback {
+    /// `restricts`: the value may be meant to deny what the default allows.
+    fn fall_back(&mut self, field: &Field, restricts: bool) -> Fallback {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
 
@@ -377,8 +380,7 @@ impl Merge<'_> {
                 // The last good snippet may read a variable that `http-snippet` no longer defines.
                 was_unenforced || self.settings.lacks_definition(field.key)
             }
-            // The default could allow what the invalid value was meant to deny.
-            None => RESTRICTIONS.contains(&field.key),
+            None => restricts,
         };
 
         if is_unenforced {

@@ -3,18 +3,11 @@
 
 use std::borrow::Cow;
 
+use portcullis_base::cipher_suites::{self, CCM_SUITES, SuiteSet, TLS13_SUITES};
+pub use portcullis_base::cipher_suites::{OLD_VERSIONS, TLS12_SUITES as SUITES};
+
 use super::field::Unit;
 use super::value::{Invalid, Raw, Value};
-
-/// TLS 1.2 cipher suites in the order of OpenSSL. TLS 1.3 suites are always enabled.
-pub const SUITES: [&str; 6] = [
-    "ECDHE-ECDSA-AES256-GCM-SHA384",
-    "ECDHE-RSA-AES256-GCM-SHA384",
-    "ECDHE-ECDSA-CHACHA20-POLY1305",
-    "ECDHE-RSA-CHACHA20-POLY1305",
-    "ECDHE-ECDSA-AES128-GCM-SHA256",
-    "ECDHE-RSA-AES128-GCM-SHA256",
-];
 
 /// The suites of OpenSSL that old peers depend on and rustls lacks: those with CBC, DHE or RSA key
 /// exchange.
@@ -41,17 +34,20 @@ const LACKING: [&str; 19] = [
 ];
 
 /// Key exchange groups, with their names in OpenSSL and in the IANA registry.
-pub const GROUPS: [&str; 7] = [
+pub const GROUPS: [&str; 9] = [
     "X25519MLKEM768",
     "X25519",
     "prime256v1",
     "secp384r1",
+    "SecP256r1MLKEM768",
+    "MLKEM1024",
     "P-256",
     "P-384",
     "secp256r1",
 ];
 
-pub const OLD_VERSIONS: [&str; 5] = ["SSLv2", "SSLv3", "TLSv1", "TLSv1.0", "TLSv1.1"];
+/// The number of [`GROUPS`] before the aliases start.
+pub const DISTINCT_GROUPS: usize = 6;
 
 /// Value without unsupported entries.
 pub(super) struct Filtered<'a> {
@@ -72,15 +68,15 @@ pub(super) fn remove_unsupported<'a>(key: &str, value: &'a Raw) -> Result<Filter
             (kept, old, "TLSv1.2, TLSv1.3".to_owned())
         }
         "ssl-ciphers" => {
-            let (kept, ignored) = select(&list()?);
-            (kept, ignored, SUITES.join(", "))
+            let (kept, ignored) = select_for_clients(&list()?)?;
+            let supported = Vec::from_iter(cipher_suites::all_names());
+            (kept, ignored, supported.join(", "))
         }
         "ssl-ecdh-curve" => {
             let (kept, ignored) = list()?
                 .into_iter()
                 .partition(|name| is_one_of(&GROUPS, name));
-            // The names after the first four are aliases.
-            (kept, ignored, GROUPS[..4].join(", "))
+            (kept, ignored, GROUPS[..DISTINCT_GROUPS].join(", "))
         }
         _ => {
             return Ok(Filtered {
@@ -110,6 +106,13 @@ pub(super) fn remove_unsupported<'a>(key: &str, value: &'a Raw) -> Result<Filter
     })
 }
 
+/// Splits a list at its separators.
+pub fn words(list: &str) -> Vec<String> {
+    let is_separator = |c: char| c == ':' || c == ',' || c.is_whitespace();
+    let words = list.split(is_separator).filter(|word| !word.is_empty());
+    words.map(str::to_owned).collect()
+}
+
 fn is_one_of(names: &[&str], name: &str) -> bool {
     names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
@@ -120,10 +123,84 @@ pub fn select(list: &[String]) -> (Vec<String>, Vec<String>) {
     select_from(&SUITES, list)
 }
 
+/// Like [`select`], but the list can also name or exclude TLS 1.3 suites, which then come first.
+/// As in OpenSSL, groups such as `CHACHA20` cover only TLS 1.2.
+///
+/// # Errors
+/// Ignoring a TLS 1.3 name would enable suites that the list is meant to disable.
+pub fn select_for_clients(list: &[String]) -> Result<(Vec<String>, Vec<String>), Invalid> {
+    let (tls13, others): (Vec<_>, Vec<_>) =
+        list.iter().cloned().partition(|word| is_about_tls13(word));
+    let (tls12, mut ignored) = select(&others);
+    let mut selected = select_tls13(&tls13, &mut ignored)?;
+
+    // `select` passes on other names with `TLS_`, such as those of the IANA for TLS 1.2.
+    selected.extend(tls12.into_iter().filter(|name| is_one_of(&SUITES, name)));
+    ignored.extend(others.into_iter().filter(|word| word.starts_with("TLS_")));
+    Ok((selected, ignored))
+}
+
+/// Whether a word has the form of a TLS 1.3 name, even if it is misspelled.
+fn is_about_tls13(word: &str) -> bool {
+    let name = word
+        .trim_start_matches(['!', '-', '+'])
+        .to_ascii_uppercase();
+    name.starts_with("TLS_") && !name.contains("_WITH_") && !name.ends_with("_SCSV")
+}
+
+/// The TLS 1.3 suites that `words` name, or else all, without those that they exclude. Empty if
+/// there are no words.
+fn select_tls13(words: &[String], ignored: &mut Vec<String>) -> Result<Vec<String>, Invalid> {
+    let invalid = |value: String| Invalid {
+        value,
+        expected: format!(
+            "a choice of TLS 1.3 suites among {}",
+            TLS13_SUITES.join(", ")
+        ),
+    };
+
+    let mut named = Vec::new();
+    let mut excluded = SuiteSet::NONE;
+    for word in words {
+        let name = word
+            .trim_start_matches(['!', '-', '+'])
+            .to_ascii_uppercase();
+        if !is_one_of(&TLS13_SUITES, &name) && !is_one_of(&CCM_SUITES, &name) {
+            return Err(invalid(word.clone()));
+        }
+        if word.starts_with(['!', '-']) {
+            excluded = excluded.or(SuiteSet::of_name(&name));
+        } else if !named.contains(&name) {
+            named.push(name);
+        }
+    }
+    if named.is_empty() && !words.is_empty() {
+        named.extend(TLS13_SUITES.map(str::to_owned));
+    }
+
+    ignored.extend(named.extract_if(.., |name| is_one_of(&CCM_SUITES, name)));
+    named.retain(|name| !excluded.contains(name));
+    if named.is_empty() && !words.is_empty() {
+        return Err(invalid(words.join(":")));
+    }
+    Ok(named)
+}
+
+/// Whether the invalid value of `key` may be meant to be stricter than the default. A list of
+/// obsolete versions or suites is not.
+pub(super) fn may_be_strict(key: &str, invalid: &Invalid) -> bool {
+    let words = words(&invalid.value);
+    match key {
+        "ssl-protocols" => !words.iter().all(|word| is_one_of(&OLD_VERSIONS, word)),
+        "ssl-ciphers" => words.iter().any(|word| is_about_tls13(word)),
+        _ => false,
+    }
+}
+
 /// The common suites that OpenSSL also selects for the groups in `list`, such as `HIGH`, and that
 /// are not supported.
 pub fn lacking_in_groups(list: &str) -> Vec<String> {
-    let words: Vec<_> = list.split([':', ',', ' ']).map(str::to_owned).collect();
+    let words = words(list);
     let (mut lacking, _) = select_from(&LACKING, &words);
     // `select` reports words that select nothing else.
     lacking.retain(|name| {
@@ -256,7 +333,7 @@ mod tests {
             ),
             (
                 "TLS_AES_128_GCM_SHA256, ECDHE-ECDSA-CHACHA20-POLY1305",
-                &[ecdsa_chacha],
+                &["TLS_AES_128_GCM_SHA256", ecdsa_chacha],
                 "",
             ),
             ("TLS_AES_128_GCM_SHA256", &["TLS_AES_128_GCM_SHA256"], ""),
@@ -365,7 +442,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn selects_each_suite_once(list in "((!|-|\\+|@)?(ALL|ECDHE|aRSA|AES|AES128|CHACHA20|x|ü)[:+, ]?){0,8}") {
+        fn selects_each_suite_once(list in "((!|-|\\+|@)?(ALL|ECDHE|aRSA|AES|AES128|CHACHA20|TLS_AES_128_GCM_SHA256|TLS_x|x|ü)[:+, ]?){0,8}") {
             if let Ok(filtered) = remove_unsupported("ssl-ciphers", &Raw::Text(list)) {
                 let selected = Vec::<String>::parse(&filtered.value, Unit::OpenSslNames).unwrap();
                 let mut distinct = selected.clone();

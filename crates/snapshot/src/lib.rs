@@ -39,7 +39,7 @@ use self::access::reserved_fields::ReservedFields;
 use self::backends::clusters::{Cluster, ClusterKey, ClusterMap};
 use self::mesh::mesh_services::MeshServices;
 use self::mesh::workloads::Workloads;
-use self::routing::gateways::{Gateways, UdpListeners};
+use self::routing::gateways::{Gateways, Listener, UdpListeners};
 use self::routing::hosts::{Host, HostMap};
 use self::routing::solvers::Solvers;
 use self::routing::streams::Streams;
@@ -152,14 +152,25 @@ impl Snapshot {
         host: Option<&'a Arc<Host>>,
     ) -> Option<&'a Arc<TlsPolicy>> {
         match port {
-            TlsPort::Https => {
-                let check = host.and_then(|host| host.client_auth.as_ref()?.check());
-                let own = check
-                    .and_then(|check| check.policy.as_ref())
-                    .or_else(|| host?.tls.as_ref());
-                Some(own.unwrap_or(&self.tls))
-            }
+            TlsPort::Https => Some(self.https_policy(None, host)),
             TlsPort::Mesh => self.mesh.as_ref(),
         }
+    }
+
+    /// The TLS policy for a host on a listener, or without one for that of an Ingress. Each of
+    /// these policies is derived from the next: that of the host's client certificates, of the
+    /// host, of the listener, and of the settings.
+    #[inline]
+    pub fn https_policy<'a>(
+        &'a self,
+        listener: Option<&'a Listener>,
+        host: Option<&'a Arc<Host>>,
+    ) -> &'a Arc<TlsPolicy> {
+        let check = host.and_then(|host| host.client_auth.as_ref()?.check());
+        check
+            .and_then(|check| check.policy.as_ref())
+            .or_else(|| host?.tls.as_ref())
+            .or_else(|| listener?.tls.as_ref())
+            .unwrap_or(&self.tls)
     }
 }

@@ -11,6 +11,7 @@ mod defaults;
 mod error_pages;
 mod fields;
 mod forwarding;
+mod handshake;
 mod hints;
 mod ignored;
 mod statements;
@@ -384,6 +385,7 @@ impl<'a> Reader<'a> {
                 Self::read_access,
                 Self::read_limit,
                 Self::read_tls,
+                Self::read_handshake,
                 Self::read_rate_limit,
                 Self::read_error_page,
             ],

@@ -48,6 +48,7 @@ use error_rules::{ErrorRule, Page};
 use header_rules::HeaderRules;
 use http::{HeaderName, Method};
 use locations::{LocationBlock, LocationPath};
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::regex::BoundedRegex;
 use proxying::{ProxyOptions, ProxyPass, ServicePort};
 use rate_rules::RateRules;
@@ -91,6 +92,8 @@ pub struct Snippet {
     pub proxy: ProxyOptions,
     /// `default_type`: the media type of responses with a text of the snippet.
     pub media_type: Option<Box<str>>,
+    /// The cipher suites that `ssl_protocols` and `ssl_conf_command Ciphersuites` leave.
+    pub suites: Option<SuiteSet>,
     /// The annotations that have the effect of some of the directives, with their values.
     pub annotations: Vec<(&'static str, String)>,
     /// The annotations that have the effect of `grpc_ssl_*`.

@@ -43,7 +43,7 @@ mod spelling;
 mod stated;
 #[cfg(test)]
 mod tests;
-mod tls;
+pub(crate) mod tls;
 mod tokens;
 mod traces;
 mod without_effect;

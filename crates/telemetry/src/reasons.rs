@@ -119,7 +119,7 @@ reasons! {
     MemoryLimit: "memory_limit", SERVICE_UNAVAILABLE, "The gateway is close to its memory limit.",
         "Raise memory-limit, or add replicas.";
     MethodNotAllowed: "method_not_allowed", METHOD_NOT_ALLOWED, "The method is not allowed.";
-    Misdirected: "misdirected", MISDIRECTED_REQUEST, "The connection was opened for a different host.";
+    Misdirected: "misdirected", MISDIRECTED_REQUEST, "The connection was opened for a different host, or has a TLS version or cipher suite that the host does not allow.";
     NoBackend: "no_backend", SERVICE_UNAVAILABLE, "The route has no valid backend.";
     NoRoute: "no_route", NOT_FOUND, "No route serves this host and path.";
     PasswordsBusy: "passwords_busy", SERVICE_UNAVAILABLE, "Too many passwords were checked at the same time.";

@@ -7,7 +7,7 @@ pub use portcullis_ca::fuzz::{root_bundle, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_http::fuzz::{http2_frames, http3_frames, qpack_block};
 pub use portcullis_issuers::fuzz::renewal_info;
-pub use portcullis_net::fuzz::proxy_header;
+pub use portcullis_net::fuzz::{postgres_request, proxy_header};
 pub use portcullis_proxy::fuzz::{
     backend_frames, check_response, chunked_body, login_request, passwords, request_head,
 };
@@ -68,6 +68,7 @@ mod tests {
                 plain_yaml,
                 setting_snippets,
                 proxy_header,
+                postgres_request,
                 client_hello,
                 ocsp_response,
                 revocation_list,

@@ -25,7 +25,7 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 use super::acme::{self, ChallengeTls};
 use super::causes;
 use super::client_auth::{ClientCertificate, Verification, with_verification};
-use super::hello::{Incoming, Plaintext, Unsupported};
+use super::hello::{Incoming, Plaintext, TlsStart, Unsupported};
 use super::mesh::MeshClient;
 use super::policy::{TlsPolicy, openssl_name};
 use super::stream::TlsStream;
@@ -47,6 +47,7 @@ pub struct PassthroughConnection<P> {
     /// The bytes received so far: the ClientHello, and possibly more.
     pub sent: Vec<u8>,
     pub to: P,
+    pub start: TlsStart,
 }
 
 /// A connection whose handshake is complete.
@@ -59,6 +60,7 @@ pub struct Accepted {
     pub resumed: bool,
     /// An OCSP response was available; rustls sends it to clients that request it.
     pub stapled: bool,
+    pub start: TlsStart,
 }
 
 /// Certificate and policy of a connection, against which the Host of each request is checked.
@@ -85,6 +87,13 @@ pub struct ServedIdentity {
 }
 
 impl ServedIdentity {
+    /// Whether `policy` allows the version and the cipher suite that the handshake has negotiated.
+    #[inline]
+    pub fn has_suite_of(&self, policy: &TlsPolicy) -> bool {
+        // The first comparison saves most requests the search for the name.
+        self.policy.suites().is_within(policy.suites()) || policy.suites().contains(self.cipher)
+    }
+
     /// Records the version and the cipher suite of a completed handshake.
     #[inline]
     fn record_negotiated(&mut self, session: &ServerConnection) {
@@ -241,6 +250,7 @@ pub async fn accept<P>(
     incoming: Incoming,
     decide: impl FnOnce(&Hello<'_>) -> Result<HelloAction<P>, HandshakeError>,
 ) -> Result<AcceptOutcome<P>, HandshakeError> {
+    let tls_start = incoming.start;
     let start = {
         let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), incoming);
         let hello = (&mut acceptor).await;
@@ -263,6 +273,7 @@ pub async fn accept<P>(
                 stream: start.io,
                 sent,
                 to,
+                start: tls_start,
             }));
         }
         Ok(HelloAction::Challenge(challenge)) => {
@@ -333,6 +344,7 @@ pub async fn accept<P>(
         http2,
         resumed,
         stapled,
+        start: tls_start,
     }))
 }
 

@@ -1,12 +1,13 @@
 //! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough. It
 //! also detects two kinds of clients that rustls rejects without details: those of plain HTTP, and
-//! those older than TLS 1.2.
+//! those older than TLS 1.2. On request, it detects clients of PostgreSQL too.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use portcullis_base::names::HostName;
+use portcullis_net::postgres;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -26,6 +27,17 @@ pub struct Incoming {
     /// The bytes read so far, if they are recorded.
     pub(super) read: Option<Vec<u8>>,
     content: Content,
+    detects_postgres: bool,
+    pub(super) start: TlsStart,
+}
+
+/// How a client has started TLS. A backend that speaks TLS expects the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsStart {
+    /// The ClientHello came first.
+    Direct,
+    /// It followed the `SSLRequest` of PostgreSQL.
+    Postgres,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +49,7 @@ enum Content {
     Plaintext,
 }
 
-/// A connection that starts like an HTTP request.
+/// A connection that starts like an HTTP request, or like a message of PostgreSQL.
 #[derive(Debug)]
 pub struct Plaintext {
     pub stream: TcpStream,
@@ -56,6 +68,23 @@ impl Incoming {
             stream,
             read: is_kept.then(Vec::new),
             content: Content::Unknown,
+            detects_postgres: false,
+            start: TlsStart::Direct,
+        }
+    }
+
+    /// If `is_expected`, a client of PostgreSQL results in a [`Plaintext`] instead of an alert.
+    #[must_use]
+    pub fn or_postgres(mut self, is_expected: bool) -> Self {
+        self.detects_postgres = is_expected;
+        self
+    }
+
+    /// A connection whose `SSLRequest` was accepted. Its bytes are recorded.
+    pub fn after_postgres_request(stream: TcpStream) -> Self {
+        Self {
+            start: TlsStart::Postgres,
+            ..Self::new(stream, true)
         }
     }
 
@@ -116,7 +145,10 @@ impl AsyncRead for Incoming {
 
         if self.content == Content::Unknown {
             // A method starts with a letter, and no TLS record does.
-            if received.first().is_some_and(u8::is_ascii_uppercase) {
+            if let Some(&first) = received.first()
+                && (first.is_ascii_uppercase()
+                    || self.detects_postgres && postgres::may_start_with(first))
+            {
                 self.content = Content::Plaintext;
                 self.read = Some(received.to_vec());
                 // The bytes are hidden from rustls, so that the caller can respond in place of an

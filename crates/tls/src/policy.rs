@@ -2,13 +2,17 @@
 //! client certificates. Hosts with equal settings share one [`TlsPolicy`], which is created when
 //! the settings change.
 
+mod options;
+
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::digests::BundleId;
 use portcullis_certs::keys::{Algorithm, ClientKeys};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::TlsVersion;
+use portcullis_settings::openssl::DISTINCT_GROUPS;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
@@ -16,6 +20,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CipherSuite, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
 
+pub use self::options::TlsOptions;
 use super::client_auth::{AnyClient, BoundTickets, ClientAuthorities, ValidClient};
 use super::hello::RECORD_HEADER;
 use super::mesh::{ClientOfMesh, MeshClient, MeshTrust};
@@ -27,7 +32,10 @@ pub struct TlsPolicy {
     /// The configuration without a certificate, which is added for each handshake.
     base: ServerConfig,
     clients: ClientPolicy,
-    versions: Vec<&'static SupportedProtocolVersion>,
+    /// The cipher suites of `base`, which also determine its versions.
+    suites: SuiteSet,
+    /// The suites that a policy derived by [`Self::with_options`] may have.
+    ceiling: SuiteSet,
     tickets: Option<Arc<Tickets>>,
     /// Policies derived from this one. Only used by the control plane.
     variants: Mutex<HashMap<Variant, Weak<Self>>>,
@@ -39,7 +47,7 @@ enum Variant {
         authorities: BundleId,
         is_required: bool,
     },
-    Ciphers(CipherPreference),
+    Options(TlsOptions),
 }
 
 /// Whether a handshake succeeds without a valid client certificate.
@@ -47,15 +55,6 @@ enum Variant {
 pub enum ClientCertificateMode {
     Optional,
     Required,
-}
-
-/// Cipher suites of a host that differ from the settings.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct CipherPreference {
-    /// OpenSSL names for TLS 1.2. Empty means those of the settings.
-    pub suites: Box<[String]>,
-    /// The client's order of preference applies.
-    pub follows_client: bool,
 }
 
 /// Client certificates that are requested.
@@ -96,17 +95,18 @@ pub enum TlsPolicyError {
 impl TlsPolicy {
     /// All policies without client authentication share `tickets`.
     pub fn new(settings: &Settings, tickets: &Arc<Tickets>) -> Result<Self, TlsPolicyError> {
-        let versions = versions(&settings.ssl_protocols);
-        let mut base = base(settings, &versions, Arc::new(NoClientAuth))?;
+        let ceiling = ceiling(settings)?;
+        let mut base = base(settings, ceiling, Arc::new(NoClientAuth))?;
         let tickets = settings.ssl_session_tickets.then(|| tickets.clone());
         match &tickets {
             Some(tickets) => base.ticketer = tickets.clone(),
             None => base.send_tls13_tickets = 0,
         }
         Ok(Self {
+            suites: suites_of(&base),
+            ceiling,
             base,
             clients: ClientPolicy::None,
-            versions,
             tickets,
             variants: Mutex::default(),
         })
@@ -153,19 +153,21 @@ impl TlsPolicy {
         })
     }
 
-    /// This policy with other cipher suites. Hosts with equal preferences share the result.
-    pub fn with_ciphers(&self, preference: &CipherPreference) -> Result<Arc<Self>, TlsPolicyError> {
-        self.variant(Variant::Ciphers(preference.clone()), || {
+    /// This policy with the versions and cipher suites of `options`, and without client
+    /// authentication. Hosts with equal options share the result.
+    ///
+    /// # Errors
+    /// No cipher suite is left.
+    pub fn with_options(&self, options: &TlsOptions) -> Result<Arc<Self>, TlsPolicyError> {
+        self.variant(Variant::Options(options.clone()), || {
             let mut provider = CryptoProvider::clone(self.base.crypto_provider());
-            if !preference.suites.is_empty() {
-                provider.cipher_suites = cipher_suites(&preference.suites)?;
-                provider
-                    .cipher_suites
-                    .retain(|suite| self.versions.contains(&suite.version()));
-            }
+            provider.cipher_suites = reordered(&provider.cipher_suites, &options.suites)?;
+            let ceiling = self.ceiling.and(options.allowed());
+            retain(&mut provider.cipher_suites, ceiling);
 
             let mut policy = self.rebuild(Arc::new(provider), Arc::new(NoClientAuth))?;
-            policy.base.ignore_client_order = !preference.follows_client;
+            policy.base.ignore_client_order = !options.follows_client;
+            policy.ceiling = ceiling;
             Ok(policy)
         })
     }
@@ -193,19 +195,19 @@ impl TlsPolicy {
         provider: Arc<CryptoProvider>,
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Self, TlsPolicyError> {
-        let mut base = config(provider, &self.versions, verifier)?;
+        let mut base = config(provider, verifier)?;
         base.alpn_protocols.clone_from(&self.base.alpn_protocols);
         base.ignore_client_order = self.base.ignore_client_order;
         base.max_fragment_size = self.base.max_fragment_size;
         base.send_tls13_tickets = self.base.send_tls13_tickets;
         base.ticketer = self.base.ticketer.clone();
 
-        let versions = self.versions.clone();
         let tickets = self.tickets.clone();
         Ok(Self {
+            suites: suites_of(&base),
+            ceiling: self.ceiling,
             base,
             clients: ClientPolicy::None,
-            versions,
             tickets,
             variants: Mutex::default(),
         })
@@ -218,14 +220,15 @@ impl TlsPolicy {
             trust: trust.clone(),
             required: false,
         });
-        let versions = versions(&settings.ssl_protocols);
-        let mut base = base(settings, &versions, Arc::new(verifier))?;
+        let ceiling = ceiling(settings)?;
+        let mut base = base(settings, ceiling, Arc::new(verifier))?;
         base.send_tls13_tickets = 0;
         let clients = ClientPolicy::Mesh(trust);
         Ok(Self {
+            suites: suites_of(&base),
+            ceiling,
             base,
             clients,
-            versions,
             tickets: None,
             variants: Mutex::default(),
         })
@@ -243,7 +246,12 @@ impl TlsPolicy {
             required: settings.hbone_client_certificate,
         };
         let verifier = PeerVerifier::new(expected);
-        let mut config = base(settings, &[&rustls::version::TLS13], Arc::new(verifier))?;
+        // HBONE has no other version, so it keeps TLS 1.3 even if the settings disable that.
+        let mut suites = ceiling(settings)?.and(SuiteSet::TLS13);
+        if suites.is_empty() {
+            suites = SuiteSet::TLS13;
+        }
+        let mut config = base(settings, suites, Arc::new(verifier))?;
         config.send_tls13_tickets = 0;
         config.alpn_protocols = vec![b"h2".to_vec()];
         config.cert_resolver = Arc::new(SingleCertAndKey::from(own));
@@ -270,21 +278,36 @@ impl TlsPolicy {
         }
     }
 
-    /// Whether a connection with this policy may carry requests for a host with the other one. Only
-    /// client authentication matters; versions and cipher suites of an open connection do not.
+    /// Whether a handshake with this policy has requested the client certificates that the other
+    /// one requires. [`ServedIdentity::has_suite_of`] compares versions and cipher suites.
+    ///
+    /// [`ServedIdentity::has_suite_of`]: super::accept::ServedIdentity::has_suite_of
     pub fn admits(&self, other: &Self) -> bool {
         self.clients.covers(&other.clients)
     }
 
-    /// Whether handshakes with both policies request the same client certificates and offer the
-    /// same cipher suites.
-    pub fn is_equivalent(&self, other: &Self) -> bool {
-        let [own, others] =
-            [self, other].map(|policy| &policy.base.crypto_provider().cipher_suites);
-        self.admits(other)
-            && other.admits(self)
-            && own.len() == others.len()
-            && own.iter().all(|suite| others.contains(suite))
+    /// Whether handshakes with both policies request the same client certificates.
+    pub fn has_same_client_auth(&self, other: &Self) -> bool {
+        self.admits(other) && other.admits(self)
+    }
+
+    /// The cipher suites that clients can negotiate, and with them the versions.
+    #[inline]
+    pub fn suites(&self) -> SuiteSet {
+        self.suites
+    }
+
+    /// The suite for a client that supports all of them, with a certificate that has this key.
+    pub(super) fn preferred_suite(&self, key: Algorithm) -> Option<&'static str> {
+        let suites = &self.base.crypto_provider().cipher_suites;
+        let preferred = suites.iter().find(|suite| match suite {
+            SupportedCipherSuite::Tls13(_) => true,
+            SupportedCipherSuite::Tls12(suite) => {
+                !self.suites.overlaps(SuiteSet::TLS13)
+                    && ClientKeys::of_schemes(suite.sign).accepts(key)
+            }
+        });
+        preferred.map(|suite| openssl_name(suite.suite()))
     }
 
     /// The key types of certificates that the client accepts. In TLS 1.3 they depend only on the
@@ -344,24 +367,40 @@ pub(super) fn client_of(
     Some(MeshClient::new(id, chain).verified_by(trust.clone()))
 }
 
-/// Builds the server configuration that the `ssl-*` settings describe.
+/// The suites that the settings allow for any host. `ssl-ciphers` of a host replaces the TLS 1.2
+/// suites of the setting, so that list limits only TLS 1.3 here.
+fn ceiling(settings: &Settings) -> Result<SuiteSet, TlsPolicyError> {
+    if settings.ssl_protocols.is_empty() {
+        return Err(TlsPolicyError::NoVersion);
+    }
+
+    let listed = TlsOptions {
+        suites: settings.ssl_ciphers.as_slice().into(),
+        ..TlsOptions::default()
+    };
+    // It includes the directives of `http-snippet`.
+    let snippet = settings.server_snippet.snippet();
+    let of_snippet = snippet.and_then(|snippet| snippet.suites);
+
+    Ok(TlsVersion::suites(&settings.ssl_protocols)
+        .and(listed.allowed().or(SuiteSet::TLS12))
+        .and(of_snippet.unwrap_or(SuiteSet::ALL)))
+}
+
+/// Builds the server configuration that the `ssl-*` settings describe, within `ceiling`.
 fn base(
     settings: &Settings,
-    versions: &[&'static SupportedProtocolVersion],
+    ceiling: SuiteSet,
     clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<ServerConfig, TlsPolicyError> {
-    let mut cipher_suites = cipher_suites(&settings.ssl_ciphers)?;
-    cipher_suites.retain(|suite| versions.contains(&suite.version()));
+    let mut cipher_suites = reordered(&default_suites(), &settings.ssl_ciphers)?;
+    retain(&mut cipher_suites, ceiling);
     let provider = CryptoProvider {
         cipher_suites,
         kx_groups: groups(&settings.ssl_ecdh_curve)?,
         ..CryptoProvider::clone(&portcullis_certs::crypto::provider())
     };
-
-    if versions.is_empty() {
-        return Err(TlsPolicyError::NoVersion);
-    }
-    let mut base = config(Arc::new(provider), versions, clients)?;
+    let mut base = config(Arc::new(provider), clients)?;
 
     let protocols: &[&str] = if settings.use_http2 {
         &["h2", "http/1.1", "http/1.0"]
@@ -379,11 +418,11 @@ fn base(
 
 fn config(
     provider: Arc<CryptoProvider>,
-    versions: &[&'static SupportedProtocolVersion],
     clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<ServerConfig, TlsPolicyError> {
+    // rustls offers only the versions for which the provider has a cipher suite.
     let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(versions)
+        .with_protocol_versions(rustls::ALL_VERSIONS)
         .map_err(|_| TlsPolicyError::NothingInCommon)?
         .with_client_cert_verifier(clients)
         .with_cert_resolver(Arc::new(NoCertificate));
@@ -410,7 +449,13 @@ pub(super) fn for_backends(
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsPolicyError> {
     let all = [TlsVersion::Tls12, TlsVersion::Tls13];
     let versions = versions(if wanted.is_empty() { &all } else { wanted });
-    let mut cipher_suites = cipher_suites(ciphers)?;
+    let mut cipher_suites = default_suites();
+    if !ciphers.is_empty() {
+        // `proxy-ssl-ciphers` does not limit TLS 1.3.
+        cipher_suites.retain(|suite| suite.tls13().is_some());
+        let listed = named_suites(ciphers)?.into_iter();
+        cipher_suites.extend(listed.filter(|suite| suite.tls13().is_none()));
+    }
     cipher_suites.retain(|suite| versions.contains(&suite.version()));
     let provider = CryptoProvider {
         cipher_suites,
@@ -430,22 +475,18 @@ fn versions(wanted: &[TlsVersion]) -> Vec<&'static SupportedProtocolVersion> {
         .collect()
 }
 
-/// The requested TLS 1.2 cipher suites in their order, and all of TLS 1.3, which OpenSSL-style
-/// lists do not cover. AES-128-GCM comes first, because it is the fastest.
-fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
-    let all = aws_lc_rs::ALL_CIPHER_SUITES;
-    let tls13 = all.iter().filter(|suite| suite.tls13().is_some());
-    let mut suites: Vec<_> = tls13.copied().collect();
-    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+/// All cipher suites. AES-128-GCM comes first, because it is the fastest.
+fn default_suites() -> Vec<SupportedCipherSuite> {
+    let mut suites = aws_lc_rs::ALL_CIPHER_SUITES.to_vec();
+    suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("AES_128_GCM"));
+    suites
+}
 
-    if wanted.is_empty() {
-        suites.extend(all.iter().filter(|suite| suite.tls13().is_none()));
-        suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("AES_128_GCM"));
-        return Ok(suites);
-    }
-
-    for name in wanted {
-        let found = all
+/// The suites with these names, each once.
+fn named_suites(names: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
+    let mut suites = Vec::new();
+    for name in names {
+        let found = aws_lc_rs::ALL_CIPHER_SUITES
             .iter()
             .find(|suite| openssl_name(suite.suite()) == *name);
         match found {
@@ -455,6 +496,33 @@ fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPoli
         }
     }
     Ok(suites)
+}
+
+/// The suites of `ssl-ciphers` in their order. Those of TLS 1.3 are `inherited` unless it names
+/// one, and all are if it is empty.
+fn reordered(
+    inherited: &[SupportedCipherSuite],
+    names: &[String],
+) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
+    if names.is_empty() {
+        return Ok(inherited.to_vec());
+    }
+
+    let is_tls13 = |suite: &SupportedCipherSuite| suite.tls13().is_some();
+    let mut suites = named_suites(names)?;
+    if !suites.iter().any(is_tls13) {
+        suites.splice(..0, inherited.iter().copied().filter(is_tls13));
+    }
+    Ok(suites)
+}
+
+fn retain(suites: &mut Vec<SupportedCipherSuite>, allowed: SuiteSet) {
+    suites.retain(|suite| allowed.contains(openssl_name(suite.suite())));
+}
+
+fn suites_of(config: &ServerConfig) -> SuiteSet {
+    let suites = &config.crypto_provider().cipher_suites;
+    SuiteSet::of_names(suites.iter().map(|suite| openssl_name(suite.suite())))
 }
 
 /// OpenSSL's name of a cipher suite; empty for one that is not supported.
@@ -484,22 +552,24 @@ fn suite_names() -> String {
 }
 
 /// Group names of OpenSSL and the IANA registry.
-const GROUPS: [(&str, &dyn SupportedKxGroup); 7] = [
+const GROUPS: [(&str, &dyn SupportedKxGroup); 9] = [
     ("X25519MLKEM768", aws_lc_rs::kx_group::X25519MLKEM768),
     ("X25519", aws_lc_rs::kx_group::X25519),
     ("prime256v1", aws_lc_rs::kx_group::SECP256R1),
     ("secp384r1", aws_lc_rs::kx_group::SECP384R1),
+    ("SecP256r1MLKEM768", aws_lc_rs::kx_group::SECP256R1MLKEM768),
+    ("MLKEM1024", aws_lc_rs::kx_group::MLKEM1024),
     ("P-256", aws_lc_rs::kx_group::SECP256R1),
     ("P-384", aws_lc_rs::kx_group::SECP384R1),
     ("secp256r1", aws_lc_rs::kx_group::SECP256R1),
 ];
 
-/// The number of [`GROUPS`] before the aliases start.
-const DISTINCT_GROUPS: usize = 4;
+/// The number of [`GROUPS`] that are enabled by default.
+const DEFAULT_GROUPS: usize = 4;
 
 fn groups(wanted: &[String]) -> Result<Vec<&'static dyn SupportedKxGroup>, TlsPolicyError> {
     if wanted.is_empty() || wanted == ["auto"] {
-        let all = GROUPS.iter().take(DISTINCT_GROUPS);
+        let all = GROUPS.iter().take(DEFAULT_GROUPS);
         return Ok(all.map(|(_, group)| *group).collect());
     }
     let find = |name: &String| {

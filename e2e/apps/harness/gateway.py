@@ -90,3 +90,21 @@ class TlsRoute(Gateway):
 
     def settings(self) -> dict[str, object]:
         return {**super().settings(), "https-port": free_port(), "gateway-ports": str(self.port)}
+
+
+class ReencryptingTlsRoute(TlsRoute):
+    """Like `TlsRoute`, with a BackendTLSPolicy."""
+
+    def routes(self) -> list[Manifest]:
+        return [*super().routes(), *manifests.backend_tls_policy()]
+
+
+class PassthroughTlsRoute(TlsRoute):
+    """A TLSRoute on a listener that leaves TLS to the application."""
+
+    def routes(self) -> list[Manifest]:
+        return manifests.passthrough_tls_route(self.port)
+
+    def wait_for_certificate(self) -> None:
+        """The gateway presents none, so an open port is all there is to wait for."""
+        self._process.wait_for_port(self.port)

@@ -3,7 +3,7 @@
 from base64 import b64encode
 from collections.abc import Mapping
 
-from .certificates import HOST, Certificate
+from .certificates import HOST, ROOT, Certificate
 
 Manifest = dict[str, object]
 
@@ -42,9 +42,25 @@ def ingress(class_name: str, annotations: Mapping[str, str]) -> Manifest:
     return _manifest("networking.k8s.io/v1", "Ingress", {"annotations": prefixed}, spec=spec)
 
 
+def backend_tls_policy() -> list[Manifest]:
+    validation = {"hostname": HOST, "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "app"}]}
+    spec = {"targetRefs": [{"group": "", "kind": "Service", "name": "app"}], "validation": validation}
+    return [
+        _manifest("v1", "ConfigMap", data={"ca.crt": ROOT.crt.read_text()}),
+        _manifest("gateway.networking.k8s.io/v1", "BackendTLSPolicy", spec=spec),
+    ]
+
+
 def terminated_tls_route(port: int) -> list[Manifest]:
+    return _tls_route(port, {"mode": "Terminate", "certificateRefs": [{"name": "app"}]})
+
+
+def passthrough_tls_route(port: int) -> list[Manifest]:
+    return _tls_route(port, {"mode": "Passthrough"})
+
+
+def _tls_route(port: int, tls: Mapping[str, object]) -> list[Manifest]:
     api = "gateway.networking.k8s.io/v1"
-    tls = {"mode": "Terminate", "certificateRefs": [{"name": "app"}]}
     listener = {"name": "tls", "protocol": "TLS", "port": port, "tls": tls}
     rule = {"backendRefs": [{"name": "app", "port": 80}]}
     return [

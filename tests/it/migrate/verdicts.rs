@@ -178,6 +178,12 @@ fn settings_affect_the_verdict_if_they_affect_requests() {
             "unchanged",
         ),
         ("ssl-protocols", "TLSv1 TLSv1.2", true, "unchanged"),
+        (
+            "http-snippet",
+            "ssl_conf_command Ciphersuites TLS_AES_256_GCM_SHA384;",
+            false,
+            "unchanged",
+        ),
         ("access-log-path", "/logs/access.log", true, "unchanged"),
         (
             "whitelist-source-range",
@@ -600,5 +606,21 @@ fn a_global_rate_limit_is_shared_only_with_a_server() {
             [expected, "refused InvalidAnnotation", "unchanged"],
             "{config}"
         );
+    }
+}
+
+#[test]
+fn tls_options_that_ingress_nginx_ignores_are_a_difference() {
+    let all = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
+    let all = format!("{all}:ECDHE-RSA-AES256-GCM-SHA384");
+    for (name, value, is_different) in [
+        ("ssl-protocols", "TLSv1.3", true),
+        ("ssl-protocols", "TLSv1.2 TLSv1.3", false),
+        ("ssl-ciphers", "TLS_AES_256_GCM_SHA384", true),
+        ("ssl-ciphers", &all, false),
+    ] {
+        let (_, report) = report(&ingress("a", "/", &[(name, value)]), json!({}));
+        let ingresses = report["ingresses"].to_string();
+        assert_eq!(ingresses.contains("StricterTls"), is_different, "{value}");
     }
 }

@@ -14,11 +14,8 @@ fn a_connection_serves_the_hosts_with_the_same_tls_policy() {
     let (clients, others) = (Authority::new("clients"), Authority::new("others"));
     let hosts: [(&str, &[(&str, &str)]); 7] = [
         ("origin", &[]),
-        ("shop", &[]),
-        (
-            "ciphers",
-            &[("ssl-ciphers", "ECDHE-ECDSA-AES256-GCM-SHA384")],
-        ),
+        ("shop", &[("ssl-protocols", "TLSv1.3")]),
+        ("ciphers", &[("ssl-ciphers", "TLS_AES_256_GCM_SHA384")]),
         ("passed", &[("ssl-passthrough", "true")]),
         ("mutual", &[("auth-tls-secret", "clients")]),
         ("same-ca", &[("auth-tls-secret", "clients")]),

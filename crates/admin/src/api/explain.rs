@@ -77,6 +77,9 @@ pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
         }
         DryRun::Routed(certificate, routing) => {
             steps.explain_handshake(certificate.as_ref());
+            if certificate.is_some() {
+                steps.explain_suites(snapshot.handshake_policy(site, Some(name)).suites());
+            }
             steps.explain_request(&routing)
         }
     };

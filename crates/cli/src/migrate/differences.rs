@@ -69,6 +69,14 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         request: tls::cipher_groups,
     },
     Difference {
+        reason: "StricterTls",
+        subject: "ssl-protocols, or suites that ingress-nginx ignores",
+        message: "Clients need a TLS version and a cipher suite that every Ingress of the host \
+                  allows. ingress-nginx ignores the annotation ssl-protocols, TLS 1.3 names in \
+                  ssl-ciphers, and all but one ssl-ciphers of a host.",
+        request: tls::stricter_tls,
+    },
+    Difference {
         reason: "CorsByGateway",
         subject: "enable-cors",
         message: "The gateway answers real preflight requests only and forwards this one; \

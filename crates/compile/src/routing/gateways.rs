@@ -293,7 +293,7 @@ impl GatewayCompiler<'_> {
                     let annotated = objects
                         .route(key)
                         .and_then(|route| route.annotated.as_ref());
-                    annotated.is_some_and(|set| set.host_effects.ciphers.is_some())
+                    annotated.is_some_and(|set| set.host_effects.tls_options.is_some())
                 };
                 dirty
                     .routes

@@ -13,11 +13,12 @@ pub(crate) mod snippets;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::{Settings, openssl};
+use portcullis_settings::Settings;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
 use portcullis_snapshot::tls::client_auth::ClientAuth;
@@ -33,6 +34,7 @@ use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
 use crate::tls::certificates::backends::ClientCertificates;
 use crate::tls::client_auth::ClientAuths;
+use crate::tls::host_policy::{self, HostPolicy};
 
 const SERVER_SNIPPET: &str = "server-snippet";
 
@@ -43,15 +45,15 @@ const LIMITED: &str = "applies only to the paths of its own namespace. For the w
 const LIMITED_AND_OPEN: &str = "applies only to the paths of its own namespace and to free ones. A \
                                 location with proxy_pass has none of their annotations: to \
                                 protect it, replace it with an Ingress";
-/// The consequence for `ssl-ciphers` of a guest that lacks suites of the host.
+/// The consequence for the TLS options of a guest that lack suites of the host.
 const REFUSES_SUITES: &str = "cannot change the handshake, which precedes the path. A client that \
-                              negotiates another suite of TLS 1.2 gets 503 for the paths of its \
+                              negotiates another version or suite gets 503 for the paths of its \
                               own namespace. Add it to an object of the owner, or remove it";
 
 /// The options that apply to a whole host, or to all paths of one of its guests.
 #[derive(Default)]
 pub(crate) struct HostWide {
-    /// `None` if the cipher suites of the settings apply.
+    /// `None` if the owner states no TLS versions or cipher suites.
     pub tls: Option<Arc<TlsPolicy>>,
     pub client_auth: Option<Arc<ClientAuth>>,
     /// When to compile the host again without a change.
@@ -84,7 +86,8 @@ struct GuestLimit {
 }
 
 impl HostWide {
-    /// `sets` are sorted, the oldest first. `context` has the TLS policy of the settings.
+    /// `sets` are sorted, the oldest first. `context` has the TLS policy of the listener or the
+    /// settings.
     pub fn compile(
         context: ClientAuths<'_>,
         derived: &Derived,
@@ -99,15 +102,20 @@ impl HostWide {
         let mut host = Self::of_owner(settings, derived, ownership, &own);
 
         // Cipher suites come before client certificates, whose TLS policy builds on them.
-        let ciphers = own
-            .iter()
-            .find_map(|set: &&Arc<RouteSet>| set.host_effects.ciphers.as_ref());
-        // The annotation only accepts supported suites.
-        host.tls = ciphers.and_then(|ciphers| context.tls.with_ciphers(ciphers).ok());
+        let policy = HostPolicy {
+            settings,
+            inherited: context.tls,
+            host: ownership.host,
+        };
+        match policy.compile(&own, found) {
+            Ok(policy) => host.tls = policy,
+            Err(closure) => _ = host.refusal.get_or_insert(closure),
+        }
         let context = ClientAuths {
             tls: host.tls.as_deref().unwrap_or(context.tls),
             ..context
         };
+        let offered = context.tls.suites();
         let clients = context.compile(ownership, sets, previous);
         host.client_auth = clients.auth;
         host.recheck_at = clients.recheck_at;
@@ -120,10 +128,7 @@ impl HostWide {
 
         for guest in guests {
             let mut limits = Vec::from_iter(host.limit_snippet(settings, derived, &own, guest));
-            // If the owner states cipher suites, those of a guest have never applied.
-            if ciphers.is_none() {
-                limits.extend(host.limit_ciphers(settings, guest));
-            }
+            limits.extend(host.limit_suites(offered, guest));
             for limit in limits {
                 let field = annotations::field_in(guest, limit.annotation, settings);
                 found.extend(ownership.report(
@@ -178,35 +183,25 @@ impl HostWide {
         host
     }
 
-    /// A handshake precedes the path, so the cipher suites of a guest are checked for each request.
-    fn limit_ciphers(&mut self, settings: &Settings, guest: &RouteSet) -> Option<GuestLimit> {
-        let stated = guest.host_effects.ciphers.as_ref()?;
-        if stated.suites.is_empty() {
-            return Some(GuestLimit {
-                annotation: "ssl-prefer-server-ciphers",
+    /// A handshake precedes the path, so the versions and cipher suites of a guest are checked for
+    /// each request. The host has the suites `offered`.
+    fn limit_suites(&mut self, offered: SuiteSet, guest: &RouteSet) -> Option<GuestLimit> {
+        let stated = guest.host_effects.tls_options.as_ref()?;
+        let annotation = host_policy::annotation_of(stated);
+
+        let unwanted = offered.without(stated.allowed());
+        if unwanted.is_empty() {
+            // A guest may repeat the options of the owner, in case it owns the host later.
+            return self.tls.is_none().then_some(GuestLimit {
+                annotation,
                 outcome: GuestOutcome::Limited,
                 consequence: "has no effect: remove it",
             });
         }
 
-        let is_in = |list: &[String], suite: &str| list.iter().any(|name| name == suite);
-        let offered = openssl::SUITES
-            .into_iter()
-            .filter(|suite| settings.ssl_ciphers.is_empty() || is_in(&settings.ssl_ciphers, suite));
-        let unwanted: Vec<_> = offered
-            .filter(|suite| !is_in(&stated.suites, suite))
-            .collect();
-        if unwanted.is_empty() {
-            return Some(GuestLimit {
-                annotation: "ssl-ciphers",
-                outcome: GuestOutcome::Limited,
-                consequence: "has no effect. The host offers only suites of that list: remove it",
-            });
-        }
-
-        for suite in unwanted {
+        for suite in unwanted.names() {
             let Some(check) = guest_snippets::refusing_suite(suite) else {
-                return Some(self.close_guest(guest, "ssl-ciphers"));
+                return Some(self.close_guest(guest, annotation));
             };
             // It comes first, so that no `break` skips it.
             let known = &mut self.options_of(guest.name()).snippets;
@@ -215,7 +210,7 @@ impl HostWide {
             }
         }
         Some(GuestLimit {
-            annotation: "ssl-ciphers",
+            annotation,
             outcome: GuestOutcome::Impaired,
             consequence: REFUSES_SUITES,
         })

@@ -14,6 +14,7 @@ use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::reasons::{Cause, Reason};
+use portcullis_tls::hello::TlsStart;
 
 use super::{Client, RelayTarget, debug_log, relay};
 use crate::client::stream::ClientStream;
@@ -28,7 +29,7 @@ use crate::pipeline::shared::Pipeline;
 /// balancer sent it.
 pub async fn pass_through(
     pipeline: &Pipeline,
-    (stream, sent): (ClientStream, Vec<u8>),
+    (stream, sent, start): (ClientStream, Vec<u8>, TlsStart),
     PassedHost { name, passthrough }: PassedHost,
     address: SocketAddr,
     destination: Option<SocketAddr>,
@@ -75,6 +76,7 @@ pub async fn pass_through(
     let client = Client {
         stream,
         sent,
+        start,
         address,
         destination,
     };

@@ -7,6 +7,7 @@ use portcullis_snapshot::routing::streams::TcpService;
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::logging::is_debug;
 use portcullis_telemetry::reasons::Reason;
+use portcullis_tls::hello::TlsStart;
 use tokio::net::TcpStream;
 
 use super::{Client, RelayTarget, debug_log, refuse, relay};
@@ -57,6 +58,7 @@ pub async fn serve_tcp(
     let client = Client {
         stream: ClientStream::Plain(stream),
         sent: Vec::new(),
+        start: TlsStart::Direct,
         address,
         destination,
     };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use http::header::HOST;
 use http::{HeaderValue, Uri};
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::names::HostName;
 use portcullis_net::connections::OpenConnection;
@@ -191,6 +192,8 @@ impl ClientConnection {
             .filter(|tls| tls.policy.authorities().is_none())?;
         let is_served = self.pipeline.serves_http3.get()
             && tls.port == TlsPort::Https
+            // QUIC requires TLS 1.3.
+            && tls.policy.suites().overlaps(SuiteSet::TLS13)
             && self.site == SiteKey::Https;
         if !is_served {
             return None;

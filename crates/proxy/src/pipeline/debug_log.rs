@@ -241,7 +241,7 @@ fn guard_of_reason(reason: Reason, listener: Option<&Listener>) -> Option<&'stat
         | Reason::ClientCertificateBad
         | Reason::ClientCertificateInClear
         | Reason::ClientCertificateMissing => match listener {
-            Some(listener) if listener.tls.is_some() => "spec.tls.frontend",
+            Some(listener) if listener.validates_clients() => "spec.tls.frontend",
             _ => "auth-tls-secret",
         },
         Reason::ClientBlocked => "block-user-agents or block-referers",

@@ -323,6 +323,7 @@ impl Outside {
             route,
             proxy_header: None,
             closed_by: None,
+            ..
         } = passthrough
         else {
             return None;

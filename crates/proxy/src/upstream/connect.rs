@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use super::choice::Dial;
 use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
+use super::postgres;
 use super::resolver::NameResolver;
 use super::stream::BackendStream;
 use super::tcp::{connect_address, with_fallback};
@@ -65,7 +66,7 @@ impl Connector {
             return Box::pin(open_unix(path)).await;
         }
 
-        let (tcp, address) = connect_tcp(&key.endpoint)
+        let (mut tcp, address) = connect_tcp(&key.endpoint)
             .await
             .map_err(|error| error.retry(Retry::Safe))?;
         if key.protocol == PoolProtocol::Http2 {
@@ -79,10 +80,14 @@ impl Connector {
         if let Some(dial) = dial {
             dial.awaits_tls.set(true);
         }
+        if key.protocol == PoolProtocol::Postgres {
+            // Boxed, to keep the future of other connections small.
+            Box::pin(postgres::request_tls(&mut tcp, &[])).await?;
+        }
         let alpn = match key.protocol {
             PoolProtocol::Http1 => Alpn::Http1,
             PoolProtocol::Http2 => Alpn::Http2,
-            PoolProtocol::Opaque => Alpn::None,
+            PoolProtocol::Opaque | PoolProtocol::Postgres => Alpn::None,
         };
         let tls = identity
             .tls

@@ -59,6 +59,8 @@ pub enum PoolProtocol {
     Http2,
     /// Relayed bytes.
     Opaque,
+    /// Relayed bytes, where TLS starts with an `SSLRequest`.
+    Postgres,
 }
 
 /// The `upstream-keepalive-*` settings, which apply to each worker.

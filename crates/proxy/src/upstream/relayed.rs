@@ -24,6 +24,7 @@ impl Upstream {
     pub async fn open_stream(
         &self,
         cluster: &Cluster,
+        protocol: PoolProtocol,
         tls: Option<&BackendTls>,
         timeout: Duration,
         retries: Retries<'_>,
@@ -47,7 +48,7 @@ impl Upstream {
             let key = PoolKey {
                 endpoint: (**choice.endpoint).clone(),
                 tls,
-                protocol: PoolProtocol::Opaque,
+                protocol,
                 via,
             };
             let error = match self.open(&key, &choice, timeout).await {

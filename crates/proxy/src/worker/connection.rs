@@ -22,6 +22,7 @@ use portcullis_snapshot::routing::streams::TcpService;
 use portcullis_tls::accept::{
     AcceptOutcome, Accepted, HandshakeError, PassthroughConnection, TlsPort,
 };
+use portcullis_tls::hello::TlsStart;
 use portcullis_tls::mesh::MeshClient;
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
@@ -107,7 +108,7 @@ impl CountedConnection {
     /// space in the future of each connection.
     fn relay(
         &self,
-        client: (ClientStream, Vec<u8>),
+        client: (ClientStream, Vec<u8>, TlsStart),
         host: PassedHost,
         peer: SocketAddr,
         destination: Option<SocketAddr>,
@@ -181,7 +182,7 @@ pub async fn serve(
                 let Some(host) = host else { return };
                 return open
                     .relay(
-                        (ClientStream::Plain(stream), Vec::new()),
+                        (ClientStream::Plain(stream), Vec::new(), TlsStart::Direct),
                         host,
                         peer,
                         destination,
@@ -257,7 +258,11 @@ pub async fn serve(
             if let Some(host) = worker.backend_without_http(site, &accepted) {
                 return open
                     .relay(
-                        (ClientStream::Tls(accepted.stream), Vec::new()),
+                        (
+                            ClientStream::Tls(accepted.stream),
+                            Vec::new(),
+                            accepted.start,
+                        ),
                         host,
                         peer,
                         destination,
@@ -275,9 +280,19 @@ pub async fn serve(
                 accepted.http2,
             )
         }
-        Some(AcceptOutcome::Passthrough(PassthroughConnection { stream, sent, to })) => {
+        Some(AcceptOutcome::Passthrough(PassthroughConnection {
+            stream,
+            sent,
+            to,
+            start,
+        })) => {
             return open
-                .relay((ClientStream::Plain(stream), sent), to, peer, destination)
+                .relay(
+                    (ClientStream::Plain(stream), sent, start),
+                    to,
+                    peer,
+                    destination,
+                )
                 .await;
         }
         Some(AcceptOutcome::Challenged) | None => return,

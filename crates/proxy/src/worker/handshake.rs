@@ -22,6 +22,7 @@ use tokio::net::TcpStream;
 
 use super::debug_log;
 use super::plain_http;
+use super::postgres;
 use super::shared::Worker;
 
 impl Worker {
@@ -46,6 +47,10 @@ impl Worker {
                     .is_some_and(|site| site.has_passthrough())
         };
         let may_pass = port == TlsPort::Https && self.state.with_snapshot(has_passthrough);
+        let relays_tls = port == TlsPort::Https
+            && self
+                .state
+                .with_snapshot(|snapshot| snapshot.relays_tls(site));
 
         // The local address costs a system call, so it is read only if it can select the
         // certificate.
@@ -99,10 +104,14 @@ impl Worker {
         };
 
         let handshake = pin!(async {
-            let plaintext = match accept(Incoming::new(stream, may_pass), decide).await {
+            let incoming = Incoming::new(stream, may_pass).or_postgres(relays_tls);
+            let plaintext = match accept(incoming, &decide).await {
                 Err(HandshakeError::Plaintext(plaintext)) if port == TlsPort::Https => plaintext,
                 outcome => return outcome,
             };
+            if postgres::is_client(&plaintext) {
+                return Box::pin(postgres::handshake(*plaintext, &decide)).await;
+            }
             // Errors do not matter, because the connection closes anyway.
             let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
             Err(HandshakeError::NotTls)

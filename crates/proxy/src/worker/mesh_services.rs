@@ -14,6 +14,7 @@ use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
 use crate::pipeline::connection::ClientConnection;
 use crate::upstream::admission::{self, admit_relayed};
 use crate::upstream::error::FailureReason;
+use crate::upstream::pool::PoolProtocol;
 use crate::upstream::stream::BackendStream;
 
 impl Backend for BackendStream {
@@ -66,7 +67,14 @@ impl Services for Worker {
         let opened = self
             .pipeline
             .upstream
-            .open_stream(&cluster, None, timeout, settings.retries, &admit)
+            .open_stream(
+                &cluster,
+                PoolProtocol::Opaque,
+                None,
+                timeout,
+                settings.retries,
+                &admit,
+            )
             .await;
         opened
             .map(|(stream, _)| stream)

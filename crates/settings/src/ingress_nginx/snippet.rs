@@ -99,7 +99,13 @@ impl<'a> HttpParts<'a> {
                 ["map" | "geo" | "geoip2", .., "}"]
                 | ["limit_req_zone" | "limit_req_status", .., ";"]
                 | ["limit_req_dry_run", "on" | "off", ";"] => parts.definitions.push(text),
-                ["limit_req" | "error_page", .., ";"] => parts.inherited += text,
+                [
+                    "limit_req" | "error_page" | "ssl_conf_command" | "ssl_protocols",
+                    ..,
+                    ";",
+                ] => {
+                    parts.inherited += text;
+                }
                 _ => match https_redirect(&words) {
                     // There is only one `redirect-port`, so a second such server is unsupported.
                     Some((port, code)) if parts.treatments.is_empty() => {

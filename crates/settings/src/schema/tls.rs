@@ -16,14 +16,16 @@ super::generate::topic! {
     /// terminating TLS.
     enable_ssl_passthrough: bool = false,
         Dynamic, None, "true";
-    /// Allowed TLS versions: `TLSv1.2`, `TLSv1.3`.
+    /// Allowed TLS versions: `TLSv1.2`, `TLSv1.3`. A host can [allow fewer](tls-versions.md).
     ssl_protocols: Vec<TlsVersion> = vec![TlsVersion::Tls12, TlsVersion::Tls13],
         Dynamic, None, "TLSv1.3";
-    /// TLS 1.2 cipher suites in order of preference, with their OpenSSL names. Default: all
-    /// supported ones.
+    /// Cipher suites in order of preference, with their OpenSSL names. A list that names no TLS 1.3
+    /// suite keeps all three. Default: all supported ones.
     ssl_ciphers: Vec<String> = Vec::new(),
         Dynamic, OpenSslNames, "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256";
-    /// Key exchange groups in order of preference. Default: X25519MLKEM768, X25519, P-256, P-384.
+    /// Allowed key exchange groups. The client's order decides among them, not that of the list.
+    /// Default: the post-quantum X25519MLKEM768, X25519, P-256, P-384. Also supported:
+    /// SecP256r1MLKEM768, MLKEM1024.
     ssl_ecdh_curve: Vec<String> = Vec::new(),
         Dynamic, OpenSslNames, "X25519:prime256v1";
     /// Allows clients to resume sessions with tickets.

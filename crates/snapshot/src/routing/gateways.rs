@@ -48,6 +48,8 @@ pub struct Site {
     pub listeners: HostTree<Arc<Listener>>,
     /// Number of listeners with TLS passthrough.
     passthroughs: usize,
+    /// Number of listeners that terminate TLS for TLSRoutes.
+    terminating: usize,
 }
 
 /// UDP listeners by local address.
@@ -85,7 +87,7 @@ pub struct Listener {
     /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an
     /// issued certificate or the default one.
     pub uses_default_certificate: bool,
-    /// Set if the listener validates client certificates.
+    /// Set if the listener has TLS options or validates client certificates.
     pub tls: Option<Arc<TlsPolicy>>,
     pub mode: ListenerMode,
     /// Backends of TLS connections without HTTP.
@@ -147,11 +149,13 @@ impl Gateways {
 impl Site {
     /// Replaces or removes the listener for a hostname.
     pub fn set(&mut self, host: &HostPattern, listener: Option<Arc<Listener>>) {
-        let count =
-            |listener: &Listener| usize::from(listener.mode == ListenerMode::TlsPassthrough);
-        self.passthroughs -= self.listeners.remove(host).as_deref().map_or(0, count);
+        if let Some(old) = self.listeners.remove(host) {
+            self.passthroughs -= usize::from(old.mode == ListenerMode::TlsPassthrough);
+            self.terminating -= usize::from(old.mode == ListenerMode::TlsTerminate);
+        }
         if let Some(listener) = listener {
-            self.passthroughs += count(&listener);
+            self.passthroughs += usize::from(listener.mode == ListenerMode::TlsPassthrough);
+            self.terminating += usize::from(listener.mode == ListenerMode::TlsTerminate);
             self.listeners.insert(host.clone(), listener);
         }
     }
@@ -173,6 +177,10 @@ impl Site {
         self.passthroughs > 0
     }
 
+    pub(crate) fn has_tls_listener(&self) -> bool {
+        self.passthroughs + self.terminating > 0
+    }
+
     /// The listener for a canonical host or server name.
     pub fn listener(&self, host: Option<&str>) -> Option<&Arc<Listener>> {
         let cedes = |ceded: &HostTree<()>| ceded.covering(host).next().is_some();
@@ -186,6 +194,12 @@ impl Listener {
     /// The namespace of its Gateway or ListenerSet.
     pub(crate) fn namespace(&self) -> &str {
         self.id.split([' ', '/']).nth(1).unwrap_or_default()
+    }
+
+    pub fn validates_clients(&self) -> bool {
+        self.tls
+            .as_ref()
+            .is_some_and(|tls| tls.authorities().is_some())
     }
 
     /// The listener's own certificates for `sni`. `None` if it has none at all, or if it refers to
@@ -218,7 +232,7 @@ impl Listener {
 
     /// The host whose TLS options apply to a handshake. That is the most specific one, unless they
     /// would change the handshake for requests that fall through to an older host of another
-    /// namespace.
+    /// namespace. A host without options takes those of a wider one of its own namespace.
     pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
         let mut hosts = self.serving(sni);
         let mut chosen = hosts.next()?;
@@ -241,7 +255,12 @@ impl Listener {
             // `chosen.client_auth` does not count: a request for a certificate rejects no client.
             let changes_handshake =
                 chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some();
-            if is_older && changes_handshake {
+            // Otherwise a client could negotiate a suite for which the wider routes return 421.
+            let inherits = wider.tls.is_some()
+                && chosen.tls.is_none()
+                && (chosen.client_auth.is_none() || self.validates_clients())
+                && wider.has_owner_of(chosen);
+            if is_older && changes_handshake || inherits {
                 chosen = wider;
             }
             narrower = wider;

@@ -50,7 +50,7 @@ pub struct HostMap {
     pub unmatched: Option<Arc<Host>>,
     /// The header rules of the settings, for responses without a route.
     pub default_headers: Option<Arc<HeaderRules>>,
-    /// Number of hosts with client authentication or their own cipher suites.
+    /// Number of hosts with client authentication or their own TLS options.
     with_tls_policy: usize,
     /// Number of hosts with TLS passthrough.
     passed_through: usize,
@@ -154,7 +154,7 @@ pub struct Host {
     /// An Ingress of this host has a `tls` section: plain HTTP is redirected unless a route
     /// disables it.
     pub has_tls: bool,
-    /// `None` if the cipher suites of the settings apply.
+    /// `None` if the versions and cipher suites of the listener or the settings apply.
     pub tls: Option<Arc<TlsPolicy>>,
     /// Client certificate requirements for all routes.
     pub client_auth: Option<Arc<ClientAuth>>,
@@ -228,6 +228,13 @@ impl Host {
 
     fn has_tls_policy(&self) -> bool {
         self.client_auth.is_some() || self.tls.is_some()
+    }
+
+    pub(crate) fn has_owner_of(&self, other: &Self) -> bool {
+        match (&self.owner, &other.owner) {
+            (Some(own), Some(other)) => own.namespace == other.namespace,
+            _ => false,
+        }
     }
 
     /// Whether `route` belongs to another namespace than the owner of the host.
@@ -372,6 +379,8 @@ pub struct Passthrough {
     pub proxy_header: Option<ProxyVersion>,
     /// Set if all connections are closed.
     pub closed_by: Option<Closure>,
+    /// Set if a listener terminates TLS for a route with its own versions or cipher suites.
+    pub tls: Option<Arc<TlsPolicy>>,
 }
 
 impl PartialEq for Passthrough {
@@ -379,6 +388,7 @@ impl PartialEq for Passthrough {
         Arc::ptr_eq(&self.route, &other.route)
             && self.proxy_header == other.proxy_header
             && self.closed_by == other.closed_by
+            && self.tls.as_ref().map(Arc::as_ptr) == other.tls.as_ref().map(Arc::as_ptr)
     }
 }
 

@@ -42,6 +42,13 @@ impl Snapshot {
         }
     }
 
+    /// Whether a port has names whose TLS connections are relayed as bytes.
+    pub fn relays_tls(&self, site: SiteKey) -> bool {
+        let of_gateways = self.gateways.site(site);
+        of_gateways.is_some_and(|site| site.has_tls_listener())
+            || site.has_ingresses() && self.hosts.has_passthrough()
+    }
+
     fn ingress_passthrough(&self, hello: &Hello<'_>) -> Option<PassedHost> {
         if !self.hosts.has_passthrough() {
             return None;
@@ -142,14 +149,7 @@ impl Snapshot {
             return Err(HandshakeError::NoRoute);
         }
 
-        // The listener's validation of client certificates overrides the TLS options of a host.
-        // Only the mesh port can lack a policy, so `NoTrust` does not occur here.
-        let host_policy = self.tls_policy(TlsPort::Https, listener.for_handshake(sni));
-        let policy = listener
-            .tls
-            .as_ref()
-            .or(host_policy)
-            .ok_or(HandshakeError::NoTrust)?;
+        let policy = self.listener_policy(listener, sni);
         let keys = hello.keys(policy);
 
         // A listener without a Secret of its own can use a file or an issued certificate, but
@@ -195,6 +195,28 @@ impl Snapshot {
             is_relayed,
             ..self.parameters(choice, sni, now)
         })
+    }
+
+    /// The TLS policy that a handshake for `sni` gets on the HTTPS port, or on that of a Gateway.
+    pub fn handshake_policy(&self, site: SiteKey, sni: Option<&str>) -> &Arc<TlsPolicy> {
+        match self.listener(site, sni) {
+            Some(listener) => self.listener_policy(listener, sni),
+            None => self.https_policy(None, self.hosts.for_handshake(sni)),
+        }
+    }
+
+    fn listener_policy<'a>(
+        &'a self,
+        listener: &'a Listener,
+        sni: Option<&str>,
+    ) -> &'a Arc<TlsPolicy> {
+        if listener.mode == ListenerMode::TlsTerminate
+            && let Some(backend) = listener.backends.covering(sni).next()
+            && let Some(policy) = &backend.tls
+        {
+            return policy;
+        }
+        self.https_policy(Some(listener), listener.for_handshake(sni))
     }
 
     /// A file, an issued certificate or the default one that covers `sni`, with a key that the

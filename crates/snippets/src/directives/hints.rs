@@ -83,8 +83,12 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "ssl_protocols",
-        "use the setting `ssl-protocols`, which applies to all hosts, or refuse requests by \
-         `$ssl_protocol`",
+        "list `TLSv1.2` or `TLSv1.3`, at the top level of `server-snippet`",
+    ),
+    (
+        "ssl_conf_command",
+        "only `Ciphersuites` with a supported TLS 1.3 suite works, at the top level of \
+         `server-snippet`",
     ),
     ("ssl_*", "use the settings `ssl-*`"),
     ("sub_filter*", "use at most 255 in a block, outside of `if`"),

@@ -20,7 +20,7 @@ const NAME: Reader<Box<str>> = Reader {
     },
 };
 
-const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
+pub(super) const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
     expects: "`TLSv1.2`, `TLSv1.3` or both",
     read: |value| {
         let mut versions = Vec::new();
@@ -35,21 +35,16 @@ const VERSIONS: Reader<Box<[TlsVersion]>> = Reader {
     },
 };
 
-pub(super) const CIPHERS: Reader<Box<[String]>> = Reader {
+const CIPHERS: Reader<Box<[String]>> = Reader {
     expects: "an OpenSSL cipher list with at least one supported suite",
     read: |value| {
-        let words: Vec<_> = value
-            .text
-            .split([':', ',', ' '])
-            .map(str::to_owned)
-            .collect();
-        let (suites, others) = openssl::select(&words);
+        let (suites, others) = openssl::select(&openssl::words(value.text));
         available(suites, &others, &mut value.without_effect)
     },
 };
 
 /// Returns the supported part of a list. Fails if it is empty.
-fn available<T>(
+pub(super) fn available<T>(
     available: Vec<T>,
     others: &[String],
     without_effect: &mut Vec<String>,

@@ -196,6 +196,7 @@ fn for_server(stated: &mut Stated, owned: Owned) {
     own.verify = own.verify.or(inherited.verify);
     own.depth = own.depth.or(inherited.depth);
 
+    stated.tls_options.limit = snippet.suites;
     stated.host.snippet = Some(snippet.into());
 }
 

@@ -13,7 +13,7 @@ mod sessions;
 
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::access::limits::{Limits, StatedLimits};
-use portcullis_tls::policy::CipherPreference;
+use portcullis_tls::policy::TlsOptions;
 
 use self::canary::StatedCanary;
 use self::cors::StatedCors;
@@ -41,7 +41,7 @@ pub struct Stated {
     pub login: StatedLogin,
     pub limits: StatedLimits,
     pub cors: StatedCors,
-    pub ciphers: CipherPreference,
+    pub tls_options: TlsOptions,
     pub is_passed_through: bool,
     pub passthrough: StatedPassthrough,
     pub sessions: Sessions,
@@ -80,7 +80,7 @@ impl Stated {
         };
 
         let host_effects = HostEffects {
-            ciphers: Some(self.ciphers).filter(|ciphers| *ciphers != CipherPreference::default()),
+            tls_options: Some(self.tls_options).filter(|options| *options != TlsOptions::default()),
             passthrough: self.is_passed_through.then_some(self.passthrough),
             app_root: self.redirects.of_root(),
             redirected: if self.redirects.from_to_www {

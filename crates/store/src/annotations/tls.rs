@@ -1,18 +1,69 @@
-//! TLS to clients. The oldest Ingress of a host with one of these annotations applies to the whole
-//! host.
+//! TLS to clients. These annotations apply to whole hosts, and `compile::tls::host_policy` combines
+//! those of several objects.
 
-use super::backend_tls::CIPHERS;
+use portcullis_base::cipher_suites::SuiteSet;
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::choices::TlsVersion;
+use portcullis_settings::openssl;
+use portcullis_tls::policy::TlsOptions;
+
+use super::OWN_PREFIX;
+use super::backend_tls::{VERSIONS, available};
 use super::readers::ON_OFF;
-use super::row::{Annotation, OnInvalid::Ignored, annotations};
+use super::row::OnInvalid::{Ignored, Narrows};
+use super::row::{Annotation, AnnotationValue, Invalid, Reader, annotations};
+use super::stated::Stated;
+
+const CIPHERS: Reader<Box<[String]>> = Reader {
+    expects: "an OpenSSL cipher list with at least one supported suite, and valid TLS 1.3 names",
+    read: |value| {
+        let (suites, others) = openssl::select_for_clients(&openssl::words(value.text))
+            .map_err(|invalid| Invalid::Entry(invalid.value.into()))?;
+        available(suites, &others, &mut value.without_effect)
+    },
+};
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// TLS 1.2 cipher suites for the hosts of the Ingress, in order of preference. Those of TLS 1.3
-    /// are always enabled. If several Ingresses of a host set it, the oldest one applies. On a host
-    /// of [another namespace](shared-hosts.md) that has none, its own paths get 503 with any other
-    /// suite of TLS 1.2.
-    "ssl-ciphers": CIPHERS => |stated, suites| stated.ciphers.suites = suites,
-        Ignored, "the setting `ssl-ciphers`", "ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384";
+    /// [TLS versions](tls-versions.md) for the hosts of the Ingress, among those that the setting
+    /// allows. If several Ingresses of a host set it, a version must be in all of them. On a host
+    /// of [another namespace](shared-hosts.md), its own paths get 503 with any other version.
+    "ssl-protocols": VERSIONS => |stated, versions| stated.tls_options.versions = Some(TlsVersion::suites(&versions)),
+        Narrows {
+            apply: |stated| stated.tls_options.versions = Some(SuiteSet::TLS13),
+            consequence: "Only TLS 1.3 is allowed until the value is corrected",
+        }, "the setting `ssl-protocols`", "TLSv1.3";
+    /// [Cipher suites](tls-versions.md#cipher-suites) for the hosts of the Ingress, in order of
+    /// preference. A list that names no TLS 1.3 suite keeps those of the setting. If several
+    /// Ingresses of a host set it, a suite must be in all of them. On a host of [another
+    /// namespace](shared-hosts.md), its own paths get 503 with any other suite.
+    "ssl-ciphers": CIPHERS => |stated, suites| stated.tls_options.suites = suites,
+        Narrows {
+            apply: |stated| stated.tls_options.suites = ["TLS_AES_256_GCM_SHA384".to_owned()].into(),
+            consequence: "Only TLS 1.3 with TLS_AES_256_GCM_SHA384 is allowed until the value is corrected",
+        }, "the setting `ssl-ciphers`", "ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384";
     /// `false` selects the cipher suite in the client's order of preference.
-    "ssl-prefer-server-ciphers": ON_OFF => |stated, on| stated.ciphers.follows_client = !on,
+    "ssl-prefer-server-ciphers": ON_OFF => |stated, on| stated.tls_options.follows_client = !on,
         Ignored, "`true`", "false";
 };
+
+/// The keys in `tls.options` of a listener that have the values of the annotations.
+pub(crate) const LISTENER_OPTIONS: [&str; 2] =
+    ["portcullis.dev/ssl-protocols", "portcullis.dev/ssl-ciphers"];
+
+/// Reads the [`LISTENER_OPTIONS`] for which `value_of` has a text. The error describes the first
+/// invalid one.
+pub(crate) fn of_listener<'a>(
+    value_of: impl Fn(&str) -> Option<&'a str>,
+) -> Result<Option<TlsOptions>, String> {
+    // These rows refer to no object, so they need no owner.
+    let owner = ObjectName::new("", "");
+    let mut stated = Stated::default();
+    for row in ROWS {
+        let key = format!("{OWN_PREFIX}/{}", row.name);
+        let Some(text) = value_of(&key) else { continue };
+        if (row.apply)(&mut AnnotationValue::new(text.trim(), &owner), &mut stated).is_err() {
+            return Err(format!("{key} must be {}", row.expects));
+        }
+    }
+    Ok(Some(stated.tls_options).filter(|options| *options != TlsOptions::default()))
+}

@@ -296,7 +296,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
         variables: Box::default(),
         backend_tls: None,
         client_certificates,
-        ciphers: host.ciphers.clone(),
+        tls_options: host.tls_options.clone(),
         passthrough: None,
         app_root: None,
         paths: if makes_patterns {

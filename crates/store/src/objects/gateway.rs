@@ -9,13 +9,14 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Effect, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::closure::Cause;
+use portcullis_tls::policy::TlsOptions;
 
 use super::gateway_route::{annotated, auth_filter};
 use super::label_selector::LabelSelector;
 use super::metadata::decode_map;
 use super::reference_grant::{Referent, decode_authority, decode_referent};
 use super::{Decode, Diagnostics, Element, Field, Kind, Metadata};
-use crate::annotations::of_gateway;
+use crate::annotations::{self, of_gateway};
 use crate::routes::gateway::{AuthFilterRef, GROUP};
 use crate::routes::guards::NamedGuard;
 use crate::routes::{Owner, RouteSet};
@@ -175,6 +176,8 @@ pub struct ListenerTls {
     pub certificates: Vec<Referent>,
     /// The option [`DEFAULT_CERTIFICATE`].
     pub allows_default: bool,
+    /// The versions and cipher suites in `options`.
+    pub options: Option<TlsOptions>,
 }
 
 /// Namespaces whose routes a listener accepts.
@@ -357,6 +360,7 @@ impl ListenerSpec {
             _ => HostPattern::Any,
         };
 
+        let tls_options = decode_tls_options(&item.member("tls"));
         let tls = item.get("tls").map(|tls| ListenerTls {
             is_passthrough: tls.text_of("mode", diagnostics) == Some("Passthrough"),
             certificates: tls.list_of("certificateRefs", diagnostics, |item, diagnostics| {
@@ -364,6 +368,7 @@ impl ListenerSpec {
             }),
             allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE)
                 == Some("true"),
+            options: tls_options.clone().unwrap_or_default(),
         });
 
         let allowed = item.member("allowedRoutes");
@@ -393,7 +398,8 @@ impl ListenerSpec {
             not_understood: diagnostics
                 .mistakes
                 .within(item)
-                .or(filters.as_ref().err().cloned()),
+                .or(filters.as_ref().err().cloned())
+                .or(tls_options.err()),
             filters: filters.unwrap_or_default(),
         })
     }
@@ -521,4 +527,17 @@ pub(super) fn decode_host(field: &Field<'_>, diagnostics: &mut Diagnostics) -> O
             None
         }
     }
+}
+
+/// The versions and cipher suites of a listener. An error closes the listener.
+fn decode_tls_options(tls: &Field<'_>) -> Result<Option<TlsOptions>, Box<str>> {
+    let field = tls.member("options");
+    let options = annotations::tls::of_listener(|key| field.element().get_str(key))
+        .map_err(|why| format!("{field} is invalid: {why}"))?;
+
+    if options.is_some() && tls.element().get_str("mode") == Some("Passthrough") {
+        let why = "the backend does the handshake, so set its versions and cipher suites there";
+        return Err(format!("{field} cannot be enforced: {why}").into());
+    }
+    Ok(options)
 }

@@ -88,8 +88,8 @@ pub(super) enum Role {
     Harmless,
     /// Known, but not implemented. Unless it is empty, it closes the part that it is in.
     Unsupported,
-    /// Like `Unsupported`, except for this entry with the value `"true"` or `"false"`.
-    UnsupportedExcept(&'static str),
+    /// Like `Unsupported`, unless the function accepts each key and text of the mapping.
+    UnsupportedExcept(fn(&str, &str) -> bool),
 }
 
 const fn member(name: &'static str, shape: Shape, role: Role) -> Member {

@@ -33,7 +33,7 @@ use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::replacements::{Replacement, ResponsePart};
 use portcullis_snippets::request_text::RequestText;
-use portcullis_tls::policy::CipherPreference;
+use portcullis_tls::policy::TlsOptions;
 
 use super::ServiceBackend;
 use super::backend_host::BackendHost;
@@ -282,7 +282,7 @@ pub struct HostEffects {
     /// `proxy_ssl_*` in the snippet.
     pub backend_tls: Option<Box<StatedTls>>,
     pub client_certificates: ClientCertificates,
-    pub ciphers: Option<CipherPreference>,
+    pub tls_options: Option<TlsOptions>,
     /// TLS passthrough to the backend of `/`, if the object serves that path.
     pub passthrough: Option<StatedPassthrough>,
     /// Redirects requests for `/`, if the object serves that path.

@@ -1,12 +1,29 @@
-//! A ClientHello without a connection, for `explain`.
+//! A handshake without a connection, for `explain`.
 
 use std::sync::Arc;
 
+use portcullis_base::cipher_suites::VERSIONS;
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use rustls_pki_types::ServerName;
 
-use super::Hello;
+use super::{Hello, ServedIdentity};
+
+impl ServedIdentity {
+    /// Records what a client would negotiate that supports all versions and cipher suites.
+    pub fn simulate_negotiation(&mut self) {
+        let Some(suite) = self.policy.preferred_suite(self.certificate.pair.algorithm) else {
+            return;
+        };
+
+        self.cipher = suite;
+        for (version, suites) in VERSIONS {
+            if suites.contains(suite) {
+                self.version = version;
+            }
+        }
+    }
+}
 
 impl Hello<'_> {
     /// Calls `decide` with the ClientHello that rustls would send to `host`. `None` if that is no

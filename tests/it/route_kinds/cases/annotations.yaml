@@ -213,6 +213,10 @@ cases:
     base: {configuration-snippet: return 200 $ssl_cipher;}
     with: {ssl-ciphers: ECDHE-ECDSA-AES256-GCM-SHA384}
     steps: [{tls: version12, has: [SHA384]}]
+  versions:
+    base: {configuration-snippet: return 200 $ssl_protocol;}
+    with: {ssl-protocols: TLSv1.2}
+    steps: [{tls: anonymous, has: [TLSv1.2]}]
   cipher-order:
     base:
       configuration-snippet: return 200 $ssl_cipher;

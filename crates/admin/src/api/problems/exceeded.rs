@@ -126,7 +126,10 @@ fn repair_for_proxy(reason: Reason, cause: Cause) -> Option<&'static str> {
                 "portcullis proxy presents none: write manifests with --save, and add \
                  proxy-ssl-secret to them."
             }
-            TlsFault::CertificateRejected | TlsFault::Renegotiation | TlsFault::Other => {
+            TlsFault::CertificateRejected
+            | TlsFault::Renegotiation
+            | TlsFault::SslRequestRefused
+            | TlsFault::Other => {
                 return None;
             }
         });

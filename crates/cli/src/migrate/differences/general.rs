@@ -232,8 +232,9 @@ pub const GENERAL: &[General] = &[
     General {
         reason: "OtherTlsPolicy",
         request: "a Host that is not the server name of its connection",
-        message: "The response is 421 if the host has other client CAs or cipher suites. \
-                  ingress-nginx serves some of these requests.",
+        message: "The response is 421 if the host has other client CAs, or does not allow the TLS \
+                  version or cipher suite of the connection. ingress-nginx serves some of these \
+                  requests.",
     },
     General {
         reason: "CertificateFailureText",

@@ -1,5 +1,6 @@
 //! The conditions of the differences in TLS with clients and backends.
 
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, HttpsRedirect};
@@ -40,6 +41,31 @@ pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
     };
     let mut lists = case.annotation("ssl-ciphers").into_iter().chain(of_backend);
     case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
+}
+
+pub fn stricter_tls(case: &Case<'_>) -> Option<String> {
+    let is_ignored = |list: &[String]| {
+        let named = SuiteSet::of_names(list).and(SuiteSet::TLS13);
+        !named.is_empty() && named != SuiteSet::TLS13
+    };
+
+    case.find_host(|served| {
+        let sets = case.sets_of(&served.host.pattern);
+        let mut first_list = None;
+        let mut is_stricter = served.host.has_tls && is_ignored(&case.settings.ssl_ciphers);
+        for options in sets.iter().flat_map(|set| &set.host_effects.tls_options) {
+            is_stricter |= is_ignored(&options.suites);
+            is_stricter |= options
+                .versions
+                .is_some_and(|suites| suites != SuiteSet::ALL);
+
+            let listed = SuiteSet::of_names(&options.suites).and(SuiteSet::TLS12);
+            if !listed.is_empty() {
+                is_stricter |= !first_list.get_or_insert(listed).is_within(listed);
+            }
+        }
+        is_stricter
+    })
 }
 
 pub fn verified_without_secret(case: &Case<'_>) -> Option<String> {

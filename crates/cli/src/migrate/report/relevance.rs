@@ -32,7 +32,10 @@ const PRINTED: &[(&str, Needs)] = &[
     ),
     ("RejectedTarget", Ingress),
     ("LowerCaseNames", Ingress),
-    ("OtherTlsPolicy", Named(&["auth-tls-secret", "ssl-ciphers"])),
+    (
+        "OtherTlsPolicy",
+        Named(&["auth-tls-secret", "ssl-ciphers", "ssl-protocols"]),
+    ),
     ("ServerNameToBackends", TlsBackend),
     (
         "OtherClientKeys",

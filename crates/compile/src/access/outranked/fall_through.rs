@@ -12,7 +12,6 @@ use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_store::routes::gateway::GatewayRoute;
-use portcullis_tls::accept::TlsPort;
 
 use super::examples::{self, Example};
 use super::winner::{Via, Winner};
@@ -54,16 +53,14 @@ impl Check<'_> {
 
     /// The warning if `host` gets requests whose handshake lacks its TLS options.
     fn handshake_conflict(&self, listener: &Listener, host: &Arc<Host>) -> Option<Diagnostic> {
-        // The policy of a listener replaces those of all its hosts.
-        if !host.has_tls || listener.tls.is_some() {
+        if !host.has_tls {
             return None;
         }
 
         let name = Some(self.name);
         let deciding = listener.for_handshake(name)?;
-        let used = self.snapshot.tls_policy(TlsPort::Https, Some(deciding))?;
-        let needed = self.snapshot.tls_policy(TlsPort::Https, Some(host))?;
-        let ciphers = deciding.tls.as_ref().unwrap_or(&self.snapshot.tls);
+        let used = self.snapshot.https_policy(Some(listener), Some(deciding));
+        let needed = self.snapshot.https_policy(Some(listener), Some(host));
 
         let (reason, annotation, consequence) = if !used.admits(needed) {
             let consequence = match (used.authorities(), needed.authorities()) {
@@ -71,15 +68,17 @@ impl Check<'_> {
                 _ => "gets 421",
             };
             (Reason::ClientAuthConflict, "auth-tls-secret", consequence)
-        } else if host
-            .tls
-            .as_ref()
-            .is_some_and(|own| !own.is_equivalent(ciphers))
-        {
+        } else if !used.suites().is_within(needed.suites()) {
             (
                 Reason::UnsupportedAnnotation,
-                "ssl-ciphers",
-                "gets other cipher suites",
+                "ssl-protocols and ssl-ciphers",
+                "can negotiate a version or cipher suite that its route refuses",
+            )
+        } else if host.tls.is_some() && used.suites() != needed.suites() {
+            (
+                Reason::UnsupportedAnnotation,
+                "ssl-protocols and ssl-ciphers",
+                "gets fewer versions or cipher suites",
             )
         } else {
             return None;

@@ -11,13 +11,14 @@ use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::{Host, HostOwnership, Passthrough, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::Store;
 use portcullis_store::routes::gateway::GatewayRoute;
 use portcullis_store::routes::{Owner, RouteSet};
 use portcullis_telemetry::route_stats::RouteStats;
+use portcullis_tls::policy::TlsPolicy;
 
 use super::GatewayCompiler;
 use super::attach::ByHost;
@@ -39,6 +40,7 @@ use crate::routing::host_wide::{HostWide, snippets};
 use crate::routing::ownership::{GuestOutcome, Ownership};
 use crate::tls::cipher_suites;
 use crate::tls::client_auth::ClientAuths;
+use crate::tls::host_policy::{self, HostPolicy};
 use crate::tls::mounted;
 
 const HOSTNAMES: &str = "spec.hostnames";
@@ -451,7 +453,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         let context = ClientAuths {
             store: self.store,
             settings,
-            tls,
+            tls: target.listener.own_policy().unwrap_or(tls),
             now: self.now,
         };
         let mut options = HostWide::compile(
@@ -467,10 +469,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         }
         self.recheck_at = earliest(self.recheck_at, options.recheck_at);
 
-        // A listener that verifies clients has its own cipher suites.
-        if let Some(policy) = &options.tls
-            && target.listener.clients.is_none()
-        {
+        if let Some(policy) = &options.tls {
             let bindings = target.listener.certificates.bindings();
             self.found
                 .extend(cipher_suites::diagnose(policy, target.host, bindings));
@@ -513,7 +512,10 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             .listener
             .clients
             .as_ref()
-            .map(|clients| clients.auth.clone());
+            .map(|clients| match &options.tls {
+                Some(policy) => clients.with_policy(self.store, policy).auth,
+                None => clients.auth.clone(),
+            });
         let client_auth = of_listener.or(options.client_auth);
 
         Host {
@@ -557,6 +559,8 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
     fn passthrough(&mut self, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Passthrough {
         let route = Arc::new(self.route(target, candidate));
 
+        let tls = self.relayed_policy(target, candidate.route);
+
         // The gateway reads no requests here, so any guard that needs one closes the route.
         let requires_http = |name| Cause::RequiresHttp(name).of(candidate.route.owner.object());
         let closed_by = route
@@ -565,7 +569,8 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             .cloned()
             .or_else(|| candidate.route.http_restriction().map(requires_http))
             .or_else(|| target.listener.for_routes.as_ref()?.http_restriction())
-            .or_else(|| snippets::restricting_setting(&self.snapshot.settings).map(requires_http));
+            .or_else(|| snippets::restricting_setting(&self.snapshot.settings).map(requires_http))
+            .or_else(|| tls.as_ref().err().cloned());
 
         let proxy_header = candidate
             .route
@@ -576,7 +581,32 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             route,
             proxy_header,
             closed_by,
+            tls: tls.unwrap_or_default(),
         }
+    }
+
+    /// The policy for the TLS options of a route whose connections are relayed.
+    fn relayed_policy(
+        &mut self,
+        target: RuleTarget<'_>,
+        route: &GatewayRoute,
+    ) -> Result<Option<Arc<TlsPolicy>>, Closure> {
+        let Snapshot { settings, tls, .. } = self.snapshot;
+        let Some(set) = &route.annotated else {
+            return Ok(None);
+        };
+        if !target.listener.terminates_tls() {
+            self.found
+                .extend(host_policy::report_relayed(set, settings));
+            return Ok(None);
+        }
+
+        let policy = HostPolicy {
+            settings,
+            inherited: target.listener.own_policy().unwrap_or(tls),
+            host: target.host,
+        };
+        policy.compile(&[set], &mut self.found)
     }
 
     /// Builds the route for one match. Its counters continue from the previous snapshot.

@@ -192,11 +192,11 @@ impl<'a> ListenerNames<'a> {
         found.extend(self.report_unused_references());
 
         let bindings = self.entries.values().flat_map(|entry| entry.iter());
-        found.extend(cipher_suites::diagnose(
-            &self.parent.snapshot.tls,
-            &spec.host,
-            bindings,
-        ));
+        let of_settings = &self.parent.snapshot.tls;
+        let options = spec.tls.as_ref().and_then(|tls| tls.options.as_ref());
+        let own = options.and_then(|options| of_settings.with_options(options).ok());
+        let policy = own.as_ref().unwrap_or(of_settings);
+        found.extend(cipher_suites::diagnose(policy, &spec.host, bindings));
         if spec.uses_default_certificate() {
             let namespace = &self.id.parent.1.namespace;
             let denial = mounted::denial(gate.store, gate.settings, &spec.host, namespace);

@@ -34,6 +34,8 @@ pub(super) struct CheckedListener {
     /// Kinds of routes that it accepts.
     pub kinds: Vec<Kind>,
     pub certificates: Certificates,
+    /// Set if it has TLS options.
+    pub policy: Option<ListenerPolicy>,
     pub clients: Option<Arc<Clients>>,
     /// The annotations of the Gateway.
     pub for_routes: Option<Arc<CheckedForRoutes>>,
@@ -50,8 +52,21 @@ pub(super) struct CheckedListener {
     pub opened: Option<ConditionResult>,
 }
 
+/// The TLS policy of a listener's options, without client certificates.
+#[derive(Clone)]
+pub(super) struct ListenerPolicy(pub Arc<TlsPolicy>);
+
+/// Equal options share a policy until the settings change.
+impl PartialEq for ListenerPolicy {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 /// Client certificate validation of a port.
 pub(super) struct Clients {
+    gateway: ObjectKey,
+    validation: ClientValidation,
     pub auth: Arc<ClientAuth>,
     pub accepted: ConditionResult,
     pub resolved: ConditionResult,
@@ -100,6 +115,7 @@ impl CheckedListener {
                 .filter(is_listed)
                 .collect(),
             certificates: Certificates::default(),
+            policy: None,
             clients: None,
             for_routes: None,
             filters: None,
@@ -115,6 +131,26 @@ impl CheckedListener {
             spec: &self.spec,
             certificates: &self.certificates,
         }
+    }
+
+    /// Applies `tls.options` to the policy of the settings. If no cipher suite is left, that closes
+    /// the listener.
+    pub fn check_tls_options(&mut self, of_settings: &TlsPolicy) {
+        let Some(options) = self.spec.tls.as_ref().and_then(|tls| tls.options.as_ref()) else {
+            return;
+        };
+
+        if let Ok(policy) = of_settings.with_options(options) {
+            self.policy = Some(ListenerPolicy(policy));
+        } else {
+            let why = "tls.options allow no TLS version and cipher suite that the settings allow";
+            let problem = GatewayProblem::not_understood(why, "the listener is closed");
+            self.closed_by.get_or_insert(problem);
+        }
+    }
+
+    pub fn own_policy(&self) -> Option<&Arc<TlsPolicy>> {
+        self.policy.as_ref().map(|policy| &policy.0)
     }
 
     pub fn check_certificates(&mut self, certificates: &ListenerOffers<'_>) {
@@ -241,12 +277,19 @@ impl Clients {
             .into();
 
         Self {
+            gateway: gateway.clone(),
+            validation: validation.clone(),
             auth,
             accepted: authorities
                 .map(drop)
                 .map_err(|problem| problem.with_effect(Effect::Disconnected)),
             resolved,
         }
+    }
+
+    /// The same validation with the versions and cipher suites of `tls`.
+    pub fn with_policy(&self, store: &Store, tls: &TlsPolicy) -> Self {
+        Self::new(store, tls, &self.gateway, &self.validation)
     }
 }
 

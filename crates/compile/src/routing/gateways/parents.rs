@@ -431,6 +431,7 @@ impl Checker<'_> {
         }
 
         listener.for_routes = gateway.for_routes.clone();
+        listener.check_tls_options(&snapshot.tls);
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
             let tls = &mut *self.tls.borrow_mut();
@@ -449,7 +450,11 @@ impl Checker<'_> {
         {
             let owner = (Kind::Gateway, gateway.spec.metadata.name.clone());
             let new = || Clients::new(store, &snapshot.tls, &owner, validation).into();
-            listener.clients = Some(clients.entry(spec.port).or_insert_with(new).clone());
+            let of_port = clients.entry(spec.port).or_insert_with(new);
+            listener.clients = Some(match listener.own_policy() {
+                Some(policy) => of_port.with_policy(store, policy).into(),
+                None => of_port.clone(),
+            });
         }
         listener
     }

@@ -114,7 +114,8 @@ impl GatewayCompiler<'_> {
             tls: listener
                 .clients
                 .as_ref()
-                .and_then(|clients| clients.auth.check()?.policy.clone()),
+                .and_then(|clients| clients.auth.check()?.policy.clone())
+                .or_else(|| listener.own_policy().cloned()),
             mode,
             backends: routes.backends.clone(),
             ceded: (!routes.ceded.is_empty())

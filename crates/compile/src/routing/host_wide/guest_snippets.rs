@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use portcullis_settings::openssl;
+use portcullis_base::cipher_suites;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_snippets::locations::{LocationBlock, LocationPath};
 use portcullis_snippets::{Context, Origin, Snippet};
@@ -12,7 +12,7 @@ use portcullis_store::routes::RouteSet;
 /// Limit for the paths of an owner that are compared with each location.
 const MAX_COMPARED_PATHS: usize = 16;
 
-/// A snippet that refuses the requests of connections with a cipher suite of TLS 1.2.
+/// A snippet that refuses the requests of connections with a cipher suite.
 pub(super) fn refusing_suite(suite: &str) -> Option<Arc<Snippet>> {
     // Hosts share what is derived from a snippet only if that has the same address.
     static SNIPPETS: LazyLock<Vec<Option<Arc<Snippet>>>> = LazyLock::new(|| {
@@ -26,9 +26,9 @@ pub(super) fn refusing_suite(suite: &str) -> Option<Arc<Snippet>> {
                 .ok()
                 .map(Arc::new)
         };
-        openssl::SUITES.map(parse).into()
+        cipher_suites::all_names().map(parse).collect()
     });
-    let position = openssl::SUITES.iter().position(|known| *known == suite)?;
+    let position = cipher_suites::all_names().position(|known| known == suite)?;
     SNIPPETS.get(position)?.clone()
 }
 

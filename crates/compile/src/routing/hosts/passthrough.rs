@@ -19,6 +19,7 @@ use crate::backends::backend_tls::has_tls_backend;
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::HostWide;
 use crate::routing::ownership::GuestOutcome;
+use crate::tls::host_policy;
 
 const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
@@ -132,7 +133,10 @@ impl Hosts<'_> {
                 found.push(at_annotation(finding, set, self.settings));
             }
 
+            found.extend(host_policy::report_relayed(set, self.settings));
+
             result = Some(Arc::new(Passthrough {
+                tls: None,
                 route: route.clone(),
                 proxy_header: stated.proxy_header,
                 closed_by,

@@ -123,7 +123,7 @@ impl Activity {
     }
 
     pub fn is_retired(&self) -> bool {
-        self.retired.get()
+        self.retired.get() || self.connection.is_outdated()
     }
 
     /// Ends all streams, because the gateway closes the connection.

@@ -2,6 +2,7 @@
 //! 15.5.20).
 
 use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
 use super::matching::is_on_listener;
@@ -12,7 +13,8 @@ use crate::pipeline::refusal::Refusal;
 ///
 /// The certificate of the connection must cover the host, and the handshake must have required the
 /// client certificate that the host requires now. If only the CA of the host has changed since, the
-/// client certificate is verified again.
+/// client certificate is verified again. The host must also allow the negotiated TLS version and
+/// cipher suite.
 pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     let Some(identity) = &view.connection().tls else {
         return Ok(());
@@ -29,6 +31,8 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         return Ok(());
     }
 
+    check_negotiated(view, identity)?;
+
     let is_covered = covers_host(view, identity);
     let meets_policy = meets_tls_policy(view, identity);
     // The backend terminates TLS for such a host.
@@ -42,6 +46,38 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         Ok(())
     } else {
         Err(Refusal::misdirected())
+    }
+}
+
+/// Refuses a connection whose TLS version or cipher suite the host does not allow now. Its server
+/// name, and the policy at the time of its handshake, do not matter.
+#[inline]
+fn check_negotiated(view: &RouteView<'_>, identity: &ServedIdentity) -> Result<(), Box<Refusal>> {
+    let listener = view.listener.map(|listener| &**listener);
+    if identity.has_suite_of(view.snapshot.https_policy(listener, view.rules)) {
+        return Ok(());
+    }
+
+    end_if_outdated(view, identity);
+    Err(Refusal::new(
+        Reason::Misdirected,
+        "this host does not allow the TLS version or cipher suite of this connection",
+    ))
+}
+
+/// Ends the connection if a new handshake for its server name would not get its suite.
+/// Browsers repeat a request after 421, but on the same connection if that was opened for the host.
+#[cold]
+fn end_if_outdated(view: &RouteView<'_>, identity: &ServedIdentity) {
+    let connection = view.connection();
+    let current = view
+        .snapshot
+        .handshake_policy(connection.site, connection.sni());
+    if identity.port == TlsPort::Https
+        && !identity.has_suite_of(current)
+        && let Some(counted) = &connection.counted
+    {
+        counted.set_outdated();
     }
 }
 
@@ -78,8 +114,7 @@ fn meets_tls_policy(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
 }
 
 /// With the controller class of ingress-nginx, a CDN or tunnel may send one server name for all
-/// hosts of Ingresses, if the handshake for the host would differ only in the certificate of the
-/// gateway.
+/// hosts of Ingresses, if the handshake for the host would request the same client certificates.
 #[cold]
 fn is_interchangeable(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
     let policy = view.snapshot.tls_policy(identity.port, view.rules);
@@ -87,5 +122,5 @@ fn is_interchangeable(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
         && identity.port == TlsPort::Https
         && identity.listener.is_none()
         && (identity.sni.is_some() || view.settings().default_certificate_any_host)
-        && policy.is_some_and(|policy| policy.is_equivalent(&identity.policy))
+        && policy.is_some_and(|policy| policy.has_same_client_auth(&identity.policy))
 }

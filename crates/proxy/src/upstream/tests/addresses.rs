@@ -37,6 +37,7 @@ async fn in_a_cluster_no_protocol_follows_a_name_to_loopback() {
         }
         let stream = upstream.open_stream(
             &cluster,
+            crate::upstream::pool::PoolProtocol::Opaque,
             None,
             Duration::from_secs(60),
             Retries::default(),

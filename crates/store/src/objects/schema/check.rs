@@ -112,7 +112,7 @@ fn members(map: &Map, mapping: &Field<'_>, outer: Part, found: &mut Mistakes) {
         match member.role {
             Role::Used | Role::Selects => value(member.shape, &field, part, found),
             Role::Harmless => value(member.shape, &field, Part::Harmless, found),
-            Role::UnsupportedExcept(key) if is_only_switch(field.element(), key) => {}
+            Role::UnsupportedExcept(is_known) if has_only(field.element(), is_known) => {}
             Role::Unsupported | Role::UnsupportedExcept(_) => {
                 if !is_empty(field.element()) {
                     found.add_closing(&field, Problem::Unsupported);
@@ -172,9 +172,14 @@ fn unknown_key(map: &Map, mapping: &Field<'_>, key: &str, field: &Field<'_>, fou
     }
 }
 
-fn is_only_switch(element: &Element<'_>, key: &str) -> bool {
-    matches!(element, Element::Map(entries) if entries.len() == 1)
-        && matches!(element.get_str(key), Some("true" | "false"))
+/// Whether `element` is a mapping whose values are texts, and whose entries are all known.
+fn has_only(element: &Element<'_>, is_known: fn(&str, &str) -> bool) -> bool {
+    let Element::Map(entries) = element else {
+        return false;
+    };
+    entries
+        .iter()
+        .all(|(key, value)| matches!(value, Element::String(text) if is_known(key, text)))
 }
 
 /// Whether a value has no content. That includes a mapping of empty lists.

@@ -10,6 +10,7 @@ use super::{
     Element, Format, Kind, Map, Role, Shape, Strays, harmless, map, member, required, unsupported,
     used,
 };
+use crate::annotations::tls::LISTENER_OPTIONS;
 use crate::objects::gateway::DEFAULT_CERTIFICATE;
 use crate::objects::gateway_route::{FILTER_FIELDS, parse_duration, path_problem};
 
@@ -117,11 +118,16 @@ const LISTENER: Shape = map!(Close:
         used("certificateRefs", List(&REFERENCE)),
         used("mode", OneOf(&["Terminate", "Passthrough"])),
         // Other implementations use them to require client certificates or a version of TLS.
-        member("options", Any, Role::UnsupportedExcept(DEFAULT_CERTIFICATE));
+        member("options", Any, Role::UnsupportedExcept(is_tls_option));
         .with_rule(has_certificates)
     ));
     .with_rule(has_tls_of_its_protocol)
 );
+
+fn is_tls_option(key: &str, value: &str) -> bool {
+    LISTENER_OPTIONS.contains(&key)
+        || key == DEFAULT_CERTIFICATE && matches!(value, "true" | "false")
+}
 
 fn has_certificates(tls: &Element<'_>) -> Option<String> {
     let is_complete = tls.get_str("mode") == Some("Passthrough")

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
@@ -125,6 +126,13 @@ impl Steps<'_> {
             }
         }
         self.explain_issuance(&name);
+    }
+
+    /// Names the versions and cipher suites of the handshake, unless it allows all.
+    pub fn explain_suites(&mut self, allowed: SuiteSet) {
+        if allowed != SuiteSet::ALL {
+            self.add(Stage::Tls, State::Works, format!("Clients need {allowed}."));
+        }
     }
 
     fn add_certificate_problem(&mut self, name: &HostPattern, problem: Problem) {

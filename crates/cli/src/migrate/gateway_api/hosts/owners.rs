@@ -55,7 +55,7 @@ impl Converter<'_> {
             .is_some_and(|owner| owner.namespace != *namespace);
         for set in self.claimants(&host.pattern) {
             // The suites of a guest would start to steer the handshakes of the owner's clients.
-            if is_guest && set.host_effects.ciphers.is_some() {
+            if is_guest && set.host_effects.tls_options.is_some() {
                 return None;
             }
             // The report refuses a guest whose snippet would take or change requests of the owner.
@@ -108,7 +108,8 @@ impl Converter<'_> {
 
             let needs_path = verifies
                 || set.host_effects.snippet.is_some()
-                || set.host_effects.ciphers.is_some() && !self.has_route_with_ciphers(host, set);
+                || set.host_effects.tls_options.is_some()
+                    && !self.has_route_with_tls_options(host, set);
             if needs_path && !self.has_path(host, name) {
                 return Err(format!(
                     "Ingress {name} has no path: move its annotations to an Ingress that has one"
@@ -124,13 +125,13 @@ impl Converter<'_> {
             .any(|route| route.owner == *ingress && !route.is_guest_cover(&self.snapshot.settings))
     }
 
-    /// Whether a path of `host` carries the same cipher suites as `set`.
-    fn has_route_with_ciphers(&self, host: &Host, set: &RouteSet) -> bool {
+    /// Whether a path of `host` carries the same TLS versions and cipher suites as `set`.
+    fn has_route_with_tls_options(&self, host: &Host, set: &RouteSet) -> bool {
         let mut sets = host
             .routes
             .iter()
             .filter_map(|route| self.store.routes_of(&route.owner));
-        sets.any(|other| other.host_effects.ciphers == set.host_effects.ciphers)
+        sets.any(|other| other.host_effects.tls_options == set.host_effects.tls_options)
     }
 
     /// Refuses a change of the owner that affects what no example request shows.
@@ -197,7 +198,7 @@ fn first_namespace(host: &Host) -> Option<&Arc<str>> {
 
 fn check_owner(host: &Host, set: &RouteSet, converted: &mut ConvertedHost) -> Result<(), String> {
     let is_host_wide = set.host_effects.snippet.is_some()
-        || set.host_effects.ciphers.is_some()
+        || set.host_effects.tls_options.is_some()
         || !set.tls.is_empty() && !host.has_tls && host.pattern != HostPattern::Any;
     if !is_host_wide || !has_other_namespace(host, set) {
         return Ok(());
@@ -210,8 +211,8 @@ fn check_owner(host: &Host, set: &RouteSet, converted: &mut ConvertedHost) -> Re
         "create the routes in this order, so that the host keeps its owner"
     } else {
         return Err(format!(
-            "server-snippet, ssl-ciphers or spec.tls of Ingress {} depends on the namespace that \
-             owns the host: write the routes by hand, and create those of the owner first",
+            "server-snippet, ssl-ciphers, ssl-protocols or spec.tls of Ingress {} depends on the \
+             namespace that owns the host: write the routes by hand, and create those of the owner first",
             set.name()
         ));
     };
@@ -237,5 +238,5 @@ fn keeps_effect(host: &Host, set: &RouteSet) -> bool {
 
     // The examples show neither cipher suites nor what a guest denies on its aliases.
     owner.namespace == set.name().namespace
-        || set.host_effects.ciphers.is_none() && set.host_effects.aliases.is_empty()
+        || set.host_effects.tls_options.is_none() && set.host_effects.aliases.is_empty()
 }
