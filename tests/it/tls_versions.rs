@@ -69,6 +69,8 @@ fn s_client(gateway: &Gateway, sni: Option<&str>, target: &str, arguments: &[&st
             "-connect",
             &gateway.https.to_string(),
         ])
+        // Reading the roots of the system takes longer than the handshake.
+        .args(["-no-CAfile", "-no-CApath", "-no-CAstore"])
         .args(arguments);
     match sni {
         Some(label) => command.args(["-servername", &format!("{label}.site.test")]),
@@ -310,4 +312,14 @@ fn another_namespace_neither_weakens_a_host_nor_locks_its_owner_out() {
         let (_, explained, _) = run_against(&gateway, &["explain", &format!("https://{url}")]);
         assert_eq!(explained.contains("503"), status, "{explained}");
     }
+}
+
+#[test]
+fn versions_on_a_host_with_passthrough_get_a_warning() {
+    let options = [("ssl-passthrough", "true"), ("ssl-protocols", "TLSv1.3")];
+    let gateway = setup(&Backend::echo(), &Authority::new("test"))
+        .setting("enable-ssl-passthrough: true")
+        .manifest(host("a", &options))
+        .start();
+    assert!(problems(&gateway, "a").contains("set the versions in the backend"));
 }

@@ -80,6 +80,16 @@ fn what_the_gateway_does_not_serve_is_refused() {
         ),
         (
             String::new(),
+            ("ssl-protocols", "TLS1.3"),
+            "refused SettingRefused",
+        ),
+        (
+            String::new(),
+            ("ssl-ciphers", "HIGH:TLS_AES_256"),
+            "refused SettingRefused",
+        ),
+        (
+            String::new(),
             ("global-auth-url", "nowhere"),
             "refused SettingRefused",
         ),

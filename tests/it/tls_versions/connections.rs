@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
-use portcullis::testing::frames::Frames;
+use portcullis::testing::frames::{Frames, GOAWAY, HEADERS};
 use portcullis::testing::wire::Wire;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 
 use super::*;
 use crate::http3::client::{Http3, config};
+use crate::mesh::setup::{Ca, Mesh, bundle};
 use crate::properties::handshakes::tls12_config;
 
 #[test]
@@ -24,6 +25,21 @@ fn a_strict_host_is_not_reachable_through_another_server_name() {
     for sni in [Some("lax"), Some("unknown"), None] {
         let statuses = probe_through(&gateway, sni, "strict");
         assert_eq!(statuses, served(&[AES256], 421), "{sni:?}");
+    }
+}
+
+#[test]
+fn a_strict_host_is_not_reachable_through_the_mesh_port() {
+    let (web, ca) = (Backend::echo(), Ca::new());
+    let setup = Setup::new()
+        .manifest(bundle(&ca.root(), ""))
+        .manifest(host("new", &[("ssl-protocols", "TLSv1.3")]))
+        .manifest(host("strict", &[("ssl-ciphers", AES256)]));
+    let mesh = Mesh::start(setup, ca, web.address(), &[]);
+
+    for (host, status) in [("new.site.test", 200), ("strict.site.test", 421)] {
+        let response = Client::tls(mesh.port, Some(host)).get(host, "/");
+        assert_eq!(response.status, status, "{host}");
     }
 }
 
@@ -84,8 +100,8 @@ async fn open_connections_get_421_and_end_when_their_host_becomes_strict() {
     let mut has_goaway = false;
     while statuses.is_empty() || !has_goaway {
         let frame = http2.read().expect("a response and GOAWAY");
-        has_goaway |= frame.kind == portcullis::testing::frames::GOAWAY;
-        if frame.kind == portcullis::testing::frames::HEADERS {
+        has_goaway |= frame.kind == GOAWAY;
+        if frame.kind == HEADERS {
             statuses.push(frame.status());
         }
     }

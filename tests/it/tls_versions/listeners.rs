@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use portcullis::testing::backend::After;
+use portcullis::testing::eventually;
+
 use super::*;
 
 fn object(kind: &str, metadata: &Value, spec: &Value) -> String {
@@ -53,7 +56,8 @@ const STRICT: &[(&str, &str)] = &[("ssl-protocols", "TLSv1.3")];
 fn routes_narrow_the_options_of_their_listener() {
     let suites = format!("{AES256}:{OLD_AES256}");
     let narrower = [("ssl-ciphers", &*suites)];
-    let web = Backend::echo();
+    // Behind a TLSRoute, it is the backend that must close the connection.
+    let web = Backend::answering("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", After::Close);
     for (protocol, kind) in [("HTTPS", "HTTPRoute"), ("TLS", "TLSRoute")] {
         let listeners = [
             listener(protocol, "a", STRICT),
@@ -86,7 +90,7 @@ fn routes_narrow_the_options_of_their_listener() {
             "edge.yaml",
             &edge(&[listener(protocol, "b", &[])], &json!({})),
         );
-        portcullis::testing::eventually("TLS 1.2", || {
+        eventually("TLS 1.2", || {
             probe(&gateway, "b") == served(&[AES256, OLD_AES256], REFUSED)
         });
     }

@@ -105,12 +105,12 @@ impl Worker {
 
         let handshake = pin!(async {
             let incoming = Incoming::new(stream, may_pass).or_postgres(relays_tls);
-            let plaintext = match accept(incoming, &decide).await {
+            let plaintext = match accept(incoming, decide).await {
                 Err(HandshakeError::Plaintext(plaintext)) if port == TlsPort::Https => plaintext,
                 outcome => return outcome,
             };
             if postgres::is_client(&plaintext) {
-                return Box::pin(postgres::handshake(*plaintext, &decide)).await;
+                return Box::pin(postgres::handshake(*plaintext, decide)).await;
             }
             // Errors do not matter, because the connection closes anyway.
             let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;

@@ -88,8 +88,12 @@ pub(super) enum Role {
     Harmless,
     /// Known, but not implemented. Unless it is empty, it closes the part that it is in.
     Unsupported,
-    /// Like `Unsupported`, unless the function accepts each key and text of the mapping.
-    UnsupportedExcept(fn(&str, &str) -> bool),
+    /// Like `Unsupported`, except for the entry `switch` with the value `"true"` or `"false"`, and
+    /// the entries `texts`.
+    UnsupportedExcept {
+        switch: &'static str,
+        texts: &'static [&'static str],
+    },
 }
 
 const fn member(name: &'static str, shape: Shape, role: Role) -> Member {

@@ -128,6 +128,10 @@ cases:
     base: {auth-tls-secret: ca}
     with: {server-snippet: ssl_verify_client optional; ssl_verify_depth 2;}
     steps: [{tls: anonymous, has: [body web]}, {tls: long-chain, has: ["ssl-client-verify: SUCCESS"]}]
+  handshake:
+    base: {configuration-snippet: return 200 $ssl_cipher;}
+    with: {server-snippet: ssl_protocols TLSv1.3; ssl_conf_command Ciphersuites TLS_CHACHA20_POLY1305_SHA256;}
+    steps: [{tls: anonymous, has: [TLS_CHACHA20]}]
   unsupported: {with: {configuration-snippet: root /srv;}, reports: SnippetRefused, steps: [{has: [status 503]}]}
   firewall: {with: {modsecurity-snippet: SecRuleEngine On}, reports: SnippetRefused, steps: [{has: [status 503]}]}
 

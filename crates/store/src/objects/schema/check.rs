@@ -112,8 +112,9 @@ fn members(map: &Map, mapping: &Field<'_>, outer: Part, found: &mut Mistakes) {
         match member.role {
             Role::Used | Role::Selects => value(member.shape, &field, part, found),
             Role::Harmless => value(member.shape, &field, Part::Harmless, found),
-            Role::UnsupportedExcept(is_known) if has_only(field.element(), is_known) => {}
-            Role::Unsupported | Role::UnsupportedExcept(_) => {
+            Role::UnsupportedExcept { switch, texts }
+                if has_only(field.element(), switch, texts) => {}
+            Role::Unsupported | Role::UnsupportedExcept { .. } => {
                 if !is_empty(field.element()) {
                     found.add_closing(&field, Problem::Unsupported);
                 }
@@ -172,14 +173,16 @@ fn unknown_key(map: &Map, mapping: &Field<'_>, key: &str, field: &Field<'_>, fou
     }
 }
 
-/// Whether `element` is a mapping whose values are texts, and whose entries are all known.
-fn has_only(element: &Element<'_>, is_known: fn(&str, &str) -> bool) -> bool {
+/// Whether `element` is a mapping with no other entries than a switch and some texts.
+fn has_only(element: &Element<'_>, switch: &str, texts: &[&str]) -> bool {
     let Element::Map(entries) = element else {
         return false;
     };
-    entries
-        .iter()
-        .all(|(key, value)| matches!(value, Element::String(text) if is_known(key, text)))
+    entries.iter().all(|(key, value)| match value {
+        Element::String(text) if key == switch => matches!(&**text, "true" | "false"),
+        Element::String(_) => texts.contains(&&**key),
+        _ => false,
+    })
 }
 
 /// Whether a value has no content. That includes a mapping of empty lists.

@@ -118,16 +118,16 @@ const LISTENER: Shape = map!(Close:
         used("certificateRefs", List(&REFERENCE)),
         used("mode", OneOf(&["Terminate", "Passthrough"])),
         // Other implementations use them to require client certificates or a version of TLS.
-        member("options", Any, Role::UnsupportedExcept(is_tls_option));
+        member("options", Any, TLS_OPTIONS);
         .with_rule(has_certificates)
     ));
     .with_rule(has_tls_of_its_protocol)
 );
 
-fn is_tls_option(key: &str, value: &str) -> bool {
-    LISTENER_OPTIONS.contains(&key)
-        || key == DEFAULT_CERTIFICATE && matches!(value, "true" | "false")
-}
+const TLS_OPTIONS: Role = Role::UnsupportedExcept {
+    switch: DEFAULT_CERTIFICATE,
+    texts: &LISTENER_OPTIONS,
+};
 
 fn has_certificates(tls: &Element<'_>) -> Option<String> {
     let is_complete = tls.get_str("mode") == Some("Passthrough")
