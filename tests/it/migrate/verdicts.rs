@@ -80,16 +80,6 @@ fn what_the_gateway_does_not_serve_is_refused() {
         ),
         (
             String::new(),
-            ("ssl-protocols", "TLS1.3"),
-            "refused SettingRefused",
-        ),
-        (
-            String::new(),
-            ("ssl-ciphers", "HIGH:TLS_AES_256"),
-            "refused SettingRefused",
-        ),
-        (
-            String::new(),
             ("global-auth-url", "nowhere"),
             "refused SettingRefused",
         ),
@@ -632,5 +622,19 @@ fn tls_options_that_ingress_nginx_ignores_are_a_difference() {
         let (_, report) = report(&ingress("a", "/", &[(name, value)]), json!({}));
         let ingresses = report["ingresses"].to_string();
         assert_eq!(ingresses.contains("StricterTls"), is_different, "{value}");
+    }
+}
+
+#[test]
+fn a_misspelled_tls_setting_closes_all_routes_and_an_obsolete_one_does_not() {
+    for (key, value, is_refused) in [
+        ("ssl-protocols", "TLS1.3", true),
+        ("ssl-protocols", "TLSv1 TLSv1.1", false),
+        ("ssl-ciphers", "HIGH:TLS_AES_256", true),
+        ("ssl-ciphers", "AES128-SHA", false),
+    ] {
+        let (_, report) = report(&ingress("a", "/", &[]), json!({"config": {key: value}}));
+        let verdict = verdict(&report, "a");
+        assert_eq!(verdict == "refused SettingRefused", is_refused, "{value}");
     }
 }
