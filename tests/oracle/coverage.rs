@@ -27,6 +27,9 @@ const WITHOUT_CASE: &[&str] = &[
     "opentelemetry-",
     // Only Portcullis has these.
     "api-key-",
+    "auth-tls-client-cert-headers",
+    "auth-tls-match-san",
+    "auth-tls-scope",
     "backend-mtls",
     "fixed-response-",
     "guard-path-variants",
@@ -38,6 +41,7 @@ const WITHOUT_CASE: &[&str] = &[
     "prefer-gateway-api",
     "proxy-protocol",
     "proxy-ssl-fingerprint",
+    "ssl-protocols",
 ];
 
 #[test]

@@ -88,8 +88,12 @@ pub(super) enum Role {
     Harmless,
     /// Known, but not implemented. Unless it is empty, it closes the part that it is in.
     Unsupported,
-    /// Like `Unsupported`, except for this entry with the value `"true"` or `"false"`.
-    UnsupportedExcept(&'static str),
+    /// Like `Unsupported`, except for the entry `switch` with the value `"true"` or `"false"`, and
+    /// the entries `texts`.
+    UnsupportedExcept {
+        switch: &'static str,
+        texts: &'static [&'static str],
+    },
 }
 
 const fn member(name: &'static str, shape: Shape, role: Role) -> Member {

@@ -112,8 +112,9 @@ fn members(map: &Map, mapping: &Field<'_>, outer: Part, found: &mut Mistakes) {
         match member.role {
             Role::Used | Role::Selects => value(member.shape, &field, part, found),
             Role::Harmless => value(member.shape, &field, Part::Harmless, found),
-            Role::UnsupportedExcept(key) if is_only_switch(field.element(), key) => {}
-            Role::Unsupported | Role::UnsupportedExcept(_) => {
+            Role::UnsupportedExcept { switch, texts }
+                if has_only(field.element(), switch, texts) => {}
+            Role::Unsupported | Role::UnsupportedExcept { .. } => {
                 if !is_empty(field.element()) {
                     found.add_closing(&field, Problem::Unsupported);
                 }
@@ -172,9 +173,16 @@ fn unknown_key(map: &Map, mapping: &Field<'_>, key: &str, field: &Field<'_>, fou
     }
 }
 
-fn is_only_switch(element: &Element<'_>, key: &str) -> bool {
-    matches!(element, Element::Map(entries) if entries.len() == 1)
-        && matches!(element.get_str(key), Some("true" | "false"))
+/// Whether `element` is a mapping with no other entries than a switch and some texts.
+fn has_only(element: &Element<'_>, switch: &str, texts: &[&str]) -> bool {
+    let Element::Map(entries) = element else {
+        return false;
+    };
+    entries.iter().all(|(key, value)| match value {
+        Element::String(text) if key == switch => matches!(&**text, "true" | "false"),
+        Element::String(_) => texts.contains(&&**key),
+        _ => false,
+    })
 }
 
 /// Whether a value has no content. That includes a mapping of empty lists.
