@@ -133,7 +133,7 @@ fn files_change_only_with_the_certificate_and_keep_their_mode() {
     assert_eq!(machine.read("opened"), old_key, "it is written in place");
 
     // A crash between the two renames leaves such a mix.
-    machine.write("key", &first.key_pem, 0o640);
+    machine.write("crt", &first.certificates_pem(), 0o644);
     machine.export(FILES);
     assert!(machine.has(&second));
     assert_eq!(fs::read_dir(&machine.0).unwrap().count(), 4);
@@ -301,6 +301,44 @@ fn mistakes_change_no_file() {
 
     assert_eq!(machine.read("public"), pair.leaf_pem);
     assert_eq!(fs::read_dir(&machine.0).unwrap().count(), 4);
+}
+
+#[test]
+fn other_keys_and_certificates_are_not_overwritten() {
+    let ca = Authority::new("root");
+    let machine = Machine::with(&ca.leaf(&[MAIL]).issue());
+    let old = ca.leaf(&[MAIL]).issue();
+    let parameters = "-----BEGIN DH PARAMETERS-----\nAA==\n-----END DH PARAMETERS-----\n";
+    let files = [
+        ("ca.crt", ca.pem()),
+        ("ca.key", ca.key().serialize_pem()),
+        ("ca.pem", ca.pem() + &ca.key().serialize_pem()),
+        ("old.crt", old.certificates_pem()),
+        (
+            "dh.pem",
+            format!("{}{}{parameters}", old.key_pem, old.leaf_pem),
+        ),
+    ];
+    for (name, text) in &files {
+        machine.write(name, text, 0o600);
+    }
+
+    for (flags, text) in [
+        ("--cert crt --key ca.key", "ca.key is not the key of crt"),
+        ("--cert old.crt --key ca.key", "is not the key of"),
+        ("--cert old.crt --key key", "not a certificate with its key"),
+        ("--cert ca.crt --key ca.key", "the certificate of a CA"),
+        ("--pem ca.pem", "the certificate of a CA"),
+        ("--pem ca.key", "not a certificate with its key"),
+        ("--pem dh.pem", "DH PARAMETERS"),
+        ("--pem -", "name a file"),
+    ] {
+        machine.assert_fails(&format!("{MAIL} {flags}"), 1, text);
+    }
+    for (name, text) in &files {
+        assert_eq!(machine.read(name), *text, "{name}");
+    }
+    machine.export(&format!("{MAIL} --pem dh.pem --force"));
 }
 
 #[test]

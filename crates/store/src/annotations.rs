@@ -188,6 +188,11 @@ pub fn read(
             .refusal
             .get_or_insert(Cause::Annotation(miss.family.pattern));
     }
+    let host = &mut read.stated.host;
+    let mut all_misses = misses.values();
+    if let Some(miss) = all_misses.find(|miss| miss.would_cover_host(&host.client_certificates)) {
+        host.refusal = Some(Cause::Annotation(miss.family.pattern));
+    }
 
     let is_canary = read.stated.canary.is_enabled;
     let found = &mut read.diagnostics;

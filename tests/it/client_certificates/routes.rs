@@ -114,7 +114,6 @@ impl Clients {
 
     fn plan(&self, backend: &Backend, api: Api) -> Plan {
         let plan = Edge::before(backend)
-            .setting("allow-snippet-annotations: true")
             .authorities(&self.roots[0].pem())
             .manifest(ca("other", &self.roots[1].pem(), None));
         match api {
@@ -322,6 +321,76 @@ fn an_exempt_route_leads_to_no_other() {
 }
 
 #[test]
+fn the_snippet_of_the_host_answers_no_client_of_an_exempt_route() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let site = Api::Ingress.host(A, &[("/api", "secret=ca"), ("/", EXEMPT)]);
+    let snippet = r#""portcullis.dev/server-snippet":"location /internal { return 200 secret; }","#;
+    let site = site.replacen(
+        r#""annotations":{"#,
+        &format!(r#""annotations":{{{snippet}"#),
+        1,
+    );
+    let edge = clients.plan(&backend, Api::Ingress).manifest(site).start();
+
+    let mut connections = clients.connect(&edge, A);
+    assert_eq!(statuses(&mut connections, A, "/"), [200; 4]);
+    assert_eq!(
+        statuses(&mut connections, A, "/internal"),
+        [400, 200, 200, 400]
+    );
+}
+
+#[test]
+fn options_for_some_paths_keep_the_names_that_the_host_allows() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let paths = [
+        ("/", "secret=ca match-cn=^CN=boss$"),
+        ("/headers", "scope=paths client-cert-headers=certificate"),
+        ("/guests", "scope=paths match-cn=^CN=guest$"),
+    ];
+    let plan = clients.plan(&backend, Api::Ingress);
+    let edge = plan.manifest(Api::Ingress.host(A, &paths)).start();
+
+    let mut connections = clients.connect(&edge, A);
+    assert_eq!(
+        statuses(&mut connections, A, "/headers"),
+        [400, 403, 200, 400]
+    );
+    assert_eq!(
+        statuses(&mut connections, A, "/guests"),
+        [400, 200, 403, 400]
+    );
+}
+
+#[test]
+fn a_misspelled_rule_closes_all_that_it_would_cover() {
+    let (clients, backend) = (Clients::new(), Backend::echo());
+    let cases = [
+        ("secrte=ca", [503, 503]),
+        ("secret=ca match-uri=spiffe://a/b", [503, 503]),
+        ("scope=paths secret=ca match-uri=spiffe://a/b", [503, 200]),
+        ("secret=ca verify-dept=2", [200, 200]),
+    ];
+    for api in [Api::Ingress, Api::Gateway] {
+        let mut plan = clients
+            .plan(&backend, api)
+            .setting("allow-snippet-annotations: false");
+        for (index, (rule, _)) in cases.iter().enumerate() {
+            let host = format!("h{index}.example");
+            plan = plan.manifest(api.host(&host, &[("/own", rule), ("/", "")]));
+        }
+        let edge = plan.start();
+
+        for (index, (rule, expected)) in cases.iter().enumerate() {
+            let host = format!("h{index}.example");
+            let mut guest = edge.show(&host, &clients.guest);
+            let found = ["/own", "/"].map(|path| guest.get(&host, path).status);
+            assert_eq!(found, *expected, "{api:?} {rule}");
+        }
+    }
+}
+
+#[test]
 fn a_connection_that_was_not_asked_for_a_certificate_reaches_no_such_route() {
     let (clients, backend) = (Clients::new(), Backend::echo());
     let open = Api::Ingress.host(A, &[("/", "")]) + &Api::Ingress.host(B, &[("/", "")]);
@@ -336,6 +405,7 @@ fn a_connection_that_was_not_asked_for_a_certificate_reaches_no_such_route() {
         edge.gateway.tls_client(A).get(A, "/admin").status == 400
     });
     assert_eq!(earlier.get(A, "/admin").status, 421);
+    earlier.assert_closed();
     assert_eq!(edge.show(B, &clients.guest).get(A, "/admin").status, 421);
     assert_eq!(edge.gateway.client().get(A, "/admin").status, 308);
     assert_eq!(edge.gateway.client().get(A, "/").status, 200);

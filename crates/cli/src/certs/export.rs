@@ -52,7 +52,8 @@ pub struct ExportArgs {
     /// runs it again
     #[arg(long, value_name = "COMMAND")]
     reload: Option<String>,
-    /// Replace a valid certificate even if its clients may reject the new one
+    /// Replace a valid certificate even if its clients may reject the new one, and overwrite files
+    /// that hold other keys or certificates
     #[arg(long)]
     force: bool,
     /// Issue the certificate with the local CA instead, and renew it when that is due
@@ -97,6 +98,11 @@ impl ExportArgs {
         let pair = runtime::current_thread()?.block_on(self.obtain(destination))?;
         self.check_dates(&pair)?;
 
+        if !self.force
+            && let Some(content) = destination.foreign_content(&pair)
+        {
+            bail!("{content}: check the paths. To overwrite it, run this once with --force");
+        }
         if !self.force
             && let Some(current) = &current
             && let Some(objection) = objection(current, &pair)

@@ -416,12 +416,18 @@ fn add_backend_tls(
     policy: &mut RoutePolicy,
 ) -> Outcome {
     // A `proxy_pass` can use TLS although the backend of the route does not.
-    if !backend_tls::applies(&effects.backend) && effects.passed.is_empty() {
-        return Ok(());
-    }
+    let uses_tls = backend_tls::applies(&effects.backend) || !effects.passed.is_empty();
     let Some(stated) = &effects.backend.tls else {
         return Ok(());
     };
+    if !uses_tls && stated.pins.is_empty() {
+        return Ok(());
+    }
+    if !uses_tls {
+        let problem = "The pinned certificate would not be checked: set backend-protocol to HTTPS \
+                       or GRPCS, without backend-mtls";
+        return close("proxy-ssl-fingerprint", Reason::InvalidAnnotation, problem);
+    }
     policy.backend_tls = Some(backend_tls::resolve(stated, store, for_backends)?);
 
     let Some(Ok(name)) = &stated.secret else {

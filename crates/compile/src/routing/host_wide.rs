@@ -254,8 +254,10 @@ impl HostWide {
             return None;
         }
 
-        if snippets::refusal(settings, guest).is_some() {
-            return Some(self.close_guest(guest, SERVER_SNIPPET));
+        match snippets::refusal(settings, guest) {
+            Some(Cause::Annotation(name)) => return Some(self.close_guest(guest, name)),
+            Some(_) => return Some(self.close_guest(guest, SERVER_SNIPPET)),
+            None => {}
         }
         let snippet = snippet?;
         let options = self.options_of(guest.name());

@@ -12,7 +12,7 @@ mod local;
 mod logins;
 pub mod matched;
 mod matching;
-mod misdirected;
+pub mod misdirected;
 pub mod readings;
 pub mod redirects;
 mod reserved;
@@ -171,6 +171,15 @@ fn find(
     // the check, but nothing that the host configures may be sent to a client that fails it.
     let certificate = certificate::check(view, route);
     let (matched, host_response) = enter_host(view, route, context);
+    let certificate = certificate.and_then(|mut passed| {
+        if host_response.is_some() {
+            passed.follow_host(view)?;
+        }
+        if let Some((_, route)) = matched {
+            passed.follow(view, route)?;
+        }
+        Ok(passed)
+    });
     let mut certificate = match certificate {
         Ok(certificate) => certificate,
         Err(refusal) => {
@@ -178,12 +187,6 @@ fn find(
             return Err(refusal);
         }
     };
-    if let Some((_, route)) = matched
-        && let Err(refusal) = certificate.follow(view, route)
-    {
-        withhold_from_unverified(matched, context);
-        return Err(refusal);
-    }
 
     // 6. CORS. Preflight requests have no credentials, and the responses from here on need the
     // CORS fields, starting with the one that the host's snippet has written.

@@ -189,7 +189,8 @@ impl<'a> Reader<'a> {
         self.add(Node::plain(text));
     }
 
-    /// A line that continues a block collection also closes the brackets within that.
+    /// A line that continues a block collection also closes the brackets within that. So does any
+    /// item with a dash, which cannot be in brackets.
     fn start_line(&mut self) {
         let line = self.rest.split(BREAKS).next().unwrap_or_default();
         self.line = self.rest.len();
@@ -204,8 +205,7 @@ impl<'a> Reader<'a> {
             .find_map(|(at, (_, indent))| Some((at, (*indent)?)));
         if self.is_in_flow()
             && let Some((at, indent)) = block
-            && self.indent <= indent
-            && (is_entry(line) || line.trim_start().starts_with("- "))
+            && (self.indent <= indent && is_entry(line) || line.trim_start().starts_with("- "))
         {
             self.open.truncate(at + 1);
             self.too_deep = 0;

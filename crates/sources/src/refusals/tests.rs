@@ -196,6 +196,20 @@ fn an_outline_is_read_from_yaml_and_json() {
 }
 
 #[test]
+fn a_stray_bracket_in_a_block_hides_no_path() {
+    let text = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata:\n  name: web\nspec:\n  \
+                ingressClassName: portcullis\n  rules:\n  - host: a.test\n    http:\n      \
+                paths:\n      - path: /admin\n        pathType: Prefix\n";
+    for key in ["metadata:", "spec:", "rules:", "http:", "paths:"] {
+        for bracket in ["[", "{"] {
+            let damaged = text.replace(key, &format!("{key} {bracket}"));
+            let objects = objects_of_text(&damaged, Extent::Whole);
+            assert_eq!(closed_paths(&objects[0]), ["a.test/admin"], "{damaged}");
+        }
+    }
+}
+
+#[test]
 fn no_host_of_a_refused_ingress_is_left_out() {
     let hosts = |object: &Object| {
         let Object::Ingress(ingress) = object else {

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use super::row::Access;
 use super::{Annotation, KNOWN, NGINX_PREFIX, OWN_PREFIX, rows};
 use crate::near_misses::words::nearest;
+use crate::routes::effects::ClientCertificates;
 
 /// Limits the time for very long names.
 pub(super) const MAX_COMPARED: usize = 64;
@@ -45,6 +46,12 @@ const FAMILIES: [Family; 4] = [
 const OWN: Family = Family {
     stem: "",
     pattern: "portcullis.dev/*",
+};
+
+/// ingress-nginx has this family too, so only names under [`OWN_PREFIX`] close routes.
+const CLIENT_CERTIFICATES: Family = Family {
+    stem: "authtls",
+    pattern: "auth-tls-*",
 };
 
 struct Candidate {
@@ -175,11 +182,23 @@ pub(super) struct NearMiss {
     pub meant: Option<&'static str>,
 }
 
+impl NearMiss {
+    /// Whether the annotation that is meant would also cover the other objects of the host.
+    pub fn would_cover_host(self, certificates: &ClientCertificates) -> bool {
+        match self.meant.unwrap_or(self.family.pattern) {
+            "server-snippet" | "ssl-protocols" => true,
+            name => name.starts_with("auth-tls-") && !certificates.is_for_own_paths,
+        }
+    }
+}
+
 /// Whether `key` is a mistake that closes routes. `None` for a key that is read.
 pub(super) fn near_miss(key: &str, prefix: &str) -> Option<NearMiss> {
     match read_name(key, prefix) {
         Some(name) if KNOWN.contains_key(name) => None,
-        Some(name) => miss_of_row(key, prefix).or_else(|| miss_of_family(name)),
+        Some(name) => miss_of_row(key, prefix)
+            .or_else(|| miss_of_family(name))
+            .or_else(|| miss_of_certificate_rule(key)),
         None => {
             let miss = miss_of_row(key, prefix)?;
             let (given, _) = split(key, prefix);
@@ -211,6 +230,23 @@ fn miss_of_family(name: &str) -> Option<NearMiss> {
         .find(|family| name.contains(family.stem))?;
     Some(NearMiss {
         family,
+        meant: None,
+    })
+}
+
+/// An invented rule for client certificates, such as `auth-tls-match-uri`. A slip in an option that
+/// restricts nothing is none.
+fn miss_of_certificate_rule(key: &str) -> Option<NearMiss> {
+    let name = key.strip_prefix(OWN_PREFIX)?.strip_prefix('/')?;
+    if !letters(name).starts_with(CLIENT_CERTIFICATES.stem) {
+        return None;
+    }
+
+    let mut options = rows().filter(|row| !row.is_guard());
+    let is_slip = name.len() <= MAX_COMPARED
+        && options.any(|row| strsim::osa_distance(&letters(name), &letters(row.name)) <= 2);
+    (!is_slip).then_some(NearMiss {
+        family: CLIENT_CERTIFICATES,
         meant: None,
     })
 }

@@ -121,6 +121,9 @@ groups:
     expired-client-ca: {mistake: {secret ca: {data: {ca.crt: <expired-ca>}}}, says: ClientCaExpired, gets: status 400}
     expired-crl: {mistake: {secret ca: {data: {ca.crl: <expired-crl>}}}, says: RevocationListExpired, gets: status 400}
     bad-alternative-name: {mistake: {tls-ingress: {auth-tls-match-san: web}}, says: InvalidAnnotation closed 403}
+    pin-without-tls:
+      mistake: {ingress: {proxy-ssl-fingerprint: "5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8"}}
+      says: InvalidAnnotation closed 503
     exemption-without-scope:
       mistake:
         ingress new: {year: 2025, path: /api, auth-tls-verify-client: "off"}

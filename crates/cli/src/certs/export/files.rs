@@ -10,6 +10,7 @@ use portcullis_base::state_files::{self, Content, Loaded, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{FileContents, KeyPair, MAX_PEM_BYTES};
 use tempfile::NamedTempFile;
+use x509_parser::pem::Pem;
 
 const READABLE_BY_OTHERS: u32 = 0o004;
 
@@ -67,6 +68,34 @@ impl Destination {
         KeyPair::parse(&self.chain.content, &key.content).ok()
     }
 
+    /// What the files have besides an earlier certificate of a server, and would lose to `new`.
+    pub fn foreign_content(&self, new: &KeyPair) -> Option<String> {
+        for target in self.key.iter().chain([&self.chain]) {
+            if let Some(label) = target.other_block() {
+                return Some(format!("{} also has {label}", target.path.display()));
+            }
+        }
+
+        let chain = self.chain.path.display();
+        if self.chain.has_only_authorities() {
+            return Some(format!("{chain} is the certificate of a CA"));
+        }
+        if self.pair().is_some() {
+            return None;
+        }
+
+        // An interrupted export leaves the new key beside the old chain.
+        let new = SecretText::from(new.to_pem());
+        let is_exported =
+            |target: &Target| str::from_utf8(&target.content).is_ok_and(|text| new.contains(text));
+        match &self.key {
+            Some(key) if !key.content.is_empty() => (!is_exported(key))
+                .then(|| format!("{} is not the key of {chain}", key.path.display())),
+            _ => (!is_exported(&self.chain))
+                .then(|| format!("{chain} is not a certificate with its key")),
+        }
+    }
+
     /// Prepares each file that differs from `pair`. All are staged before the first is replaced, so
     /// that a full disk or a missing permission does not leave a key without its certificate.
     pub fn stage(&self, pair: &KeyPair) -> anyhow::Result<Vec<Staged<'_>>> {
@@ -95,6 +124,11 @@ impl Target {
     /// Reads the file, and checks that replacing it can do no harm.
     fn read(path: &Path, holds: Holds) -> anyhow::Result<Self> {
         let name = path.display();
+        ensure!(
+            path != Path::new("-"),
+            "nothing is written to standard output: name a file"
+        );
+
         let mut target = Self {
             path: path.to_owned(),
             holds,
@@ -137,6 +171,27 @@ impl Target {
 
         target.metadata = Some(metadata);
         Ok(target)
+    }
+
+    /// The label of a PEM block that an export would not write here, such as `DH PARAMETERS`.
+    fn other_block(&self) -> Option<&str> {
+        let text = str::from_utf8(&self.content).ok()?;
+        let starts = text.split("-----BEGIN ").skip(1);
+        let mut labels = starts.filter_map(|block| Some(block.split_once("-----")?.0));
+        labels.find(|label| match *label {
+            "CERTIFICATE" => self.holds == Holds::Key,
+            "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" | "EC PARAMETERS" => {
+                self.holds == Holds::Chain
+            }
+            _ => true,
+        })
+    }
+
+    fn has_only_authorities(&self) -> bool {
+        let blocks = Pem::iter_from_buffer(&self.content).filter_map(Result::ok);
+        let certificates: Vec<_> = blocks.filter(|pem| pem.label == "CERTIFICATE").collect();
+        let is_ca = |pem: &Pem| pem.parse_x509().is_ok_and(|parsed| parsed.is_ca());
+        !certificates.is_empty() && certificates.iter().all(is_ca)
     }
 
     fn stage(&self, content: &[u8]) -> anyhow::Result<Staged<'_>> {

@@ -41,9 +41,13 @@ pub(crate) fn of_set<'a>(settings: &Settings, set: &'a RouteSet) -> Option<&'a A
 
 /// The annotation of a set that is invalid and may restrict access to other paths of its hosts.
 pub(crate) fn refusal(settings: &Settings, set: &RouteSet) -> Option<Cause> {
+    // A forbidden snippet would restrict nothing, even if it were valid.
+    let is_forbidden = |cause: &Cause| {
+        !settings.allow_snippet_annotations && *cause == Cause::Annotation(super::SERVER_SNIPPET)
+    };
     set.host_effects
         .refusal
-        .filter(|cause| settings.allow_snippet_annotations || *cause == Cause::Object)
+        .filter(|cause| !is_forbidden(cause))
 }
 
 /// The setting with `allow` or `deny` rules, which cannot be enforced for connections without HTTP.

@@ -101,8 +101,11 @@ impl Builder<'_> {
             return false;
         };
         let required = certificates_of(set);
+        // A rule that only adds options, such as headers, says nothing about who may get in.
         if required.is_for_own_paths {
-            return true;
+            return required.secret.is_some()
+                || required.selects_clients()
+                || !required.requires_certificate();
         }
         if required.secret.is_none() {
             return false;

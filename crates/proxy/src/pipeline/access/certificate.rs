@@ -2,8 +2,8 @@
 
 mod fields;
 
-use std::ptr;
 use std::sync::Arc;
+use std::{ptr, slice};
 
 use portcullis_base::clock;
 use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
@@ -15,6 +15,7 @@ use portcullis_tls::client_auth::{ChainError, ChainTrust, ClientCertificate};
 pub use self::fields::{CertificateFields, widen_vary};
 use crate::pipeline::receive::visitor::Verdict;
 use crate::pipeline::refusal::Refusal;
+use crate::pipeline::route::misdirected::outdated;
 use crate::pipeline::route::redirects::to_error_page;
 use crate::pipeline::route::view::RouteView;
 
@@ -44,6 +45,19 @@ pub fn check<'a>(
 }
 
 impl Passed<'_> {
+    /// Checks the rule of the host before its snippet responds. An exempt route must not reveal what
+    /// another object has put there.
+    #[cold]
+    pub fn follow_host(&mut self, view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
+        if let Some(rule) = view.rules.and_then(|host| host.client_auth.as_ref())
+            && !self.rules.contains(rule)
+            && !is_unencrypted(view)
+        {
+            self.fields = check_over_tls(slice::from_ref(rule), view)?;
+        }
+        Ok(())
+    }
+
     /// Checks the rules of a route that a snippet has led the request to, if they are other ones.
     #[inline]
     pub fn follow(&mut self, view: &RouteView<'_>, route: &Route) -> Result<(), Box<Refusal>> {
@@ -141,7 +155,7 @@ fn refuse(view: &RouteView<'_>, check: &ClientCheck, (reason, message): Fault) -
             .authorities()
             .is_some_and(|current| !current.is_same(requested))
     {
-        return Refusal::misdirected();
+        return outdated(view);
     }
 
     let page = check.error_page.as_ref();

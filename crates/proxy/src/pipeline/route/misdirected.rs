@@ -44,9 +44,24 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         .may_use(&identity.certificate, listener, view.rules);
     if is_covered && is_allowed && meets_policy && !is_passed_through {
         Ok(())
+    } else if !meets_policy {
+        Err(outdated(view))
     } else {
         Err(Refusal::misdirected())
     }
+}
+
+/// The response if the handshake has not requested the client certificates that the host needs now.
+/// A connection for that very host ends, because a browser would repeat the request on it.
+#[cold]
+pub fn outdated(view: &RouteView<'_>) -> Box<Refusal> {
+    let connection = view.connection();
+    if connection.sni() == view.request.host()
+        && let Some(counted) = &connection.counted
+    {
+        counted.set_outdated();
+    }
+    Refusal::misdirected()
 }
 
 /// Refuses a connection whose TLS version or cipher suite the host does not allow now. Its server
