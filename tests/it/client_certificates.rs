@@ -459,6 +459,7 @@ async fn ca_changes_apply_to_open_connections() {
     assert_eq!(edge.show(A, &after).get(A, "/").status, 200);
 
     let mut kept = Http2::mutual(edge.gateway.https, A, &after).await;
+    let mut idle = Http2::mutual(edge.gateway.https, A, &after).await;
     edge.gateway.write(
         "ca.yaml",
         &ca("ca", &new.pem(), Some(&new.revocation_list(&[1]))),
@@ -487,7 +488,8 @@ async fn ca_changes_apply_to_open_connections() {
     eventually("an open host", || {
         edge.gateway.tls_client(A).get(A, "/").status == 200
     });
-    assert_eq!(kept.get(A, "/").await.unwrap().status, 200);
+    assert_eq!(idle.get(A, "/").await.unwrap().status, 200);
+    assert!(kept.get(A, "/").await.is_err(), "it has ended with the 421");
     let mut open = edge.gateway.tls_client(A);
     assert_eq!(open.get(A, "/").status, 200);
     edge.rewrite(A, &[("secret", "ca")]);

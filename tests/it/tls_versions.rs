@@ -249,6 +249,22 @@ fn an_invalid_value_never_allows_more() {
 }
 
 #[test]
+fn a_slip_in_the_manifest_serves_no_old_version() {
+    let strict = [("ssl-protocols", "TLSv1.3")];
+    let web = Backend::echo();
+    let gateway = setup(&web, &Authority::new("test"))
+        .manifest(host("key", &[]) + &ingress("k2", "key", "/x", &[("ssl-protocol", "TLSv1.3")]))
+        .manifest(host("type", &strict).replace("\"TLSv1.3\"", "1.3"))
+        .manifest(host("field", &strict).replace("annotations", "anotations"))
+        .start();
+
+    for label in ["key", "type", "field"] {
+        let [.., old_aes128, old_aes256] = probe(&gateway, label);
+        assert!(old_aes128 != 200 && old_aes256 != 200, "{label}");
+    }
+}
+
+#[test]
 fn a_host_allows_what_all_objects_of_its_owner_allow() {
     let strict = [("ssl-protocols", "TLSv1.3")];
     let lax = [("ssl-protocols", "TLSv1.2 TLSv1.3")];

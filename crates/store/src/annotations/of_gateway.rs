@@ -115,7 +115,10 @@ impl Selected {
     fn reject_unsupported(&mut self, row: &Annotation) -> Finding {
         let advice = format!("A Gateway cannot have {}: set it on the routes.", row.name);
         let reason = Reason::UnsupportedAnnotation;
-        if !row.is_guard() && matches!(row.on_invalid, OnInvalid::Ignored) {
+
+        // Gateways with `ssl-ciphers` have always been served, with this warning.
+        let restricts = row.is_guard() || !matches!(row.on_invalid, OnInvalid::Ignored);
+        if !restricts || row.name == "ssl-ciphers" {
             return Finding::warning(reason, format!("{advice} It has no effect."))
                 .with_effect(Effect::Ignored);
         }

@@ -10,6 +10,7 @@ use portcullis_tls::policy::TlsOptions;
 use super::OWN_PREFIX;
 use super::backend_tls::{VERSIONS, available};
 use super::readers::ON_OFF;
+use super::row::Access::Guard;
 use super::row::OnInvalid::{Ignored, Narrows};
 use super::row::{Annotation, AnnotationValue, Invalid, Reader, annotations};
 use super::stated::Stated;
@@ -31,7 +32,7 @@ pub const ROWS: &[Annotation] = annotations! {
         Narrows {
             apply: |stated| stated.tls_options.versions = Some(SuiteSet::TLS13),
             consequence: "Only TLS 1.3 is allowed until the value is corrected",
-        }, "the setting `ssl-protocols`", "TLSv1.3";
+        }, "the setting `ssl-protocols`", "TLSv1.3", Guard;
     /// [Cipher suites](tls-versions.md#cipher-suites) for the hosts of the Ingress, in order of
     /// preference. A list that names no TLS 1.3 suite keeps those of the setting. If several
     /// Ingresses of a host set it, a suite must be in all of them. On a host of [another

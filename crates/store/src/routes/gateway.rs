@@ -183,8 +183,9 @@ impl RouteSet {
     /// For the annotations of a route or Gateway: a guard that can only be enforced for HTTP
     /// requests, which is any except address lists and limits.
     pub fn http_restriction(&self) -> Option<&'static str> {
-        let is_for_connections =
-            |name: &str| name.ends_with("-source-range") || name.contains("limit");
+        let is_for_connections = |name: &str| {
+            name.ends_with("-source-range") || name.contains("limit") || name == "ssl-protocols"
+        };
         self.own_annotations
             .iter()
             .copied()

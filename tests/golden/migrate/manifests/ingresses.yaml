@@ -166,6 +166,21 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
+  name: client-certificates-for-admin
+  annotations:
+    nginx.ingress.kubernetes.io/auth-tls-match-cn: ^CN=admin$
+    nginx.ingress.kubernetes.io/ssl-protocols: TLSv1.3
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: clients.example.com
+    http:
+      paths:
+      - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
   name: cors-and-sessions
   annotations:
     nginx.ingress.kubernetes.io/enable-cors: "true"

@@ -191,6 +191,17 @@ cases:
         add_header X-Tls "$ssl_protocol $ssl_server_name $ssl_cipher $ssl_curve";
         add_header X-Client "$ssl_client_verify $ssl_client_s_dn $ssl_client_i_dn $ssl_client_escaped_cert";
     steps: [{tls: certificate, has: ["x-tls: TLSv1.3 <host> TLS", "x-client: SUCCESS CN=ann CN=test", BEGIN]}]
+  certificate-variables:
+    base: {auth-tls-secret: ca}
+    with:
+      configuration-snippet: |
+        add_header X-Names "$ssl_client_s_dn_legacy $ssl_client_i_dn_legacy";
+        add_header X-Facts "$ssl_client_fingerprint $ssl_client_serial $ssl_client_v_start $ssl_client_v_end $ssl_client_v_remain";
+        add_header X-Folded $ssl_client_cert;
+        return 200 $ssl_client_raw_cert;
+    steps:
+    - tls: certificate
+      has: ["x-names: /CN=ann /CN=test", " GMT ", "x-folded: -----BEGIN CERTIFICATE----- MII", "body -----BEGIN"]
   route-variables:
     with:
       configuration-snippet: |
