@@ -104,6 +104,7 @@ impl Case {
 
     /// Whether the name or the value of an annotation contains `text`, which is in lower case.
     pub fn mentions(&self, text: &str) -> bool {
+        let text = &text.to_lowercase();
         let mut annotations = self.ingresses.iter().flat_map(|it| &it.annotations);
         annotations.any(|(name, value)| name.contains(text) || value.to_lowercase().contains(text))
     }

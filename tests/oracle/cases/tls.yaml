@@ -6,6 +6,12 @@
     GET / | Server-Name: origin.example
     GET / | Server-Name: origin.example | Host: mutual
 
+- name: a choice of TLS 1.3 suites
+  ingresses:
+  - server-snippet: ssl_conf_command Ciphersuites TLS_CHACHA20_POLY1305_SHA256;
+    configuration-snippet: proxy_set_header X-Tls "<$ssl_protocol> <$ssl_cipher>";
+  requests: "GET / | Certificate: ann"
+
 - name: client certificates are required
   ingresses:
   - { <<: *ca, auth-tls-verify-depth: "2", auth-tls-pass-certificate-to-upstream: "true" }
