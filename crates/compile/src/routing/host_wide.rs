@@ -3,7 +3,7 @@
 //! cannot be limited to paths.
 //!
 //! The exception is a guest's requirement for client certificates, which covers the host if it can
-//! be enforced.
+//! be enforced, unless `auth-tls-scope` limits it to the guest's paths.
 
 mod guest_snippets;
 mod guests;

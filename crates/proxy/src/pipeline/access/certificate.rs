@@ -35,6 +35,9 @@ pub fn check<'a>(
     let Some(host) = view.rules else {
         return Ok(Passed::default());
     };
+
+    // A route without rules goes on if the handshake has requested a certificate for another one,
+    // so that its variables hide that unverified certificate.
     let rules = host.client_rules(route.map(Arc::as_ref));
     if rules.is_empty() && host.client_request.is_none() || is_unencrypted(view) {
         return Ok(Passed::default());
