@@ -133,6 +133,7 @@ fn files_change_only_with_the_certificate_and_keep_their_mode() {
     assert_eq!(machine.read("opened"), old_key, "it is written in place");
 
     // A crash between the two renames leaves such a mix.
+    fs::remove_file(machine.path("crt")).unwrap();
     machine.write("crt", &first.certificates_pem(), 0o644);
     machine.export(FILES);
     assert!(machine.has(&second));
