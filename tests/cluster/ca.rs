@@ -693,7 +693,14 @@ fn a_ca_without_its_secret_waits_for_it_and_changes_nothing() {
         .as_object_mut()
         .unwrap()
         .retain(|key, _| key == "name" || key == "namespace");
-    plane.kubectl(&["-n", "istio-system", "delete", "secret", "istio-ca-secret"]);
+    plane.kubectl(&[
+        "-n",
+        "istio-system",
+        "delete",
+        "secret",
+        "istio-ca-secret",
+        "portcullis-ca-signer",
+    ]);
 
     let service = Service::start(&plane, &kubeconfig, &["--admin-address=127.0.0.1:0"]);
     eventually("the CA waits", || {

@@ -282,16 +282,15 @@ fn a_new_generation_has_a_client_certificate_before_its_ca_starts() {
     let client = Strict::new(&identity.join("root-cert.pem"));
     let is_served = || matches!(client.get(gateway.https, "a.example"), Ok((200, _)));
     eventually("the host is served", is_served);
-    std::fs::write(
-        state.path("state/secrets/istio-system/istio-ca-secret.json"),
-        "damaged",
-    )
-    .unwrap();
+    for secret in ["istio-ca-secret", "portcullis-ca-signer"] {
+        let path = state.path(&format!("state/secrets/istio-system/{secret}.json"));
+        std::fs::write(path, "damaged").unwrap();
+    }
     gateway.restart();
-    eventually("a CA that is down", || {
+    eventually("a CA that waits", || {
         gateway
             .admin("/api/v1/diagnostics")
-            .contains("WorkloadCaDown")
+            .contains("WorkloadCaWaiting")
     });
     assert!(is_served());
 }
@@ -325,6 +324,13 @@ fn a_ca_that_cannot_start_is_reported_and_the_gateway_serves() {
         ),
     ] {
         let state = State::new();
+        // The CA waits only for the key of a mesh that exists.
+        let lost = if reason == "WorkloadCaWaiting" {
+            "state/secrets"
+        } else {
+            "state"
+        };
+        std::fs::remove_dir_all(state.path(lost)).unwrap();
         let broken = state.path("broken");
         std::fs::create_dir(&broken).unwrap();
         files

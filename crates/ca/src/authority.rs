@@ -11,7 +11,6 @@ mod warnings;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_tls::path::{
     ChainError, ChainRefusal, Profile, Purpose, RevocationList, Trust, TrustError, ValidPath,
@@ -25,7 +24,7 @@ use self::errors::rejection;
 pub use self::errors::{CaMaterialError, ClientCertificateError, IssueError};
 use self::material::{check_signer, order_chain};
 pub use self::warnings::TrustWarning;
-use super::bundle::{Edition, RootBundle};
+use super::bundle::RootBundle;
 use super::certificate::{CertificateError, ParsedCertificate};
 use super::csr::PublicKey;
 use super::identity::WorkloadNames;
@@ -92,22 +91,23 @@ pub struct Authority {
     /// Set if `revocations` name the signing certificate or its chain.
     revoked: Option<ChainRefusal>,
     expires_at: OffsetDateTime,
-    edition: Edition,
-    /// The Secret of a self-signed root, which commands change while a service runs.
-    root_secret: Option<ObjectName>,
-    inherited: Inherited,
-    /// The roots that a replacement of the key drops in its last phase.
-    retiring: RootBundle,
+    /// The roots whose certificates can renew themselves; `None` if that is all of them.
+    renewing: Option<Renewing>,
+    /// The revision of the list that `roots` come from.
+    list_revision: u64,
+    /// The published CRLs that stay, although the CA's own files lack them.
+    inherited_lists: Vec<CertificateRevocationListDer<'static>>,
     accepted: AcceptedChains,
     /// Problems in the CA's files, which [`Self::warnings`] reports as warnings.
     file_warnings: Vec<TrustWarning>,
 }
 
-/// The parts of an authority that are published, but not in its own Secret or files.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Inherited {
-    pub roots: RootBundle,
-    pub lists: Vec<CertificateRevocationListDer<'static>>,
+/// The part of the trusted roots under which certificates can renew themselves.
+#[derive(Clone, Debug)]
+struct Renewing {
+    roots: RootBundle,
+    /// `None` without any root.
+    trust: Option<Trust>,
 }
 
 impl Authority {
@@ -115,12 +115,13 @@ impl Authority {
     /// `chain` may contain the signing certificate and roots, in any order.
     pub fn new(
         signer: ParsedCertificate,
-        key: PrivateKey,
+        key: impl Into<Arc<PrivateKey>>,
         chain: Vec<ParsedCertificate>,
         roots: RootBundle,
         revocations: Vec<CertificateRevocationListDer<'static>>,
         now: OffsetDateTime,
     ) -> Result<Self, CaMaterialError> {
+        let key = key.into();
         check_signer(&signer, &key, now)?;
         if roots.is_empty() {
             return Err(CaMaterialError::NoRoot);
@@ -141,13 +142,12 @@ impl Authority {
         // `self_test` determines the final `expires_at` and `revoked`.
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
-            edition: Edition::of(&signer, &roots),
-            root_secret: None,
             expires_at: signer.not_after,
-            key: Arc::new(key),
+            key,
             revoked: None,
-            inherited: Inherited::default(),
-            retiring: RootBundle::default(),
+            renewing: None,
+            list_revision: 0,
+            inherited_lists: Vec::new(),
             file_warnings: Vec::new(),
             accepted: AcceptedChains::default(),
             signer,
@@ -156,20 +156,6 @@ impl Authority {
             revocations,
         };
         authority.self_test(now)
-    }
-
-    /// Notes where a self-signed root was read. `edition` is that of the stored roots, although
-    /// some have expired or options add others.
-    pub(crate) fn with_root_secret(self, secret: ObjectName, edition: Edition) -> Self {
-        Self {
-            edition,
-            root_secret: Some(secret),
-            ..self
-        }
-    }
-
-    pub(crate) fn with_retiring(self, retiring: RootBundle) -> Self {
-        Self { retiring, ..self }
     }
 
     pub(crate) fn with_file_warnings(self, file_warnings: Vec<TrustWarning>) -> Self {
@@ -188,37 +174,71 @@ impl Authority {
         self.issuers().any(|issuer| list.is_of(&issuer.subject))
     }
 
-    /// Returns a copy with more roots, and with lists that add to its own or replace them.
-    pub(crate) fn inheriting(
+    /// Returns a copy that trusts `roots`, which are those of a list with this revision. Only
+    /// certificates under `renewing` can renew themselves.
+    pub(crate) fn trusting(
         &self,
-        inherited: Inherited,
+        roots: RootBundle,
+        renewing: RootBundle,
+        list_revision: u64,
+        warnings: Vec<TrustWarning>,
         now: OffsetDateTime,
     ) -> Result<Self, CaMaterialError> {
-        // Roots and lists must stay published after the signer has expired, so the self-test runs
-        // at a time when it was still valid.
-        let now = now.min(self.expires_at - time::Duration::SECOND);
-
-        let roots = self.roots.union(&inherited.roots);
-        let is_current = |own: &&CertificateRevocationListDer<'_>| {
-            !inherited.lists.iter().any(|list| replaces(list, own))
+        let renewing = if renewing.same_as(&roots) {
+            None
+        } else {
+            let trust = trust_in(renewing.iter(), &[]).ok();
+            Some(Renewing {
+                roots: renewing,
+                trust,
+            })
         };
-        let revocations: Vec<_> = self
-            .revocations
-            .iter()
-            .filter(is_current)
-            .chain(&inherited.lists)
-            .cloned()
-            .collect();
 
+        let mut authority = self.with_trust(roots, self.revocations.clone(), now)?;
+        authority.renewing = renewing;
+        authority.list_revision = list_revision;
+        authority.file_warnings.extend(warnings);
+        Ok(authority)
+    }
+
+    /// Adds `lists` to its own CRLs, or replaces their older versions. Nothing changes if peers
+    /// could not use the result.
+    pub(crate) fn inheriting(
+        self,
+        lists: Vec<CertificateRevocationListDer<'static>>,
+        now: OffsetDateTime,
+    ) -> Self {
+        if lists.is_empty() {
+            return self;
+        }
+
+        let is_current =
+            |own: &&CertificateRevocationListDer<'_>| !lists.iter().any(|list| replaces(list, own));
+        let own = self.revocations.iter().filter(is_current);
+        let revocations = own.chain(&lists).cloned().collect();
+        match self.with_trust(self.roots.clone(), revocations, now) {
+            Ok(authority) => Self {
+                inherited_lists: lists,
+                ..authority
+            },
+            Err(_) => self,
+        }
+    }
+
+    fn with_trust(
+        &self,
+        roots: RootBundle,
+        revocations: Vec<CertificateRevocationListDer<'static>>,
+        now: OffsetDateTime,
+    ) -> Result<Self, CaMaterialError> {
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
-            edition: self.edition,
-            root_secret: self.root_secret.clone(),
             expires_at: self.signer.not_after,
             key: Arc::clone(&self.key),
             revoked: None,
-            inherited,
-            retiring: self.retiring.clone(),
+            renewing: self.renewing.clone(),
+            list_revision: self.list_revision,
+            inherited_lists: Vec::new(),
             file_warnings: self.file_warnings.clone(),
             accepted: AcceptedChains::default(),
             signer: self.signer.clone(),
@@ -326,6 +346,42 @@ impl Authority {
         self.validate(&leaf, trust, now)
             .map_err(|refusal| rejection(refusal, &leaf))?;
         Ok(())
+    }
+
+    /// Fails if the name constraints of the chain exclude `trust_domain`.
+    pub(crate) fn check_trust_domain(
+        &self,
+        trust_domain: &str,
+        now: OffsetDateTime,
+    ) -> Result<(), IssueError> {
+        match self.check_accepted_by(&self.trust, trust_domain, now) {
+            Err(error) if error.is_about_names() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether its certificates verify under `root`, or under a renewed version that it has.
+    pub(crate) fn leads_to(&self, root: &ParsedCertificate, now: OffsetDateTime) -> bool {
+        // Most roots are ruled out by their names, which saves the signatures.
+        let is_named =
+            |link: &ParsedCertificate| link.is_issued_by(root) || link.is_version_of(root);
+        if !self.signer.is_version_of(root) && !self.chain.iter().any(is_named) {
+            return false;
+        }
+
+        let versions = self.roots.iter().filter(|own| own.is_version_of(root));
+        trust_in(versions.chain([root]), &[]).is_ok_and(|trust| {
+            self.check_accepted_by(&trust, &self.test_domain(), now)
+                .is_ok()
+        })
+    }
+
+    /// A trust domain within the name constraints.
+    fn test_domain(&self) -> String {
+        std::iter::once(&self.signer)
+            .chain(self.issuers())
+            .find_map(|certificate| permitted_uri_host(certificate.der()))
+            .unwrap_or_else(|| "portcullis.invalid".to_owned())
     }
 
     /// Signs a workload certificate with the longest possible lifetime. It is never handed out.
@@ -437,23 +493,28 @@ impl Authority {
             .collect()
     }
 
-    /// Whether one of the CRLs revokes the signing certificate or its chain. Peers with that CRL
+    /// Set if one of the CRLs revokes the signing certificate or its chain. Peers with that CRL
     /// reject all certificates of this CA.
-    pub fn is_revoked(&self) -> bool {
-        self.revoked.is_some()
+    pub fn revocation(&self) -> Option<&ChainRefusal> {
+        self.revoked.as_ref()
     }
 
-    /// `None` while it inherits roots, because its own ones are not what is published then.
-    pub(crate) fn published_edition(&self) -> Option<Edition> {
-        self.inherited.roots.is_empty().then_some(self.edition)
+    pub(crate) fn key(&self) -> &PrivateKey {
+        &self.key
     }
 
-    pub(crate) fn edition(&self) -> Edition {
-        self.edition
+    pub(crate) fn list_revision(&self) -> u64 {
+        self.list_revision
     }
 
-    pub(crate) fn root_secret(&self) -> Option<&ObjectName> {
-        self.root_secret.as_ref()
+    pub(crate) fn set_list_revision(&mut self, revision: u64) {
+        self.list_revision = revision;
+    }
+
+    fn renewing_roots(&self) -> &RootBundle {
+        self.renewing
+            .as_ref()
+            .map_or(&self.roots, |renewing| &renewing.roots)
     }
 
     /// Ignores formatting and the order of the roots.
@@ -461,11 +522,10 @@ impl Authority {
         self.signer == other.signer
             && self.chain == other.chain
             && self.revocations == other.revocations
-            && self.published_edition() == other.published_edition()
-            && self.root_secret == other.root_secret
-            && self.inherited.lists == other.inherited.lists
+            && self.list_revision == other.list_revision
+            && self.inherited_lists == other.inherited_lists
             && self.roots.same_as(&other.roots)
-            && self.retiring.same_as(&other.retiring)
+            && self.renewing_roots().same_as(other.renewing_roots())
             && self.file_warnings == other.file_warnings
     }
 
@@ -487,29 +547,29 @@ impl Authority {
         Ok(ParsedCertificate::from_der(leaf.clone())?)
     }
 
-    /// Like [`Self::verify_client`], for a certificate that is to get a successor. One under a
-    /// replaced key gets none, or a stolen copy would outlive the replacement.
+    /// Like [`Self::verify_client`], for a certificate that is to get a successor. One under a peer
+    /// or a leaked key gets none, or it would outlive the removal of that root.
     pub(crate) fn verify_renewable(
         &self,
         chain: &[CertificateDer<'static>],
         now: OffsetDateTime,
     ) -> Result<ParsedCertificate, ClientCertificateError> {
         let leaf = self.verify_client(chain, now)?;
-        if self.retiring.is_empty() {
+        let Some(renewing) = &self.renewing else {
             return Ok(leaf);
-        }
+        };
 
         let above = chain.get(1..).unwrap_or_default();
-        let staying = self.roots.without(&self.retiring);
-        let outlives_replacement = trust_in(staying.iter(), &[]).is_ok_and(|trust| {
-            trust
-                .validate(leaf.der(), above, Purpose::Client, now.into())
-                .is_ok()
-        });
-        if !outlives_replacement {
-            return Err(ClientCertificateError::ReplacedKey);
+        match &renewing.trust {
+            Some(trust)
+                if trust
+                    .validate(leaf.der(), above, Purpose::Client, now.into())
+                    .is_ok() =>
+            {
+                Ok(leaf)
+            }
+            _ => Err(ClientCertificateError::NotRenewable),
         }
-        Ok(leaf)
     }
 
     /// The `cert_chain` of a CSR response: the leaf, each intermediate, and the bundle of all roots
@@ -545,12 +605,9 @@ impl Authority {
 
     /// Verifies a test certificate, which also shows when the chain ends and whether it is revoked.
     fn self_test(self, now: OffsetDateTime) -> Result<Self, CaMaterialError> {
-        // The test name must be within the name constraints.
-        let permitted_domain = std::iter::once(&self.signer)
-            .chain(self.issuers())
-            .find_map(|certificate| permitted_uri_host(certificate.der()));
-        let domain = permitted_domain.as_deref().unwrap_or("portcullis.invalid");
-        let leaf = self.sign_test_leaf(domain, now).map_err(no_path)?;
+        let leaf = self
+            .sign_test_leaf(&self.test_domain(), now)
+            .map_err(no_path)?;
 
         // The CRLs are left out here: a revoked authority must still load, to publish them.
         verify(&leaf, &self.chain, &self.roots, Purpose::Client, now).map_err(no_path)?;

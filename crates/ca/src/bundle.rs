@@ -2,43 +2,9 @@
 //!
 //! The order is kept for output, the current root first, and ignored by comparisons.
 
-use std::fmt;
-
-use aws_lc_rs::digest::{Context, SHA256};
 use time::OffsetDateTime;
 
 use super::certificate::{CertificateError, ParsedCertificate};
-
-/// Identifies a signing certificate together with the roots that are stored beside it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Edition(u64);
-
-impl Edition {
-    pub fn of(signer: &ParsedCertificate, roots: &RootBundle) -> Self {
-        let mut roots: Vec<&[u8]> = roots.iter().map(|root| &**root.der()).collect();
-        roots.sort_unstable();
-
-        let mut digest = Context::new(&SHA256);
-        digest.update(signer.der());
-        for root in roots {
-            digest.update(root);
-        }
-        let digest = digest.finish();
-
-        let prefix = digest.as_ref().iter().take(size_of::<u64>());
-        Self(prefix.fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    }
-
-    pub fn parse(text: &str) -> Option<Self> {
-        u64::from_str_radix(text, 16).ok().map(Self)
-    }
-}
-
-impl fmt::Display for Edition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
 
 /// A set of trusted roots, in the order in which they were added.
 #[derive(Clone, Debug, Default)]
@@ -76,8 +42,7 @@ impl RootBundle {
     }
 
     pub fn has_key_of(&self, certificate: &ParsedCertificate) -> bool {
-        self.iter()
-            .any(|root| root.public_key_info == certificate.public_key_info)
+        self.iter().any(|root| root.has_key_of(certificate))
     }
 
     /// Whether both contain the same certificates, in any order.

@@ -131,9 +131,13 @@ impl ParsedCertificate {
         self.issuer == issuer.subject && key_ids_match
     }
 
+    pub fn has_key_of(&self, other: &Self) -> bool {
+        self.public_key_info == other.public_key_info
+    }
+
     /// Whether both have the same subject and key, so that they verify the same certificates.
     pub fn is_version_of(&self, other: &Self) -> bool {
-        self.subject == other.subject && self.public_key_info == other.public_key_info
+        self.subject == other.subject && self.has_key_of(other)
     }
 
     pub fn fingerprint(&self) -> RootFingerprint {
@@ -156,6 +160,14 @@ impl ParsedCertificate {
     /// Bounds included (RFC 5280, section 4.1.2.5).
     pub fn is_valid_at(&self, now: OffsetDateTime) -> bool {
         self.not_before <= now && now <= self.not_after
+    }
+
+    /// The first moment at which it is valid, and the first at which it has expired.
+    pub(crate) fn changes_of_validity(&self) -> [OffsetDateTime; 2] {
+        [
+            self.not_before,
+            self.not_after.saturating_add(time::Duration::SECOND),
+        ]
     }
 
     /// `index` is the position of the certificate in its file, counted from 1, for errors.

@@ -149,8 +149,8 @@ impl<S: CaStore> Controller<S> {
         let has_changed = !token
             .as_ref()
             .is_ok_and(|token| self.is_steady(token, &self.authority.load(), now));
-        if has_changed || self.signing_ca.needs_polling() {
-            self.update_authority(has_changed, now).await;
+        if has_changed || self.signing_ca.have_files_changed() {
+            self.update_authority(now).await;
         }
 
         let authority = self.authority.load_full();
@@ -320,24 +320,22 @@ impl<S: CaStore> Controller<S> {
         }
     }
 
-    async fn update_authority(&mut self, has_store_changed: bool, now: OffsetDateTime) {
+    async fn update_authority(&mut self, now: OffsetDateTime) {
         let is_leader = self.is_leader();
-        let read = if has_store_changed {
-            self.signing_ca.read_published(&self.store).await
-        } else {
-            Ok(())
-        };
         let proven = self.clock.proven(now);
-        let updated = self
+        let error = self
             .signing_ca
             .update(&self.store, is_leader, now, proven)
             .await;
 
-        let error = read.and(updated).err().map(|error| error.to_string());
         if error != self.root_error
             && let Some(error) = &error
         {
-            tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
+            tracing::error!(%error, "the CA keeps its current signing certificate");
+        }
+        // The files are only compared, so a problem that they cause needs another reconciliation.
+        if error.is_some() {
+            self.steady_state = None;
         }
         self.root_error = error;
 
@@ -388,8 +386,7 @@ impl<S: CaStore> Controller<S> {
             tracing::warn!(
                 config_maps = done.replaced,
                 "replaced unrelated root certificates: certificates issued under them no longer \
-                 verify; if they are still in use, add those roots with --root-cert or to \
-                 root-cert.pem"
+                 verify; if they are still in use, add those roots with `portcullis ca trust`"
             );
         }
 

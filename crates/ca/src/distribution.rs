@@ -12,9 +12,8 @@ use portcullis_base::names::object::ObjectName;
 use super::accounts::{self, AccountOptions};
 use super::authority::Authority;
 use super::bundle::RootBundle;
-use super::history;
 use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
-use super::roots::RootMaterial;
+use super::root_list::stored;
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 /// Every namespace gets this ConfigMap, with the roots as PEM.
@@ -22,8 +21,8 @@ pub const ROOT_MAP: &str = "istio-ca-root-cert";
 const ROOT_KEY: &str = "root-cert.pem";
 
 /// Older agents read this ConfigMap in the storage namespace, with the roots as base64 of PEM.
-/// It is `istio-security`, which also has the history.
-pub const LEGACY_MAP: &str = history::HISTORY_MAP;
+/// It is `istio-security`, which also has the list of roots.
+pub const LEGACY_MAP: &str = stored::MAP;
 const LEGACY_KEY: &str = "caTLSRootCert";
 
 /// Every namespace gets this ConfigMap if a plugged-in CA has CRLs.
@@ -88,9 +87,9 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
 pub enum Role<'a> {
     /// A running CA, with its options for Secrets if it writes them.
     Service(Option<&'a AccountOptions>),
-    /// A command, which knows neither the namespaces nor the additional roots of a service. It
-    /// exchanges the roots `previous`, and never takes over a ConfigMap with unrelated ones. Once a
-    /// service has run, it creates none.
+    /// A command, which does not know the namespaces of a service. It exchanges the roots
+    /// `previous`, and never takes over a ConfigMap with unrelated ones. Once a service has run, it
+    /// creates none.
     Command { previous: &'a RootBundle },
 }
 
@@ -136,8 +135,8 @@ impl DistributionSummary {
     }
 }
 
-/// Updates all ConfigMaps, unless they have a later edition than `authority`. Namespaces that are
-/// deleted meanwhile are not an error.
+/// Updates all ConfigMaps, unless the list of roots is newer than `authority`. Namespaces that
+/// are deleted meanwhile are not an error.
 pub async fn distribute<S: CaStore>(
     store: &S,
     authority: &Authority,
@@ -148,9 +147,7 @@ pub async fn distribute<S: CaStore>(
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
 
-    if let Some(map) = existing.get(&ObjectName::new(storage_namespace, LEGACY_MAP))
-        && is_overtaken(store, map, authority).await?
-    {
+    if is_overtaken(store, storage_namespace, authority).await? {
         return Ok(DistributionSummary {
             claims: Claims::pending(),
             ..DistributionSummary::default()
@@ -200,32 +197,25 @@ pub async fn distribute<S: CaStore>(
     Ok(done)
 }
 
-/// Whether another process has changed and published the CA since `authority` was read.
+/// Whether another process has changed the list since `authority` was made from it. Publishing
+/// would then bring back a root that the operator has just removed.
 ///
-/// Recording `authority` then would make the newer Secret look like a backup, which gets back the
-/// roots that the operator has just removed. If that process publishes after `map` was read, the
-/// version of `map` stops the write.
-///
-/// Fails if the editions differ and the Secret cannot be read.
+/// The ConfigMaps must be read before this. If that process publishes later, their versions stop
+/// the writes.
 async fn is_overtaken<S: CaStore>(
     store: &S,
-    map: &RawConfigMap,
+    storage_namespace: &str,
     authority: &Authority,
 ) -> Result<bool, StoreError> {
-    // A plugged-in CA has no such Secret, and commands do not change it.
-    let (Some(published), Some(name)) = (history::read(map).pop(), authority.root_secret()) else {
-        return Ok(false);
+    let map = match store
+        .config_map(&ObjectName::new(storage_namespace, stored::MAP))
+        .await
+    {
+        Err(StoreError::Malformed { .. }) => None,
+        found => found?,
     };
-    if published == authority.edition() {
-        return Ok(false);
-    }
-
-    // Editions have no order, so only the Secret shows which of the two is current. If it is
-    // missing or invalid, the authority in memory is the only one that works.
-    let Some(secret) = store.secret(name).await? else {
-        return Ok(false);
-    };
-    Ok(RootMaterial::from_secret(secret).is_ok_and(|stored| stored.edition() == published))
+    let list = map.as_ref().and_then(stored::read);
+    Ok(list.is_some_and(|list| list.revision() > authority.list_revision()))
 }
 
 /// What to do with one ConfigMap.
@@ -274,8 +264,6 @@ impl Planner<'_> {
         let roots = root_map.and_then(parse_bundle).unwrap_or_default();
 
         let mut map = existing.cloned().unwrap_or_else(|| empty_map(name));
-        let has_new_history =
-            *name.name == *LEGACY_MAP && history::record(&mut map, self.authority);
         let has_new_data = self.update_data(&mut map, &roots);
 
         let yields = self.yields(namespace);
@@ -305,7 +293,7 @@ impl Planner<'_> {
             let has_new_claim = ownership::set_claim(&mut map.labels, yields);
             has_new_labels = has_new_claim || !self.writer.wrote(&map.labels);
         }
-        if !has_new_data && !has_new_labels && !has_new_history {
+        if !has_new_data && !has_new_labels {
             return Step::Keep;
         }
 
@@ -347,28 +335,12 @@ impl Planner<'_> {
             // istiod writes the same ConfigMaps, in its own format and without the predecessors of
             // a renewed root.
             _ if present.can_replace(self.authority.roots()) => return false,
-            LEGACY_MAP => (LEGACY_KEY, STANDARD.encode(self.roots_pem(present))),
-            _ => (ROOT_KEY, self.roots_pem(present)),
+            LEGACY_MAP => (LEGACY_KEY, STANDARD.encode(&self.pem)),
+            _ => (ROOT_KEY, self.pem.clone()),
         };
 
         let previous = map.data.insert(key.to_owned(), value.clone());
         previous != Some(value)
-    }
-
-    fn roots_pem(&self, present: &RootBundle) -> String {
-        let mut pem = self.pem.clone();
-
-        // A command does not know the additional roots of a service, so it keeps the ones it finds.
-        if self.is_served
-            && let Role::Command { previous } = self.role
-        {
-            let own = self.authority.roots();
-            let additional = present
-                .iter()
-                .filter(|root| !previous.has_key_of(root) && !own.has_key_of(root));
-            pem.extend(additional.map(|root| root.to_pem()));
-        }
-        pem
     }
 }
 

@@ -20,10 +20,13 @@ use time::macros::datetime;
 use super::authority::{Authority, IssuedCertificate};
 use super::bundle::RootBundle;
 use super::certificate::ParsedCertificate;
+use super::commands::{Advance, Commands};
 use super::csr::PublicKey;
+use super::distribution::RootConfigMaps;
 use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::roots::{RootOptions, SelfSignedRoot, load_or_create};
+use super::signing_ca::{CaSource, Signer};
 use super::store::memory::MemoryStore;
 use super::store::{Account, CaStore, Namespace};
 
@@ -48,6 +51,40 @@ pub async fn self_signed(store: &MemoryStore) -> SelfSignedRoot {
 
 pub async fn authority() -> Arc<Authority> {
     self_signed(&MemoryStore::default()).await.authority
+}
+
+/// Enters the next phase of a plain rotation at once.
+pub const FORCED: Advance = Advance {
+    settle: None,
+    force: true,
+    is_routine: false,
+};
+
+/// The commands for the CA in the Secrets of `store`.
+pub fn commands<'a, S>(
+    store: &'a S,
+    options: &'a RootOptions,
+    now: OffsetDateTime,
+) -> Commands<'a, S> {
+    Commands {
+        store,
+        source: &CaSource::Store,
+        options,
+        maps: &RootConfigMaps {
+            all_namespaces: true,
+            legacy: true,
+        },
+        now,
+    }
+}
+
+/// Runs `ca rotate-key --force`.
+pub async fn next_phase(store: &impl CaStore) -> Signer {
+    let options = RootOptions::default();
+    commands(store, &options, NOW)
+        .advance(FORCED)
+        .await
+        .unwrap()
 }
 
 /// Starts 20 CAs concurrently and returns the serial numbers of their roots.

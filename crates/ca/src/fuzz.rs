@@ -2,6 +2,7 @@
 
 use crate::bundle::RootBundle;
 use crate::csr::PublicKey;
+use crate::root_list::stored;
 
 /// Encoding a bundle and decoding it again must return the same roots.
 pub fn root_bundle(bytes: &[u8]) {
@@ -20,4 +21,12 @@ pub fn signing_request(bytes: &[u8]) {
     {
         assert!(!key.info().is_empty());
     }
+}
+
+/// A list of roots that can be read must survive being stored again.
+pub fn root_list(bytes: &[u8]) {
+    let Some(list) = str::from_utf8(bytes).ok().and_then(stored::decode) else {
+        return;
+    };
+    assert_eq!(stored::decode(&stored::encode(&list)), Some(list));
 }

@@ -133,7 +133,7 @@ pub enum CaProblem {
     Waiting(String),
     #[error("writes no Secrets and ConfigMaps, because it must be able to {requirement}: {error}")]
     Election { requirement: String, error: String },
-    #[error("uses the certificate in its memory: {0}")]
+    #[error("keeps its current signing certificate: {0}")]
     Root(String),
     #[error("cannot provide pod certificates: {0}")]
     PodCertificates(String),

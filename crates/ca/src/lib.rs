@@ -2,17 +2,18 @@
 //! service.
 //!
 //! ```text
-//! store ► roots / plugged_in ► published ► Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
-//!                                             ├────────► service (gRPC) ◄── authn
-//!                                             └────────► pod_certificates, bundle_endpoint
+//! offers (keys) ─┐
+//! root_list ─────┴► choice ► Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
+//!                               ├────────► service (gRPC) ◄── authn
+//!                               └────────► pod_certificates, bundle_endpoint
 //! ```
 //!
 //! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the
 //! current time. Private keys never appear in logs, errors or `Debug`.
 //!
 //! Start with [`controller::Controller::reconcile`], one turn of the control loop. From there,
-//! [`signing_ca`] selects the signer, [`published`] decides whether workloads would accept it, and
-//! [`roots`] renews a self-signed root or replaces its key. [`instance`] runs all parts together.
+//! [`signing_ca`] reads the keys and the [`root_list`], and [`choice`] decides which key signs.
+//! [`commands`] change the list. [`instance`] runs all parts together.
 
 pub mod accounts;
 pub mod authn;
@@ -21,17 +22,17 @@ pub mod bundle;
 mod bundle_endpoint;
 pub mod certificate;
 mod checked;
+pub mod choice;
 pub mod client;
 pub mod clock;
+pub mod commands;
 pub mod controller;
 pub mod csr;
-pub mod discontinuity;
 pub mod distribution;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-mod history;
 pub mod hosts;
 pub mod identity;
 pub mod instance;
@@ -39,6 +40,7 @@ pub mod key;
 mod leadership;
 pub mod listener;
 pub mod metrics;
+pub mod offers;
 mod oid;
 pub mod own_certificate;
 pub mod ownership;
@@ -48,6 +50,8 @@ mod profile;
 pub mod proto;
 pub mod published;
 pub mod renewal;
+pub mod rollover;
+pub mod root_list;
 pub mod roots;
 pub mod server_certificate;
 pub mod service;

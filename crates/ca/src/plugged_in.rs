@@ -1,7 +1,7 @@
 //! CA certificate and key provided by the operator ("plugged-in CA"), in a directory or a Secret.
 //!
 //! Supported are the `cacerts` format of Istio and `kubernetes.io/tls`. An incomplete set of files
-//! is an error, so that it is never replaced by a self-signed root. A reload uses a consistent set
+//! is an error, so that it is never replaced by a self-signed root. A read returns a consistent set
 //! of files or none.
 
 use std::collections::BTreeMap;
@@ -18,10 +18,9 @@ use time::OffsetDateTime;
 use super::authority::{Authority, CaMaterialError, TrustWarning, trust_in};
 use super::bundle::RootBundle;
 use super::certificate::ParsedCertificate;
-use super::discontinuity::Discontinuity;
 use super::key::PrivateKey;
 use super::store::directory::read_limited;
-use super::store::{CaStore, RawSecret, SecretBytes, StoreError};
+use super::store::{RawSecret, SecretBytes, StoreError};
 
 /// In the storage namespace.
 pub const SECRET_NAME: &str = "cacerts";
@@ -91,11 +90,6 @@ pub enum PluggedInCaError {
     Unreadable { path: String, reason: String },
     #[error("{0}: the files changed during every attempt to read them")]
     Unstable(String),
-    #[error("{location}: {reason}")]
-    Refused {
-        location: String,
-        reason: Discontinuity,
-    },
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -133,7 +127,7 @@ impl CaFiles {
         Self::read_stable(|| Self::read_once(directory))
     }
 
-    fn read_paths(paths: &CaPaths) -> Result<Self, PluggedInCaError> {
+    pub fn read_paths(paths: &CaPaths) -> Result<Self, PluggedInCaError> {
         Self::read_stable(|| Self::read_paths_once(paths))
     }
 
@@ -193,17 +187,34 @@ impl CaFiles {
         }
     }
 
-    /// Returns `None` if there is no plugged-in CA.
-    pub fn authority(&self, now: OffsetDateTime) -> Result<Option<Authority>, PluggedInCaError> {
-        if self.contents.contains_key(GENERATED_MARKER) {
-            return Ok(None);
+    /// Names the folder, the file or the Secret.
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
+    /// Whether there is any file of a plugged-in CA.
+    pub fn has_ca(&self) -> bool {
+        !self.has(GENERATED_MARKER) && self.format().files().any(|name| self.has(name))
+    }
+
+    /// The files beside those in use.
+    pub fn ignored(&self) -> Vec<String> {
+        let used: Vec<_> = self.format().files().chain(CRL_FILES).collect();
+        let names = self.contents.keys();
+        names
+            .filter(|name| !used.contains(&name.as_str()))
+            .cloned()
+            .collect()
+    }
+
+    /// The authority with the roots and CRLs of these files.
+    pub fn authority(&self, now: OffsetDateTime) -> Result<Authority, PluggedInCaError> {
+        if !self.has_ca() {
+            return Err(PluggedInCaError::NotFound(self.location.clone()));
         }
 
         let format = self.format();
         let missing: Vec<&'static str> = format.files().filter(|name| !self.has(name)).collect();
-        if missing.len() == format.files().count() {
-            return Ok(None);
-        }
         if !missing.is_empty() {
             return Err(PluggedInCaError::Incomplete {
                 location: self.location.clone(),
@@ -215,7 +226,7 @@ impl CaFiles {
             location: self.location.clone(),
             reason,
         };
-        self.assemble(&format, now).map(Some).map_err(material)
+        self.assemble(&format, now).map_err(material)
     }
 
     /// The set of file names in use. `tls.crt` takes precedence. A `tls.key` without any other key
@@ -325,120 +336,24 @@ impl CaFiles {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Location {
-    Directory(PathBuf),
-    Paths(CaPaths),
-    Secret(ObjectName),
-}
+/// A Secret `cacerts` with the key and the certificates of `authority`. It has no CRLs, because
+/// the published ones stay in any case.
+pub(crate) fn as_secret(authority: &Authority, namespace: &str) -> RawSecret {
+    let chain: String = authority
+        .chain()
+        .iter()
+        .map(ParsedCertificate::to_pem)
+        .collect();
+    let contents: [SecretBytes; 4] = [
+        authority.signer().to_pem().into(),
+        authority.key().to_pem().as_str().into(),
+        authority.roots().to_pem().into(),
+        chain.into(),
+    ];
 
-/// A loaded plugged-in CA with its source, for reloads.
-pub struct PluggedInCa {
-    location: Location,
-    /// The files in use.
-    files: CaFiles,
-}
-
-impl PluggedInCa {
-    /// Returns `None` if the directory contains no plugged-in CA.
-    pub fn load(
-        directory: &Path,
-        now: OffsetDateTime,
-    ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        Self::new(
-            Location::Directory(directory.to_owned()),
-            CaFiles::read(directory)?,
-            now,
-        )
-    }
-
-    pub fn load_paths(
-        paths: &CaPaths,
-        now: OffsetDateTime,
-    ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        Self::new(
-            Location::Paths(paths.clone()),
-            CaFiles::read_paths(paths)?,
-            now,
-        )
-    }
-
-    /// Reads the Secret `cacerts`. Returns `None` if it does not exist or contains no plugged-in
-    /// CA.
-    pub async fn load_secret<S: CaStore>(
-        store: &S,
-        namespace: &str,
-        now: OffsetDateTime,
-    ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        let name = ObjectName::new(namespace, SECRET_NAME);
-        match store.secret(&name).await? {
-            Some(secret) => Self::new(Location::Secret(name), CaFiles::from_secret(&secret), now),
-            None => Ok(None),
-        }
-    }
-
-    /// Files have no change notification.
-    pub fn is_in_files(&self) -> bool {
-        matches!(self.location, Location::Directory(_) | Location::Paths(_))
-    }
-
-    /// The files beside those in use.
-    pub fn ignored(&self) -> Vec<&str> {
-        let used: Vec<_> = self.files.format().files().chain(CRL_FILES).collect();
-        self.files
-            .contents
-            .keys()
-            .map(String::as_str)
-            .filter(|name| !used.contains(name))
-            .collect()
-    }
-
-    /// Names the source of a refused authority.
-    pub fn refused(&self, reason: Discontinuity) -> PluggedInCaError {
-        PluggedInCaError::Refused {
-            location: self.files.location.clone(),
-            reason,
-        }
-    }
-
-    /// Returns the authority of changed files, if `admit` accepts it. Otherwise the next call tries
-    /// them again, because they can become valid without another change.
-    pub async fn reload<S: CaStore>(
-        &mut self,
-        store: &S,
-        admit: impl FnOnce(&Authority) -> Result<(), Discontinuity>,
-        now: OffsetDateTime,
-    ) -> Result<Option<Authority>, PluggedInCaError> {
-        let files = match &self.location {
-            Location::Directory(directory) => CaFiles::read(directory)?,
-            Location::Paths(paths) => CaFiles::read_paths(paths)?,
-            Location::Secret(name) => match store.secret(name).await? {
-                Some(secret) => CaFiles::from_secret(&secret),
-                None => CaFiles {
-                    location: self.files.location.clone(),
-                    contents: BTreeMap::new(),
-                },
-            },
-        };
-        if files == self.files {
-            return Ok(None);
-        }
-
-        let gone = || PluggedInCaError::NotFound(files.location.clone());
-        let next = files.authority(now)?.ok_or_else(gone)?;
-        admit(&next).map_err(|reason| self.refused(reason))?;
-        self.files = files;
-        Ok(Some(next))
-    }
-
-    fn new(
-        location: Location,
-        files: CaFiles,
-        now: OffsetDateTime,
-    ) -> Result<Option<(Self, Authority)>, PluggedInCaError> {
-        let authority = files.authority(now)?;
-        Ok(authority.map(|authority| (Self { location, files }, authority)))
-    }
+    let mut secret = RawSecret::new(ObjectName::new(namespace, SECRET_NAME), "Opaque");
+    secret.data = CACERTS.files().map(str::to_owned).zip(contents).collect();
+    secret
 }
 
 fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -1,306 +1,113 @@
-//! What the workloads trust, and whether a signer continues that
-//! (`docs/adr/0071-trust-continues-by-what-is-published.md`).
+//! What the CA has published, read back from its ConfigMaps.
 //!
 //! Only the ConfigMaps of the storage namespace count, because tenants can write the others.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_tls::mesh::TrustBundle;
-use portcullis_tls::path::{ChainError, ChainRefusal, RevocationList};
+use portcullis_tls::path::RevocationList;
 use rustls_pki_types::CertificateRevocationListDer;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, Inherited, IssueError, TtlPolicy, trust_in};
-use super::bundle::{Edition, RootBundle};
-use super::certificate::ParsedCertificate;
-use super::discontinuity::Discontinuity;
+use super::authority::{Authority, TtlPolicy, trust_in};
+use super::bundle::RootBundle;
 use super::distribution::{self, CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP};
-use super::history;
 use super::ownership::writer_of;
-use super::roots::{self, RootError, RootMaterial, RootOptions, SelfSignedRoot};
+use super::root_list::{RootList, stored};
 use super::store::{CaStore, RawConfigMap, StoreError};
 
-/// The roots and CRLs that workloads have received, read back from the CA's ConfigMaps.
-#[derive(Clone, Debug, Default)]
+/// The roots and CRLs that workloads have received, and the ConfigMap with the list of roots.
+#[derive(Clone, Debug)]
 pub struct Published {
     roots: RootBundle,
     lists: Vec<CertificateRevocationListDer<'static>>,
-    /// The editions that were published, with the current one last.
-    history: Vec<Edition>,
-    /// The self-signed root, while it exists and no other set has been published in full.
-    predecessor: Option<ParsedCertificate>,
+    /// An error if the CA may not read it.
+    list_map: Result<Option<RawConfigMap>, StoreError>,
+    list: Option<RootList>,
     /// The error of a damaged ConfigMap, which shows that something was published.
     damage: Option<StoreError>,
 }
 
 impl Published {
+    /// Fails only if the store is unavailable.
     pub async fn read<S: CaStore>(store: &S, storage_namespace: &str) -> Result<Self, StoreError> {
         let mut damage = None;
-        let mut unless_damaged = |found: Result<Option<RawConfigMap>, StoreError>| match found {
-            // A CA that has its signer continues, and writes the ConfigMap again.
-            Err(error @ StoreError::Malformed { .. }) => {
-                damage = Some(error);
-                Ok(None)
-            }
-            other => other,
-        };
-        let root_map = unless_damaged(read_own_map(store, storage_namespace, ROOT_MAP).await)?;
-        let legacy_map = unless_damaged(read_own_map(store, storage_namespace, LEGACY_MAP).await)?;
-        let crl_map = unless_damaged(read_own_map(store, storage_namespace, CRL_MAP).await)?;
-        let self_signed = read_self_signed(store, storage_namespace).await?;
+        let root_map = read_map(store, storage_namespace, ROOT_MAP, &mut damage).await?;
+        let list_map = read_map(store, storage_namespace, LEGACY_MAP, &mut damage).await?;
+        let crl_map = read_map(store, storage_namespace, CRL_MAP, &mut damage).await?;
 
-        // A ConfigMap without the writer's label may be left over from another CA, so it comes
-        // last.
-        let mut maps: Vec<_> = root_map.iter().chain(&legacy_map).collect();
-        maps.sort_by_key(|map| writer_of(&map.labels).is_none());
+        // Each installation writes to all namespaces, including the storage namespaces of others.
+        let is_own = |map: &&RawConfigMap| {
+            writer_of(&map.labels).is_none_or(|writer| writer == storage_namespace)
+        };
+        let mut maps: Vec<_> = root_map
+            .iter()
+            .chain(&list_map)
+            .flatten()
+            .filter(is_own)
+            .collect();
+
+        // A ConfigMap without the writer's label may be left over from another CA. One that an
+        // earlier release has marked has the roots that it published last.
+        maps.sort_by_key(|map| (writer_of(&map.labels).is_none(), !stored::is_outdated(map)));
         let roots = maps.into_iter().find_map(distribution::parse_bundle);
 
-        let lists =
-            crl_map.and_then(|map| pem::parse_saved_file(map.data.get(CRL_KEY)?.as_bytes()).ok());
-        let history = legacy_map.as_ref().map(history::read).unwrap_or_default();
-        let predecessor = self_signed
-            .filter(|material| history.last() == Some(&material.edition()))
-            .map(|material| material.certificate);
+        let lists = crl_map
+            .iter()
+            .flatten()
+            .find(is_own)
+            .and_then(|map| map.data.get(CRL_KEY));
+        let lists = lists.and_then(|text| pem::parse_saved_file(text.as_bytes()).ok());
 
         Ok(Self {
             roots: roots.unwrap_or_default(),
             lists: lists.unwrap_or_default(),
-            history,
-            predecessor,
+            list: list_map.iter().flatten().find_map(stored::read),
+            list_map,
             damage,
         })
-    }
-
-    /// Falls back to `current`, whose roots the clients of the CSR service have in any case.
-    #[must_use]
-    pub(crate) fn or_roots_of(self, current: &Authority) -> Self {
-        if self.roots.is_empty() {
-            Self {
-                roots: current.roots().clone(),
-                ..self
-            }
-        } else {
-            self
-        }
     }
 
     pub fn roots(&self) -> &RootBundle {
         &self.roots
     }
 
+    pub(crate) fn list_map(&self) -> Result<Option<&RawConfigMap>, StoreError> {
+        self.list_map
+            .as_ref()
+            .map(Option::as_ref)
+            .map_err(StoreError::clone)
+    }
+
+    /// The stored list, unless there is none or a damaged one.
+    pub(crate) fn list(&self) -> Option<&RootList> {
+        self.list.as_ref()
+    }
+
+    /// Whether a release that knows no list has published since the list was stored.
+    pub(crate) fn is_list_outdated(&self) -> bool {
+        self.list_map.iter().flatten().any(stored::is_outdated)
+    }
+
+    pub(crate) fn damage(&self) -> Option<&StoreError> {
+        self.damage.as_ref()
+    }
+
     pub(crate) fn bundle(&self, trust_domain: &str) -> TrustBundle {
         trust_bundle(&self.roots, &self.lists, trust_domain)
     }
 
-    /// Whether the operator has given up these roots.
-    pub fn is_replaced(&self, options: &RootOptions) -> bool {
-        options
-            .replaced_root
-            .as_ref()
-            .is_some_and(|named| self.roots.iter().any(|root| root.fingerprint() == *named))
-    }
-
-    /// The roots that running workloads can depend on. Expired ones count: the clock may be wrong,
-    /// and the ConfigMaps can have their only copy.
-    fn roots_in_use(&self, options: &RootOptions) -> RootBundle {
-        if self.is_replaced(options) {
-            RootBundle::default()
-        } else {
-            self.roots.clone()
-        }
-    }
-
-    /// Fails if a new root would take the place of published ones. Expired roots count, because the
-    /// clock may be wrong.
-    pub fn admit_new_root(&self, options: &RootOptions) -> Result<(), Discontinuity> {
-        match (self.roots.iter().next(), &self.damage) {
-            (None, Some(damage)) => Err(Discontinuity::UnknownRoot(damage.clone())),
-            (Some(root), _) if !self.is_replaced(options) => {
-                Err(Discontinuity::NoSigner { root: root.into() })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether `next` may sign in place of `current`: workloads must accept its certificates before
-    /// and after they get its roots. A list that revokes the signer in use is admitted, because it
-    /// must be published.
-    pub fn admit(
-        &self,
-        next: &Authority,
-        current: Option<&Authority>,
-        options: &RootOptions,
-        now: OffsetDateTime,
-    ) -> Result<(), Discontinuity> {
-        let signer = &next.signer().subject_text;
-        let trust_domain = &options.trust_domain;
-        let unfit = |error| Discontinuity::Unfit {
-            signer: signer.clone(),
-            trust_domain: trust_domain.clone(),
-            error,
-        };
-
-        // Even under its own roots, name constraints can exclude the trust domain.
-        verify_as_workload(next, next.roots(), &[], trust_domain, now).map_err(unfit)?;
-
-        // A signer that is already in use changes nothing for workloads. A new one must be usable.
-        if let Some(current) = current {
-            let has_same_key = current.signer().public_key_info == next.signer().public_key_info;
-            if has_same_key && current.chain() == next.chain() {
-                return Ok(());
-            }
-            next.can_issue(now).map_err(unfit)?;
-        }
-
-        // Before the change, workloads have only the published roots. Without any, nothing can
-        // break.
-        let roots_in_use = self.roots_in_use(options).without_expired(now);
-        let Some(first_root) = roots_in_use.iter().next() else {
-            return Ok(());
-        };
-        // A version of the signer continues the trust even if a wrong clock dated it in the future.
-        let is_renewal = roots_in_use
-            .iter()
-            .any(|root| root.not_before > now && root.is_version_of(next.signer()));
-        if !is_renewal && verify_as_workload(next, &roots_in_use, &[], trust_domain, now).is_err() {
-            return Err(Discontinuity::Unrelated {
-                signer: signer.clone(),
-                root: first_root.into(),
-            });
-        }
-
-        // After it, they have the new roots, and the published lists that stay. A list that `next`
-        // replaces does not count, because the newer one can release a hold.
-        let mut lists = self.lists_to_keep(next, options, now);
-        let unchanged = next
-            .revocations()
-            .iter()
-            .filter(|list| self.lists.contains(list));
-        lists.extend(unchanged.cloned());
-        verify_as_workload(next, next.roots(), &lists, trust_domain, now).map_err(|error| {
-            Discontinuity::Revoked {
-                signer: signer.clone(),
-                error,
-            }
-        })
-    }
-
-    /// Whether `edition` was published, and another one has followed it.
-    fn is_backup(&self, edition: Edition) -> bool {
-        self.history
-            .split_last()
-            .is_some_and(|(_, earlier)| earlier.contains(&edition))
-    }
-
-    /// The published roots that a set from a backup lacks. A set that was never in use is the
-    /// operator's next step, and removes the roots that it does not have.
-    fn roots_missing_from_backup(
-        &self,
-        edition: Edition,
-        own: &RootBundle,
-        options: &RootOptions,
-    ) -> RootBundle {
-        if self.is_backup(edition) {
-            self.roots_in_use(options).without(own)
-        } else {
-            RootBundle::default()
-        }
-    }
-
-    /// If the Secret comes from a backup, adds the roots to it that were published since. Must
-    /// precede any other change of the Secret, after which it is no longer known as a backup.
-    /// `current` is the root of a running CA.
-    pub async fn complete_backup<S: CaStore>(
-        &self,
-        store: &S,
-        options: &RootOptions,
-        current: Option<&SelfSignedRoot>,
-    ) -> Result<(), RootError> {
-        let mut material = match roots::read(store, options).await {
-            Err(RootError::Missing(_)) => return Ok(()),
-            other => other?,
-        };
-
-        // If signer and phase are those of the running CA, the operator removed roots on purpose.
-        let is_edit = current.is_some_and(|root| {
-            root.material.certificate == material.certificate && root.rollover == material.rollover
-        });
-        if is_edit {
-            return Ok(());
-        }
-
-        // Workloads no longer trust the key of such a backup. It stays as the operator restored it,
-        // and `admit` decides whether it may sign.
-        if !self.roots().has_key_of(&material.certificate) {
-            return Ok(());
-        }
-
-        // Configured roots are added at each load. In the Secret, they would outlive their option.
-        let missing = self
-            .roots_missing_from_backup(material.edition(), &material.roots, options)
-            .without(&options.extra_roots);
-        if missing.is_empty() {
-            return Ok(());
-        }
-
-        // A command changes the history first, and then the Secret. So only a history that is read
-        // after the Secret shows that no command wrote it.
-        let latest = Self::read(store, &options.storage_namespace).await?;
-        if !latest.is_backup(material.edition()) {
-            return Ok(());
-        }
-
-        material.set_roots(material.roots.union(&missing));
-        store.write_secret(&material.secret).await?;
-        tracing::warn!(secret = %material.secret.name, roots = missing.len(), "the Secret of the CA comes from a backup, and gets the roots that were published since");
-        Ok(())
-    }
-
-    /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on,
-    /// or unchanged if they do not form a valid authority. The roots that the operator `removed`
-    /// stay out. `proven` is a time that has come even if the clock is ahead.
-    pub fn with_inherited(
-        &self,
-        stored: &Arc<Authority>,
-        removed: &RootBundle,
-        options: &RootOptions,
-        now: OffsetDateTime,
-        proven: OffsetDateTime,
-    ) -> Arc<Authority> {
-        // cert-manager puts only its own root into the set that follows a self-signed one.
-        let follows_self_signed = self.predecessor.as_ref().is_some_and(|predecessor| {
-            predecessor.public_key_info != stored.signer().public_key_info
-        });
-        let roots = if follows_self_signed {
-            self.roots_in_use(options).without(stored.roots())
-        } else {
-            self.roots_missing_from_backup(stored.edition(), stored.roots(), options)
-        };
-        let roots = roots.without(removed);
-
-        let lists = self.lists_to_keep(stored, options, proven);
-        if roots.is_empty() && lists.is_empty() {
-            return Arc::clone(stored);
-        }
-
-        match stored.inheriting(Inherited { roots, lists }, now) {
-            Ok(authority) => Arc::new(authority),
-            Err(_) => Arc::clone(stored),
-        }
-    }
-
     /// The published lists that must stay, because `stored` has no version of them that is as new.
     /// The list of a former issuer stays while the certificates that it revokes can be valid.
-    fn lists_to_keep(
+    pub(crate) fn lists_to_keep(
         &self,
         stored: &Authority,
-        options: &RootOptions,
+        configured_ttl: Duration,
         now: OffsetDateTime,
     ) -> Vec<CertificateRevocationListDer<'static>> {
-        let configured_ttl = options.max_workload_ttl.unwrap_or_default();
         let longest_ttl = configured_ttl.max(TtlPolicy::default().max);
         let now = Timestamp::from(now);
         let signer_end = Timestamp::from(stored.expires_at());
@@ -333,49 +140,24 @@ impl Published {
     }
 }
 
-/// Reads a ConfigMap of the storage namespace, unless another installation wrote it.
-async fn read_own_map<S: CaStore>(
+/// Reads a ConfigMap of the storage namespace. The inner error is a missing permission. A damaged
+/// ConfigMap is noted in `damage`, and returned without data so that it can be replaced.
+async fn read_map<S: CaStore>(
     store: &S,
     storage_namespace: &str,
     name: &str,
-) -> Result<Option<RawConfigMap>, StoreError> {
+    damage: &mut Option<StoreError>,
+) -> Result<Result<Option<RawConfigMap>, StoreError>, StoreError> {
     let name = ObjectName::new(storage_namespace, name);
-    let map = match store.config_map(&name).await {
-        // A CA that may not read the ConfigMap cannot replace it either.
-        Err(StoreError::Forbidden(_)) => return Ok(None),
-        found => found?,
-    };
-
-    // Each installation writes to all namespaces, including the storage namespaces of others.
-    Ok(map.filter(|map| writer_of(&map.labels).is_none_or(|writer| writer == storage_namespace)))
-}
-
-/// Reads `istio-ca-secret`. A forbidden or invalid Secret counts as absent.
-async fn read_self_signed<S: CaStore>(
-    store: &S,
-    storage_namespace: &str,
-) -> Result<Option<RootMaterial>, StoreError> {
-    let name = ObjectName::new(storage_namespace, roots::SECRET_NAME);
-    match store.secret(&name).await {
-        Ok(Some(secret)) => Ok(RootMaterial::from_secret(secret).ok()),
-        Err(error @ StoreError::Unavailable(_)) => Err(error),
-        Ok(None) | Err(_) => Ok(None),
+    match store.config_map(&name).await {
+        Err(error @ StoreError::Forbidden(_)) => Ok(Err(error)),
+        Err(error @ StoreError::Malformed { .. }) => {
+            *damage = Some(error);
+            let mut all = store.config_maps(&name.name).await?.into_iter();
+            Ok(Ok(all.find(|map| map.name == name)))
+        }
+        found => Ok(Ok(found?)),
     }
-}
-
-/// Verifies a test certificate of `authority` as a workload with these roots and CRLs would.
-fn verify_as_workload(
-    authority: &Authority,
-    roots: &RootBundle,
-    lists: &[CertificateRevocationListDer<'static>],
-    trust_domain: &str,
-    now: OffsetDateTime,
-) -> Result<(), IssueError> {
-    let Ok(trust) = trust_in(roots.iter(), lists) else {
-        let refusal = ChainRefusal::about(ChainError::UnknownIssuer, authority.signer().der());
-        return Err(IssueError::Rejected(refusal));
-    };
-    authority.check_accepted_by(&trust, trust_domain, now)
 }
 
 /// Whether `stored` has a version of the `published` list that is at least as new.
@@ -406,6 +188,3 @@ pub(crate) fn trust_bundle(
         trust_domains: vec![trust_domain.into()],
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,6 +1,6 @@
-//! Self-signed root: creation, renewal with the same key, and replacement of the key.
+//! A self-signed root in its Secret: creation, and renewal with the same key.
 //!
-//! The state is one Secret, `istio-ca-secret`. Every change is a single write against the version
+//! Every change is a single write against the version
 //! that was read, so concurrent replicas cannot overwrite each other. An invalid Secret is reported
 //! and never overwritten.
 //!
@@ -8,7 +8,6 @@
 //! has caused therefore ends with its correction.
 
 mod material;
-pub mod rollover;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,23 +15,17 @@ use std::time::Duration;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 
-pub use self::material::{RolloverState, RootMaterial};
+pub use self::material::RootMaterial;
 use super::authority::{Authority, BACKDATE, CaMaterialError};
-use super::bundle::{Edition, RootBundle};
+use super::bundle::RootBundle;
 use super::certificate::{ParsedCertificate, RootFingerprint};
 use super::clock;
-use super::history;
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
-use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
 use super::store::{CaStore, RawSecret, StoreError};
 
 pub const SECRET_NAME: &str = "istio-ca-secret";
 pub const SECRET_TYPE: &str = "istio.io/ca-root";
-
-/// A root that starts later than this was probably signed by a wrong clock. For less, the CA
-/// suspects the current time, and waits.
-const MAX_WAIT_FOR_ROOT: time::Duration = time::Duration::days(365);
 
 /// The first root has no earlier version that could sign after the correction of a clock that was
 /// ahead. A day covers every wrong time zone.
@@ -52,21 +45,24 @@ pub struct RootOptions {
     pub lifetime: Duration,
     /// The last part of a root's lifetime in which it is renewed, in percent.
     pub grace_percent: u32,
-    /// Additional trusted roots, which are not written to the Secret.
+    /// The roots of `--root-cert`, which are trusted while the service has that flag.
     pub extra_roots: RootBundle,
-    /// The maximum TTL of the CSR service in this process. The Secret stores the highest value,
-    /// which a replacement of the key has to wait for.
+    /// The maximum TTL of the CSR service in this process. The list of roots has the highest
+    /// value, which a rotation has to wait for.
     pub max_workload_ttl: Option<Duration>,
     pub next: NextRoot,
     /// A published root that the operator gives up, together with those beside it.
     pub replaced_root: Option<RootFingerprint>,
+    /// Whether the CA keeps a copy of a key from files in a Secret.
+    pub copies_key_from_files: bool,
 }
 
-/// How the root of a new key differs from the current one; `None` inherits.
+/// How the root that a command signs differs from the current one; `None` inherits.
 #[derive(Clone, Debug, Default)]
 pub struct NextRoot {
     pub organization: Option<String>,
     pub key: Option<KeyAlgorithm>,
+    pub lifetime: Option<Duration>,
 }
 
 impl Default for RootOptions {
@@ -82,6 +78,7 @@ impl Default for RootOptions {
             max_workload_ttl: None,
             next: NextRoot::default(),
             replaced_root: None,
+            copies_key_from_files: true,
         }
     }
 }
@@ -104,21 +101,6 @@ pub enum RootError {
     },
     #[error("Secret {0} does not exist: there is no root certificate yet")]
     Missing(ObjectName),
-    #[error(
-        "the change was not made, because it requires the permissions list and patch for the \
-         ConfigMap istio-security: {0}"
-    )]
-    HistoryForbidden(String),
-    #[error(
-        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the \
-         CA restarts, or the key is lost"
-    )]
-    Deleted {
-        secret: ObjectName,
-        reason: StoreError,
-    },
-    #[error("{0}; before the CA restarts, restore it, or delete it so that the CA writes it back")]
-    Damaged(StoreError),
     #[error("the clock shows {0}, which is before the start of the root: correct the clock first")]
     ClockBehind(OffsetDateTime),
     #[error("no root is created while the clock shows a year before 2026")]
@@ -131,36 +113,25 @@ pub enum RootError {
         secret: ObjectName,
         start: OffsetDateTime,
     },
-    #[error("Secret {0} now contains a plugged-in CA")]
-    PluggedIn(ObjectName),
     #[error("cannot create a root certificate: {0}")]
     Generation(#[from] ProfileError),
     #[error("cannot generate a CA key: {0}")]
     Key(#[from] KeyError),
 }
 
-/// A loaded root: the authority, and the Secret that it was built from.
+/// A root that is used on its own, without a list of roots.
 #[derive(Debug)]
 pub struct SelfSignedRoot {
     pub authority: Arc<Authority>,
-    pub rollover: RolloverState,
     pub material: RootMaterial,
 }
 
 impl SelfSignedRoot {
-    /// When the root is due for renewal, or the next root enters or leaves the bundle.
-    pub fn next_change(&self, options: &RootOptions, now: OffsetDateTime) -> OffsetDateTime {
-        let mut next = due_at(self.authority.signer(), options.grace_percent);
-        for root in self.material.roots.iter().chain(options.extra_roots.iter()) {
-            // A certificate is still valid at its `notAfter`.
-            let expired = root.not_after.saturating_add(time::Duration::SECOND);
-            for change in [root.not_before, expired] {
-                if change > now {
-                    next = next.min(change);
-                }
-            }
-        }
-        next
+    fn new(material: RootMaterial, now: OffsetDateTime) -> Result<Self, RootError> {
+        Ok(Self {
+            authority: Arc::new(material.authority(now)?),
+            material,
+        })
     }
 }
 
@@ -172,44 +143,6 @@ pub enum RootCheck {
     /// The Secret was changed by another writer, or the time selects other roots.
     Reloaded(Box<SelfSignedRoot>),
     Renewed(Box<SelfSignedRoot>),
-}
-
-/// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret
-/// `cacerts` that istiod generated.
-pub async fn locate<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-) -> Result<RootOptions, StoreError> {
-    if store.secret(&options.secret_name()).await?.is_some() {
-        return Ok(options.clone());
-    }
-
-    let in_cacerts = RootOptions {
-        secret: plugged_in::SECRET_NAME.to_owned(),
-        ..options.clone()
-    };
-    match store.secret(&in_cacerts.secret_name()).await? {
-        Some(secret) if secret.data.contains_key(GENERATED_MARKER) => Ok(in_cacerts),
-        _ => Ok(options.clone()),
-    }
-}
-
-/// Re-creates the deleted Secret of `root`.
-pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(), RootError> {
-    let secret = RawSecret {
-        version: None,
-        // The garbage collector would delete the Secret again if its owners are gone.
-        owner: None,
-        other_owners: Vec::new(),
-        ..root.material.secret.clone()
-    };
-    match store.write_secret(&secret).await {
-        Ok(()) | Err(StoreError::AlreadyExists(_)) => Ok(()),
-        Err(reason) => Err(RootError::Deleted {
-            secret: secret.name,
-            reason,
-        }),
-    }
 }
 
 /// Creates a root only if the Secret certainly does not exist. Concurrent callers all get the root
@@ -239,10 +172,10 @@ pub async fn load<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let material = read(store, options).await?;
-    if is_out_of_date(material.signer_at(now), now) {
+    if material.is_out_of_date(now) {
         renew(store, options, material, now).await
     } else {
-        material.into_self_signed(options, now)
+        SelfSignedRoot::new(material, now)
     }
 }
 
@@ -254,30 +187,18 @@ pub async fn check<S: CaStore>(
     may_renew: bool,
     now: OffsetDateTime,
 ) -> Result<RootCheck, RootError> {
-    let mut material = read(store, options).await?;
-    // A later replacement of the key must know how long issued certificates can be valid.
-    if may_renew && material.record_max_workload_ttl(options.max_workload_ttl) {
-        store.write_secret(&material.secret).await?;
-        material = read(store, options).await?;
-    }
-
-    let signer = material.signer_at(now);
-    if may_renew && (is_due(signer, options.grace_percent, now) || is_out_of_date(signer, now)) {
+    let material = read(store, options).await?;
+    if may_renew && (material.is_due(options, now) || material.is_out_of_date(now)) {
         let renewed = renew(store, options, material, now).await?;
         return Ok(RootCheck::Renewed(Box::new(renewed)));
     }
 
     // The time can select other roots even if the Secret has not changed.
-    let is_same_version = material.secret.version == current.material.secret.version;
-    let has_same_roots = signer == current.authority.signer()
-        && material
-            .trusted_at(options, now)
-            .same_as(current.authority.roots());
-    if is_same_version && has_same_roots {
+    let reloaded = SelfSignedRoot::new(material, now)?;
+    let is_same_version = reloaded.material.secret.version == current.material.secret.version;
+    if is_same_version && reloaded.authority.is_same_as(&current.authority) {
         return Ok(RootCheck::Unchanged);
     }
-
-    let reloaded = material.into_self_signed(options, now)?;
     Ok(RootCheck::Reloaded(Box::new(reloaded)))
 }
 
@@ -297,28 +218,8 @@ pub async fn rotate<S: CaStore>(
     renew(store, options, material, now).await
 }
 
-/// Adds and removes roots that workloads trust besides those of the signing key.
-///
-/// Fails before it writes the Secret if the history needs a change that cannot be made.
-pub async fn change_trusted<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-    (added, removed): (&RootBundle, &RootBundle),
-    now: OffsetDateTime,
-) -> Result<SelfSignedRoot, RootError> {
-    let mut material = read(store, options).await?;
-    let previous = material.edition();
-    material.change_foreign_roots(added, removed);
-    write_edit(store, options, previous, &material, now).await
-}
-
 pub fn is_due(root: &ParsedCertificate, grace_percent: u32, now: OffsetDateTime) -> bool {
     now >= due_at(root, grace_percent)
-}
-
-/// Whether `root` has expired, or starts so late that waiting for it is pointless.
-fn is_out_of_date(root: &ParsedCertificate, now: OffsetDateTime) -> bool {
-    root.not_after < now || (clock::is_plausible(now) && root.not_before - now > MAX_WAIT_FOR_ROOT)
 }
 
 /// Start of the last `grace_percent` of the lifetime.
@@ -334,99 +235,21 @@ pub(crate) async fn read<S: CaStore>(
     options: &RootOptions,
 ) -> Result<RootMaterial, RootError> {
     let name = options.secret_name();
-    let secret = store
-        .secret(&name)
-        .await?
-        .ok_or_else(|| RootError::Missing(name.clone()))?;
-
-    // Without istiod's marker, `cacerts` belongs to the operator and must not be renewed.
-    if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {
-        return Err(RootError::PluggedIn(name));
-    }
-
-    RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused {
-        secret: name,
-        reason,
-    })
+    let secret = store.secret(&name).await?.ok_or(RootError::Missing(name))?;
+    RootMaterial::parse(secret)
 }
 
-/// Signs a new root with the key, subject and key identifier of the old one, so that certificates
-/// verify against both.
 async fn renew<S: CaStore>(
     store: &S,
     options: &RootOptions,
     mut material: RootMaterial,
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
-    let old = &material.certificate;
-    let root = self_sign(
-        &material.key,
-        &old.subject,
-        old.subject_key_id.as_deref(),
-        options,
-        BACKDATE,
-        now,
-    )?;
-
-    // A running CA renews its root long before the end, so an expired one suggests a wrong clock.
-    if material.signer_at(now).not_after < now {
-        material.add_stand_in(root, now);
-    } else {
-        material.set_signer(root, None, now);
-    }
-    write_and_reload(store, options, &material, now).await
-}
-
-/// Stores what a command has made of the edition `previous`.
-///
-/// Removing a root can lead back to an earlier edition. While the history lists that, a service
-/// would take the Secret for a backup, and add the root again.
-async fn write_edit<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-    previous: Edition,
-    material: &RootMaterial,
-    now: OffsetDateTime,
-) -> Result<SelfSignedRoot, RootError> {
-    // A command that changes no root must not remove the entry of the current edition.
-    if material.edition() != previous {
-        history::forget(store, &options.storage_namespace, material.edition())
-            .await
-            .map_err(history_error)?;
-    }
-    write_and_reload(store, options, material, now).await
-}
-
-/// Fails unless a command may read the history. Without that it cannot recognize a backup, and its
-/// change would remove the roots that were published since.
-pub async fn require_history<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-) -> Result<(), RootError> {
-    let name = ObjectName::new(options.storage_namespace.as_str(), history::HISTORY_MAP);
-    match store.config_map(&name).await {
-        // No permission would make a damaged history readable, so it must not stop the command.
-        Ok(_) | Err(StoreError::Malformed { .. }) => Ok(()),
-        Err(error) => Err(history_error(error)),
-    }
-}
-
-fn history_error(error: StoreError) -> RootError {
-    match error {
-        StoreError::Forbidden(reason) => RootError::HistoryForbidden(reason),
-        other => other.into(),
-    }
-}
-
-/// Stores the Secret and reads it back, for the version that the next write needs.
-async fn write_and_reload<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-    material: &RootMaterial,
-    now: OffsetDateTime,
-) -> Result<SelfSignedRoot, RootError> {
+    material.renew(options, now)?;
     store.write_secret(&material.secret).await?;
-    read(store, options).await?.into_self_signed(options, now)
+
+    // The next write needs the version that the Secret has now.
+    SelfSignedRoot::new(read(store, options).await?, now)
 }
 
 /// Generates a key and a root. The Secret has the same five keys as the one that `istio_ca`

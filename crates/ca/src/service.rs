@@ -183,8 +183,8 @@ impl CertificateService {
         }
     }
 
-    /// The handshake may be long ago: since then, roots, CRLs, the validity of the certificate or
-    /// its account may have changed.
+    /// The handshake has only shown that the client has the key. Roots, CRLs, the validity of the
+    /// certificate and its account can change between two calls.
     fn verify_peer(
         &self,
         peer: &PeerChain,

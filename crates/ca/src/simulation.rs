@@ -1,11 +1,17 @@
 //! Years of a mesh with two replicas of the CA, an [`operator`] who follows the manual between
-//! accidents, and [`workloads`] that read their files late. Any two workloads must verify each
-//! other at every moment, unless one is revoked.
+//! [`accidents`], and [`workloads`] that read their files late. At every moment:
+//!
+//! - any two workloads verify each other, unless one is revoked;
+//! - they trust exactly the roots that the operator has asked for, so no accident changes trust and
+//!   no removed root returns;
+//! - a restart changes nothing, so no running replica has the only copy of a key;
+//! - a machine without a token can renew its certificate, and a partner cannot exchange theirs.
 //!
 //! In [`clock_jumps`], the clock of the CA is wrong for a while.
 //!
 //! `CA_SEEDS=100` runs more years.
 
+mod accidents;
 mod clock_jumps;
 mod operator;
 mod workloads;
@@ -13,15 +19,18 @@ mod workloads;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 
+use self::accidents::Accidents;
 use self::operator::Operator;
 use self::workloads::Workloads;
 use crate::accounts::AccountOptions;
 use crate::authority::Authority;
+use crate::bundle::RootBundle;
 use crate::controller::{Controller, ControllerOptions};
-use crate::distribution::RootConfigMaps;
+use crate::distribution::{self, ROOT_MAP, RootConfigMaps};
 use crate::fixtures::{NOW, account, namespace};
 use crate::metrics::Metrics;
 use crate::roots::RootOptions;
@@ -50,7 +59,11 @@ struct World {
     now: OffsetDateTime,
     store: MemoryStore,
     replicas: [Option<Controller<MemoryStore>>; 2],
+    /// Whether no replica restarts in this step.
+    keeps_replicas: bool,
     events: Vec<String>,
+    /// The number of events, and the roots.
+    last_news: (usize, String),
 }
 
 impl World {
@@ -59,29 +72,75 @@ impl World {
             .push(format!("day {}: {event}", (self.now - NOW).whole_days()));
     }
 
-    /// One that cannot start tries again in the next step. The follower can run before the leader.
-    async fn run_replicas(&mut self) {
-        let (leader, first, now) = (self.rng.usize(..2), self.rng.usize(..2), self.now);
+    async fn start_replica(&self, store: MemoryStore) -> Result<Controller<MemoryStore>, String> {
+        let now = self.now;
+        let start = Controller::start(
+            store,
+            options(),
+            &CaSource::Store,
+            Metrics::default(),
+            || now,
+        );
+        start
+            .await
+            .map_err(|error| format!("a replica cannot start: {error}"))
+    }
+
+    /// Some restart first, and some find the disk full. The follower can run before the leader.
+    /// Returns the authority of the leader, once that has written everything.
+    async fn run_replicas(&mut self) -> Result<Arc<Authority>, String> {
+        let (leader, first) = (self.rng.usize(..2), self.rng.usize(..2));
         for at in [first, 1 - first] {
-            if self.replicas[at].is_none() || self.rng.u8(..25) == 0 {
-                let start = Controller::start(
-                    self.store.clone(),
-                    options(),
-                    &CaSource::Store,
-                    Metrics::default(),
-                    || now,
-                );
-                self.replicas[at] = start.await.ok();
+            if self.replicas[at].is_none() || (!self.keeps_replicas && self.rng.u8(..25) == 0) {
+                self.replicas[at] = Some(self.start_replica(self.store.clone()).await?);
             }
-            if let Some(replica) = &mut self.replicas[at] {
-                replica.set_leadership(watch::channel(at == leader).1);
-                let is_full = self.rng.u8(..40) == 0;
-                self.store.contents().fail_writes =
-                    is_full.then(|| StoreError::Unavailable("full".into()));
-                replica.reconcile(now).await;
+            let replica = self.replicas[at].as_mut().unwrap();
+            replica.set_leadership(watch::channel(at == leader).1);
+
+            if self.rng.u8(..40) == 0 {
+                self.store.contents().fail_writes = Some(StoreError::Unavailable("full".into()));
+                replica.reconcile(self.now).await;
                 self.store.contents().fail_writes = None;
             }
+            replica.reconcile(self.now).await;
         }
+        Ok(self.replicas[leader]
+            .as_ref()
+            .unwrap()
+            .authority()
+            .load_full())
+    }
+
+    /// Whether anybody or the time has changed something since the last call.
+    fn has_news(&mut self, authority: &Authority) -> bool {
+        let news = (self.events.len(), authority.roots().to_pem());
+        std::mem::replace(&mut self.last_news, news.clone()) != news
+    }
+
+    /// A replica that starts on a copy of the store must sign and publish like `running`.
+    async fn check_restart(&self, running: &Authority) -> Result<(), String> {
+        let fork = MemoryStore::default();
+        let (secrets, config_maps) = {
+            let contents = self.store.contents();
+            (contents.secrets.clone(), contents.config_maps.clone())
+        };
+        fork.contents().secrets = secrets;
+        fork.contents().config_maps = config_maps;
+
+        let restarted = self.start_replica(fork).await?.authority().load_full();
+        let is_same = restarted.signer() == running.signer()
+            && restarted.roots().same_as(running.roots())
+            && restarted.revocations() == running.revocations();
+        if !is_same {
+            return Err(format!("a restart changes {running:?} to {restarted:?}"));
+        }
+        Ok(())
+    }
+
+    fn published_roots(&self) -> RootBundle {
+        let contents = self.store.contents();
+        distribution::parse_bundle(&contents.config_maps[&ObjectName::new("shop", ROOT_MAP)])
+            .unwrap()
     }
 
     /// Of the replica that a request reaches.
@@ -102,31 +161,56 @@ async fn simulate(seed: u64) -> Result<Vec<String>, String> {
         now: NOW,
         store,
         replicas: [None, None],
+        keeps_replicas: false,
         events: Vec::new(),
+        last_news: Default::default(),
     };
-    let (mut operator, mut workloads) = (
-        Operator::new(&mut world, seed.is_multiple_of(2)),
-        Workloads::default(),
-    );
+    let mut operator = Operator::new(&mut world, seed.is_multiple_of(2));
+    let mut accidents = Accidents::default();
+    let mut workloads = Workloads::default();
+
     for _ in 0..STEPS {
-        world.run_replicas().await;
-        workloads.refresh(&mut world);
-        if let Err(failure) = workloads.check(&operator.revoked, world.now) {
+        if let Err(failure) = step(&mut world, &mut operator, &mut accidents, &mut workloads).await
+        {
             world.note(failure);
             return Err(format!(
                 "seed {seed}:\n{}",
                 world.events[world.events.len().saturating_sub(8)..].join("\n")
             ));
         }
-        operator.act(&mut world).await;
         world.now += STEP;
     }
     Ok(world.events)
 }
 
+async fn step(
+    world: &mut World,
+    operator: &mut Operator,
+    accidents: &mut Accidents,
+    workloads: &mut Workloads,
+) -> Result<(), String> {
+    let authority = world.run_replicas().await?;
+    if world.has_news(&authority) {
+        world.check_restart(&authority).await?;
+    }
+    operator.check(world, &authority)?;
+    workloads.refresh(world);
+    workloads.check(&operator.revoked, world.now)?;
+
+    if accidents.repair(world)? {
+        operator.apply(world);
+    } else if world.rng.u8(..6) == 0 {
+        accidents.strike(world).await;
+    } else {
+        accidents.back_up(world);
+        operator.act(world).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
-async fn any_two_workloads_verify_each_other_at_every_moment() {
-    let seeds = std::env::var("CA_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
+async fn the_promises_hold_at_every_moment() {
+    let seeds = std::env::var("CA_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
     let (mut events, mut failures) = (Vec::new(), Vec::new());
     for seed in 0..seeds {
         match simulate(seed).await {
@@ -135,7 +219,7 @@ async fn any_two_workloads_verify_each_other_at_every_moment() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-    for kind in operator::KINDS {
+    for kind in operator::KINDS.into_iter().chain(accidents::KINDS) {
         assert!(
             events.iter().any(|event| event.contains(kind)),
             "never happened: {kind}"

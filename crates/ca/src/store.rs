@@ -7,7 +7,7 @@
 
 pub mod any;
 pub mod directory;
-mod documents;
+pub(crate) mod documents;
 mod ingress_hosts;
 pub mod kubernetes;
 #[cfg(any(test, feature = "testing"))]
@@ -42,6 +42,13 @@ pub enum StoreError {
     Unavailable(String),
     #[error("{object} is invalid: {reason}")]
     Malformed { object: String, reason: String },
+}
+
+impl StoreError {
+    /// Whether another writer was faster, so that reading again can help.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::AlreadyExists(_) | Self::Conflict(_))
+    }
 }
 
 /// Changes with every object of the store that the CA reads.

@@ -10,6 +10,7 @@ mod metrics_server;
 mod namespace;
 mod output;
 mod root;
+mod root_view;
 mod serve;
 mod trust;
 mod unsupported;
@@ -27,12 +28,12 @@ use portcullis_base::text;
 use portcullis_ca::authority::Authority;
 use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::certificate::RootFingerprint;
+use portcullis_ca::commands::{CommandError, Commands};
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::identity;
 use portcullis_ca::key::KeyAlgorithm;
-use portcullis_ca::published::Published;
-use portcullis_ca::roots::{self, NextRoot, RootError, RootOptions, SelfSignedRoot};
-use portcullis_ca::signing_ca::{self, CaSource};
+use portcullis_ca::roots::{NextRoot, RootOptions};
+use portcullis_ca::signing_ca::CaSource;
 use portcullis_ca::store::any::AnyStore;
 use portcullis_ca::store::directory::DirectoryStore;
 use portcullis_ca::store::kubernetes::KubernetesStore;
@@ -58,15 +59,14 @@ enum Command {
     /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this
     /// before an installation.
     CreateNamespace,
-    /// Show the root certificate, the trusted roots and the state of a key replacement.
+    /// Show the signing certificate, the list of roots and the next step of a rotation.
     Show(root::ShowArgs),
     /// Renew the root certificate with the same key and subject.
     Rotate(root::RotateArgs),
     /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the
     /// old one.
     RotateKey(root::RotateKeyArgs),
-    /// Let workloads trust further roots besides the self-signed one, such as that of your company
-    /// before it signs.
+    /// Let workloads trust another root, such as a partner's, or your company's before it signs.
     Trust(trust::TrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
@@ -126,13 +126,14 @@ struct Common {
     /// root.
     #[arg(long, global = true, value_enum)]
     key_algorithm: Option<KeyAlgorithm>,
-    /// Lifetime of a new root certificate, such as 3650d.
-    #[arg(long, global = true, value_name = "DURATION", value_parser = duration, default_value = "3650d")]
+    /// Lifetime of a new root certificate, such as 365d. Default: 3650d; other commands than `serve`
+    /// use the service's value.
+    #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     #[arg(
         alias = "self-signed-ca-cert-ttl",
         env = "CITADEL_SELF_SIGNED_CA_CERT_TTL"
     )]
-    ca_ttl: Duration,
+    ca_ttl: Option<Duration>,
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
@@ -175,7 +176,9 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
 
     // The word "Secret" alone would let an operator fear for the one in the cluster.
     if let Err(error) = &result
-        && let Some(RootError::Missing(_)) = error.downcast_ref()
+        && error
+            .downcast_ref()
+            .is_some_and(CommandError::is_missing_root)
         && source == Source::Directory
     {
         anyhow::bail!(
@@ -192,19 +195,7 @@ async fn dispatch(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
         serve.unsupported.check()?;
     }
 
-    let mut context = Context::new(args.common).await?;
-    let manages_root = matches!(
-        *args.command,
-        Command::Init
-            | Command::Show(_)
-            | Command::Rotate(_)
-            | Command::RotateKey(_)
-            | Command::Trust(_)
-    );
-    if manages_root && context.ca_source == CaSource::Store {
-        context.root = roots::locate(&context.store, &context.root).await?;
-    }
-
+    let context = Context::new(args.common).await?;
     match *args.command {
         Command::Init => root::init(&context, output).await,
         Command::CreateNamespace => namespace::create(&context).await,
@@ -250,8 +241,9 @@ impl Context {
             next: NextRoot {
                 organization: common.trust_domain.map(|_| trust_domain.clone()),
                 key: common.key_algorithm,
+                lifetime: common.ca_ttl,
             },
-            lifetime: common.ca_ttl,
+            lifetime: common.ca_ttl.unwrap_or(RootOptions::default().lifetime),
             extra_roots,
             replaced_root: common.replace_root,
             ..RootOptions::default()
@@ -278,49 +270,24 @@ impl Context {
         })
     }
 
-    /// Loads the self-signed root for a command that changes it.
-    async fn self_signed(&self) -> anyhow::Result<SelfSignedRoot> {
-        self.prepare_change().await?;
-        Ok(roots::load(&self.store, &self.root, now()).await?)
-    }
-
-    /// Completes a restored Secret before a command changes it. Fails for a plugged-in CA, which
-    /// commands must not change.
-    async fn prepare_change(&self) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            self.plugged().await?.is_none(),
-            "the CA is plugged in: change its files or its Secret instead"
-        );
-        roots::require_history(&self.store, &self.root).await?;
-        self.published()
-            .await?
-            .complete_backup(&self.store, &self.root, None)
-            .await?;
-        Ok(())
-    }
-
-    async fn published(&self) -> anyhow::Result<Published> {
-        Ok(Published::read(&self.store, &self.root.storage_namespace).await?)
-    }
-
-    /// The plugged-in CA if there is one, otherwise the self-signed root.
-    async fn authority(&self) -> anyhow::Result<Arc<Authority>> {
-        match self.plugged().await? {
-            Some(authority) => Ok(Arc::new(authority)),
-            None => {
-                let root = roots::locate(&self.store, &self.root).await?;
-                Ok(roots::load(&self.store, &root, now()).await?.authority)
-            }
+    fn commands(&self) -> Commands<'_, AnyStore> {
+        Commands {
+            store: &self.store,
+            source: &self.ca_source,
+            options: &self.root,
+            maps: &self.maps,
+            now: now(),
         }
     }
 
-    /// The CA from `--ca-dir` or from the Secret `cacerts`, if there is one.
-    async fn plugged(&self) -> anyhow::Result<Option<Authority>> {
-        let published = self.published().await?;
-        let found =
-            signing_ca::select_plugged(&self.store, &self.ca_source, &self.root, &published, now())
-                .await?;
-        Ok(found.map(|(_, authority)| authority))
+    /// The authority that a running CA would have. Warns if that is not the one in its files.
+    async fn authority(&self) -> anyhow::Result<Arc<Authority>> {
+        let signer = self.commands().signer().await?;
+        signer.require_sound_files()?;
+        for problem in &signer.problems {
+            errln!("warning: {problem}");
+        }
+        Ok(signer.authority)
     }
 }
 

@@ -3,7 +3,7 @@
 
 pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
-pub use portcullis_ca::fuzz::{root_bundle, signing_request};
+pub use portcullis_ca::fuzz::{root_bundle, root_list, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
 pub use portcullis_http::fuzz::{http2_frames, http3_frames, qpack_block};
 pub use portcullis_issuers::fuzz::renewal_info;
@@ -77,6 +77,7 @@ mod tests {
                 token,
                 spiffe_id,
                 root_bundle,
+                root_list,
             ];
             targets.iter().for_each(|target| target(&bytes));
         }

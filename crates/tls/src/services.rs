@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use super::client::IssuedBy;
-use super::path::{Profile, Purpose, Trust};
+use super::path::{Profile, Trust};
 use super::peer_verifier::{ExpectedClient, ExpectedPeer, PeerVerifier, PresentedChain};
 
 /// Server side of a connection after the handshake.
@@ -71,8 +71,9 @@ impl ServiceTls {
         Ok(Self(Arc::new(config)))
     }
 
-    /// Builds a server with optional client authentication: the handshake fails only for
-    /// certificates that are revoked or do not chain to `trust`.
+    /// Builds a server that asks for a certificate under `trust`, and accepts any whose key the
+    /// client has. The service verifies it for each call, so that a client whose certificate is no
+    /// longer trusted can still use its token.
     ///
     /// # Errors
     /// The key does not match the chain, or all roots have expired at `now`.
@@ -87,10 +88,7 @@ impl ServiceTls {
             return Err(ServiceTlsError::NoRoot);
         }
 
-        let verifier = PeerVerifier::new(AnyWorkload {
-            trust: trust.clone(),
-            hints,
-        });
+        let verifier = PeerVerifier::new(AnyCertificate { hints });
         let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()
             .map_err(ServiceTlsError::Certificate)?
@@ -99,7 +97,7 @@ impl ServiceTls {
             .map_err(ServiceTlsError::Certificate)?;
         config.alpn_protocols = protocol.alpn();
 
-        // On a resumed session the client certificate would not be verified again.
+        // On a resumed session the client certificate would not be presented again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(Self(Arc::new(config)))
@@ -115,24 +113,23 @@ impl ServiceTls {
 }
 
 #[derive(Debug)]
-struct AnyWorkload {
-    trust: Trust,
+struct AnyCertificate {
     hints: Vec<DistinguishedName>,
 }
 
-impl ExpectedPeer for AnyWorkload {
-    fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), TlsError> {
-        Ok(self.trust.admits(chain, Purpose::Client).map(drop)?)
+impl ExpectedPeer for AnyCertificate {
+    fn admits(&self, _: &PresentedChain<'_>) -> Result<(), TlsError> {
+        Ok(())
     }
 }
 
-impl ExpectedClient for AnyWorkload {
+impl ExpectedClient for AnyCertificate {
     fn authorities(&self) -> &[DistinguishedName] {
         &self.hints
     }
 }
 
-/// The verified certificate chain of the client, leaf first.
+/// The certificate chain of the client, leaf first. It is not verified yet.
 pub fn peer_chain(stream: &ServiceStream) -> Option<Arc<[CertificateDer<'static>]>> {
     let chain = stream.get_ref().1.peer_certificates()?;
     Some(chain.iter().map(|link| link.clone().into_owned()).collect())

@@ -66,9 +66,9 @@ fn a_command_that_lacks_a_permission_says_whether_it_made_its_change() {
     as_admin(&add);
     let secret = data("secret", "istio-ca-secret");
 
-    let without_history = operator(&plane, "without-history", "create");
+    let without_list = operator(&plane, "without-list", "create");
     for arguments in [&add[..], &remove, &["rotate"], &["rotate-key"]] {
-        assert_fails_with(&without_history, arguments, "the change was not made");
+        assert_fails_with(&without_list, arguments, "the change was not made");
     }
     let reader = operator(&plane, "reader", "list");
     assert_fails_with(&reader, &remove, "the change was not made");

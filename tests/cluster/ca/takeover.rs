@@ -44,7 +44,10 @@ fn versions(plane: &ControlPlane) -> [String; 2] {
     .map(|table| {
         table
             .lines()
-            .filter(|row| !row.starts_with("istio.portcullis-ca "))
+            .filter(|row| {
+                !row.starts_with("istio.portcullis-ca ")
+                    && !row.starts_with("portcullis-ca-signer ")
+            })
             .collect()
     })
 }

@@ -321,10 +321,16 @@ fn the_order_of_roots_is_plugged_in_then_self_signed_then_generated() {
     );
     fs::write(state.path("company.pem"), plugged.to_pem()).unwrap();
     state.json(&["trust", "company.pem"]);
-    assert_eq!(state.json(&["show"])["signing"]["serial"], plugged.serial);
-    let _citadel = Citadel::start(&state, "--self-signed-ca", &[]);
+    let switched = state.json(&["rotate-key", "--force"]);
+    assert_eq!(switched["signing"]["serial"], plugged.serial);
+
+    let state = State::with_web();
+    state.json(&["init"]);
+    let root = state.root();
+    fs::write(state.path("company.pem"), state.add_cacerts(false).to_pem()).unwrap();
+    let _citadel = Citadel::start(&state, "--self-signed-ca --root-cert=company.pem", &[]);
     assert!(
-        state.leaf(WEB).is_issued_by(&state.root()),
+        state.leaf(WEB).is_issued_by(&root),
         "the flag keeps the root of Citadel"
     );
 }

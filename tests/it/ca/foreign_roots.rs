@@ -26,15 +26,6 @@ fn subjects(certificates: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// Makes the Secret look like that of a release without this annotation.
-fn remove_annotation(state: &State, name: &str) {
-    let path = state.secret_path("istio-system/istio-ca-secret");
-    let mut secret: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    let annotations = secret["metadata"]["annotations"].as_object_mut().unwrap();
-    annotations.remove(name).unwrap();
-    fs::write(path, secret.to_string()).unwrap();
-}
-
 #[test]
 fn a_key_replacement_keeps_the_partner_of_a_bundle_and_drops_the_old_root_in_it() {
     for phase_of_trust in 0..3 {
@@ -60,48 +51,48 @@ fn a_key_replacement_keeps_the_partner_of_a_bundle_and_drops_the_old_root_in_it(
 }
 
 #[test]
-fn a_root_that_an_earlier_release_added_is_dropped_unless_it_is_added_again() {
-    for is_added_again in [false, true] {
-        let (state, _) = with_partner();
-        state.json(&["trust", "partner.pem"]);
-        remove_annotation(&state, "ca.portcullis.dev/foreign-roots");
+fn show_lists_each_root_with_its_state_and_names_the_next_step() {
+    let (state, _) = with_partner();
+    let states = |shown: &Value| -> Vec<String> {
+        let list = shown["list"].as_array().unwrap();
+        list.iter()
+            .map(|root| root["state"].as_str().unwrap().to_owned())
+            .collect()
+    };
+    state.json(&["trust", "partner.pem"]);
 
-        let first = state.json(NEXT_PHASE);
-        assert_eq!(
-            subjects(&first["rollover"]["drops"]),
-            ["O=cluster.local", "CN=partner"]
-        );
-        if is_added_again {
-            state.json(&["trust", "partner.pem"]);
-        }
-        state.json(NEXT_PHASE);
-        let last = state.json(NEXT_PHASE);
+    let first = state.json(&["rotate-key"]);
+    assert_eq!(states(&first), ["signing", "peer", "next"]);
+    assert!(first["next_step"].as_str().unwrap().contains("--cancel"));
+    assert!(first["warnings"].to_string().contains("add --routine"));
 
-        assert_eq!(
-            subjects(&last["roots"]).contains(&"CN=partner"),
-            is_added_again
-        );
-    }
-}
+    let cancelled = state.json(&["rotate-key", "--cancel"]);
+    assert_eq!(states(&cancelled), ["signing", "peer", "retired"]);
+    assert!(cancelled["next_step"].is_null());
 
-#[test]
-fn the_old_root_is_dropped_although_it_was_removed_and_added_again() {
-    for is_from_earlier_release in [false, true] {
-        let (state, _) = with_partner();
-        fs::copy(state.export_roots(), state.path("old.pem")).unwrap();
-        state.json(NEXT_PHASE);
-        state.json(NEXT_PHASE);
-        if is_from_earlier_release {
-            remove_annotation(&state, "ca.portcullis.dev/rollover-old-key");
-        }
+    assert_eq!(
+        state.json(&["rotate-key", "--routine"])["warnings"],
+        json!([])
+    );
+    let second = state.json(NEXT_PHASE);
+    assert_eq!(states(&second), ["signing", "previous", "peer", "retired"]);
+    assert!(
+        second["warnings"]
+            .to_string()
+            .contains("began as a routine one")
+    );
 
-        state.json(&["trust", "old.pem", "--remove"]);
-        let added = state.json(&["trust", "old.pem"]);
-        let last = state.json(NEXT_PHASE);
-
-        assert!(added["warnings"].to_string().contains("still drops"));
-        assert_eq!(subjects(&last["roots"]), ["O=cluster.local"]);
-    }
+    let text = String::from_utf8(state.run(&["show"]).stdout).unwrap();
+    let partner = second["list"][2]["fingerprint"].as_str().unwrap();
+    assert!(
+        text.contains(&format!("peer root from `ca trust`, SHA-256 {partner}")),
+        "{text}"
+    );
+    let removed = state.json(&["trust", "--remove", partner]);
+    assert_eq!(
+        states(&removed),
+        ["signing", "previous", "retired", "retired"]
+    );
 }
 
 #[test]
@@ -134,12 +125,10 @@ fn a_file_that_does_not_have_the_intended_effect_causes_a_warning() {
     for (command, expected) in [
         ("trust partner.pem", "[]"),
         ("trust below.pem --remove", "was not removed"),
-        (
-            "trust same-key.pem --remove",
-            "another trusted root has the key",
-        ),
-        ("trust partner.pem --remove", "[]"),
+        ("trust same-key.pem --remove", "[]"),
+        ("trust partner.pem --remove", "was not removed"),
         ("trust below.pem", "is not self-signed"),
+        ("trust partner.pem", "was retired"),
     ] {
         let warnings = state.json(&Vec::from_iter(command.split(' ')))["warnings"].to_string();
         assert!(warnings.contains(expected), "{command}: {warnings}");
@@ -160,6 +149,7 @@ fn the_root_that_signs_cannot_be_removed() {
 #[test]
 fn a_command_without_a_root_says_where_it_looked() {
     let state = State::new();
+    fs::write(state.path("partner.pem"), Authority::new("partner").pem()).unwrap();
     for command in ["show", "rotate", "rotate-key", "trust partner.pem"] {
         let output = state.run(&Vec::from_iter(command.split(' ')));
 

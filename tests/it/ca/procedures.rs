@@ -17,6 +17,7 @@ use super::{Service, State};
 use crate::launcher::portcullis;
 
 const OWN: &str = "istio-system/istio-ca-secret";
+const COPY: &str = "istio-system/portcullis-ca-signer";
 const SERVE: &[&str] = &["--manifests=manifests"];
 
 fn read(path: &Path) -> Option<Value> {
@@ -110,7 +111,41 @@ fn the_move_to_the_root_of_a_company_loses_no_call() {
     mesh.plug(&signer, &(old.clone() + &root.pem()));
     mesh.settle("the new signer", signs);
     mesh.plug(&signer, &root.pem());
+    mesh.state.json(&["rotate-key", "--settle=0s"]);
     mesh.settle("the old root is gone", |it| !it.roots.contains(&old));
+}
+
+#[test]
+fn a_root_that_is_replaced_at_once_loses_no_call_although_the_ca_restarts_in_each_phase() {
+    let (mesh, service) = Mesh::start();
+    let [first, second] = ["first", "second"].map(Authority::new);
+    let move_to = |root: &Authority, mut service: Service| {
+        let (signer, old) = (root.intermediate("mesh"), mesh.credentials("web").roots);
+        let signs = |it: &Credentials| it.chain.contains(&signer.pem());
+        fs::write(mesh.state.path("root.pem"), root.pem()).unwrap();
+        mesh.plug(&signer, &root.pem());
+
+        for (command, expected) in [
+            (&["show"][..], [true, false, false]),
+            (&["trust", "root.pem"], [true, true, false]),
+            (&["rotate-key", "--settle=0s"], [true, true, true]),
+            (&["rotate-key", "--settle=0s"], [false, true, true]),
+        ] {
+            drop(service);
+            mesh.state.json(command);
+            service = Service::start(&mesh.state, SERVE);
+            mesh.settle(command[0], |it| {
+                [
+                    it.roots.contains(&old),
+                    it.roots.contains(&root.pem()),
+                    signs(it),
+                ] == expected
+            });
+        }
+        service
+    };
+
+    move_to(&second, move_to(&first, service));
 }
 
 #[test]
@@ -150,7 +185,9 @@ fn a_loss_and_the_restore_of_an_earlier_backup_lose_no_call() {
     mesh.settle("the next key", |it| !before.contains(&it.chain));
 
     drop(service);
-    fs::remove_file(mesh.state.secret_path(OWN)).unwrap();
+    for secret in [OWN, COPY] {
+        fs::remove_file(mesh.state.secret_path(secret)).unwrap();
+    }
     let [admin] = ports::free_addresses();
     let mut command = portcullis();
     command.args([
@@ -205,11 +242,16 @@ fn starting_anew_takes_the_fingerprint_of_the_old_root() {
         .to_owned();
     drop(service);
     fs::remove_file(state.secret_path(OWN)).unwrap();
+    let copy = fs::read(state.secret_path(COPY)).unwrap();
+    fs::remove_file(state.secret_path(COPY)).unwrap();
     let refused = state.run(&["init", "--replace-root", &"0".repeat(64)]);
     assert!(
         String::from_utf8_lossy(&refused.stderr).contains(&fingerprint)
             && !state.secret_path(OWN).exists()
     );
+
+    // Whoever discards a key need not know of its copy.
+    fs::write(state.secret_path(COPY), copy).unwrap();
     state.json(&["init", "--replace-root", &fingerprint]);
     let _service = Service::start(&state, SERVE);
     eventually("the new root", || {

@@ -16,6 +16,7 @@ use crate::launcher::{Folder, portcullis};
 use crate::manifests::Ingress;
 
 const ROOT: &str = "state/secrets/istio-system/istio-ca-secret.json";
+const COPY: &str = "state/secrets/istio-system/portcullis-ca-signer.json";
 const OF_ACCOUNT: &str = "state/secrets/shop/istio.web.json";
 const OF_HOST: &str = "state/secrets/default/a-tls.json";
 const ROOT_MAP: &str = "state/configmaps/shop/istio-ca-root-cert.json";
@@ -107,12 +108,14 @@ fn what_a_running_ca_loses_is_written_back() {
             damage.apply_to_all(&gateway.path("state/configmaps"));
         });
 
-        // These two could have a key of the operator, so the CA does not overwrite them.
+        // These could have a key of the operator, so the CA does not overwrite them.
         if damage != Damage::Deleted {
             until_reported(&gateway, "delete it so that the CA writes it back");
             until_reported(&gateway, "a-tls.json");
             fs::remove_file(gateway.path(ROOT)).unwrap();
             fs::remove_file(gateway.path(OF_HOST)).unwrap();
+            until_reported(&gateway, "cannot keep a copy of the signing key");
+            fs::remove_file(gateway.path(COPY)).unwrap();
         }
         until_whole(&gateway, &root);
         assert_eq!(entry(&gateway.folder, ROOT, "ca-key.pem"), key);
@@ -135,14 +138,12 @@ fn a_start_replaces_no_root_and_writes_the_rest_again() {
 
     for damage in Damage::ALL {
         damage.apply_to_all(&folder.path(ROOT));
+        damage.apply_to_all(&folder.path(COPY));
         let damaged = contents(&folder.path("state/secrets"));
         assert!(!attempt(&folder, "init").status.success(), "{damage:?}");
 
         let gateway = spawn(folder).ready();
-        match damage {
-            Damage::Deleted => until_reported(&gateway, "WorkloadCaWaiting"),
-            _ => until_reported(&gateway, "WorkloadCaDown"),
-        }
+        until_reported(&gateway, "WorkloadCaWaiting");
         verified(&gateway, &root, "a.example").unwrap();
         folder = stop(gateway);
         assert!(
@@ -210,11 +211,11 @@ fn a_kill_at_each_write_loses_no_key_and_leaves_none_behind() {
             faults::restore(&state, &before);
             kill_at_write_of(file, &folder, command);
             assert!(files(&state).len() > before.len(), "a temporary file");
-            let secret = contents(&folder.path(ROOT));
+            let key = entry(&folder, ROOT, "ca-key.pem");
 
             run(&folder, "init");
             run(&folder, VERIFY);
-            assert!(contents(&folder.path(ROOT)) == secret, "{command}");
+            assert!(entry(&folder, ROOT, "ca-key.pem") == key, "{command}");
             assert!(contents(&state).keys().eq(before.keys()), "{command}");
         }
     }
@@ -292,10 +293,7 @@ fn a_backup_keeps_later_roots_and_brings_no_dropped_key_back() {
     }
     faults::restore(&folder.path("state/secrets"), &backup);
     let refusal = String::from_utf8(attempt(&folder, "init").stderr).unwrap();
-    assert!(
-        refusal.contains("does not lead to the published root"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("belongs to the retired root"), "{refusal}");
 }
 
 #[test]

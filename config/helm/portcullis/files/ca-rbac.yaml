@@ -71,15 +71,15 @@ metadata:
   name: portcullis-ca
   namespace: istio-system
 rules:
-# The self-signed or plugged-in root.
+# The self-signed or plugged-in root, and the CA's copy of the key that signs.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create]
 - apiGroups: [""]
   resources: [secrets]
-  resourceNames: [istio-ca-secret, cacerts]
+  resourceNames: [istio-ca-secret, cacerts, portcullis-ca-signer]
   verbs: [get, list, watch, patch]
-# The trusted roots for agents of Istio 1.3, if the ClusterRole is bound in other namespaces only.
+# The list of roots, and the roots for agents of Istio 1.3, if the ClusterRole is bound in other namespaces only.
 - apiGroups: [""]
   resources: [configmaps]
   verbs: [create]

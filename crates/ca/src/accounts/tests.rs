@@ -590,11 +590,17 @@ async fn a_start_deletes_no_secret_that_is_older_than_the_renewed_root() {
     store.contents().namespaces = vec![namespace("shop", &[("ca.istio.io/override", "false")])];
 
     let options = crate::roots::RootOptions::default();
-    crate::roots::rotate(store, &options, later).await.unwrap();
-    let change = (&Default::default(), fixture.authority.roots());
-    let renewed = crate::roots::change_trusted(store, &options, change, later).await;
-    let authority = renewed.unwrap().authority;
-    assert_eq!(authority.roots().len(), 1);
+    let renewed = rotate(store, &options, later).await.unwrap().material;
+    let only_renewed = crate::bundle::RootBundle::new([renewed.certificate.clone()]);
+    let authority = Authority::new(
+        renewed.certificate,
+        renewed.key,
+        Vec::new(),
+        only_renewed,
+        Vec::new(),
+        later,
+    )
+    .unwrap();
 
     let summary = super::reconcile::reconcile_changed(
         store,

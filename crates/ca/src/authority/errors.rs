@@ -47,8 +47,6 @@ pub enum CaMaterialError {
          {0}"
     )]
     NoPathToRoot(String),
-    #[error("annotation {0}: invalid value")]
-    Rollover(&'static str),
     #[error("revocation list: {0}")]
     RevocationList(String),
 }
@@ -105,10 +103,10 @@ pub enum ClientCertificateError {
     #[error(transparent)]
     Chain(#[from] ChainRefusal),
     #[error(
-        "it was issued before the key of the CA was replaced, so it cannot renew itself: use a \
-         token, or a certificate of the new key"
+        "its root belongs to another CA or to a replaced key, so it cannot renew itself: use a \
+         token, or a certificate of the signing root"
     )]
-    ReplacedKey,
+    NotRenewable,
     #[error("the ServiceAccount {0} does not exist, so its certificate cannot renew itself")]
     NoAccount(ObjectName),
     #[error("the ServiceAccount {0} is not known, and not all accounts could be read")]

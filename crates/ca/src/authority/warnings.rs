@@ -36,16 +36,15 @@ pub enum TrustWarning {
     )]
     NoRoot(String),
     #[error(
-        "keeps the published root {0}, which its own files lack: when no workload needs it, \
-         delete istio-ca-secret if it is the root of that; otherwise add it to root-cert.pem, and \
-         remove it there"
+        "still trusts the root {0}, which its files lack: when no workload needs it, run `portcullis \
+         ca trust --remove` with that fingerprint"
     )]
-    RootInherited(String),
+    RootNotInFiles(String),
     #[error(
-        "keeps the published root {0}, which its Secret lacks: if this lasts and no workload \
-         needs it, remove it with `ca trust --remove`"
+        "does not publish the retired root {0}: remove it from the CA's files and from --root-cert, \
+         or run `portcullis ca trust` with it"
     )]
-    RootNotInSecret(String),
+    RootRetired(String),
 }
 
 impl Authority {
@@ -57,14 +56,6 @@ impl Authority {
             found.push(TrustWarning::NoRoot(anchor.subject_text.clone()));
         }
         found.extend(self.revocation_list_concerns(now));
-        for root in self.inherited.roots.iter() {
-            // The advice to delete `istio-ca-secret` would cost a self-signed CA its only key.
-            if self.root_secret.is_some() {
-                found.push(TrustWarning::RootNotInSecret(root.describe()));
-            } else {
-                found.push(TrustWarning::RootInherited(root.describe()));
-            }
-        }
         found
     }
 
@@ -100,8 +91,7 @@ impl Authority {
 
         // The inherited list of a former issuer needs no action: it is dropped in time.
         let inherits_own_list = self
-            .inherited
-            .lists
+            .inherited_lists
             .iter()
             .filter_map(|der| RevocationList::parse(der))
             .any(|list| self.has_issuer_of(&list));

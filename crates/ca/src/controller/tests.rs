@@ -8,8 +8,6 @@ use crate::store::directory::DirectoryStore;
 use crate::store::memory::MemoryStore;
 use crate::store::{Accounts, IngressHosts, Namespace, RawConfigMap, RawSecret};
 
-mod concurrent_commands;
-
 /// A shared store with three switches: ConfigMaps are forbidden; single Secrets are unavailable;
 /// the change token is the number of writes.
 #[derive(Clone, Default)]
@@ -327,7 +325,7 @@ async fn a_deleted_root_that_cannot_be_written_back_is_reported_until_it_is() {
         controller
             .root_error()
             .unwrap()
-            .contains("restore it before the CA restarts")
+            .contains("cannot write Secret istio-system/istio-ca-secret")
     );
     store.0.contents().fail_writes = None;
     controller.reconcile(NOW).await;

@@ -1,8 +1,9 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::fixtures::{NOW, TestCa, ca_params, namespace, self_signed};
-use crate::roots::{self, RootOptions, rollover};
+use crate::fixtures::{NOW, TestCa, ca_params, namespace, next_phase, self_signed};
+use crate::roots::RootOptions;
+use crate::signing_ca::{Actor, CaSource, Signer};
 use crate::store::memory::MemoryStore;
 
 async fn fixture(namespaces: &[&str]) -> (MemoryStore, Arc<Authority>) {
@@ -170,40 +171,45 @@ async fn only_a_service_replaces_unrelated_roots_and_it_counts_them() {
 
 #[tokio::test]
 async fn commands_keep_the_namespaces_and_additional_roots_of_the_service() {
-    let (store, mut current) = fixture(&["shop"]).await;
-    let extra_roots = TestCa::root(ca_params("extra")).root_bundle();
+    let (store, _) = fixture(&["shop"]).await;
+    let extra = TestCa::root(ca_params("extra"));
     let of_service = RootOptions {
-        extra_roots,
+        extra_roots: extra.root_bundle(),
         ..RootOptions::default()
     };
-    run(
-        &store,
-        &roots::load(&store, &of_service, NOW)
-            .await
-            .unwrap()
-            .authority,
-    )
-    .await;
+    let service = Signer::load(&store, &CaSource::Store, &of_service, Actor::Leader, NOW).await;
+    run(&store, &service.unwrap().authority).await;
     store
         .contents()
         .namespaces
         .push(namespace("out-of-scope", &[]));
-    let (options, maps) = (RootOptions::default(), RootConfigMaps::default());
-    for _phase in 1..=3 {
-        let next = rollover::advance(&store, &options, &maps, Default::default(), false, NOW)
-            .await
-            .unwrap();
-        command(&store, &next.authority, current.roots()).await;
-        current = next.authority;
-        let expected = roots::load(&store, &of_service, NOW)
-            .await
-            .unwrap()
-            .authority;
+
+    for own_roots in [2, 2, 1] {
+        let next = next_phase(&store).await;
+        command(&store, &next.authority, &next.list.roots(|_| true)).await;
+
         let maps = store.contents().config_maps.clone();
         assert_eq!(maps.len(), 2);
-        assert!(
-            maps.values()
-                .all(|map| parse_bundle(map).unwrap().same_as(expected.roots()))
-        );
+        for map in maps.values() {
+            let roots = parse_bundle(map).unwrap();
+            assert!(roots.contains(extra.signer()) && roots.len() == own_roots + 1);
+        }
     }
+}
+
+#[tokio::test]
+async fn an_authority_of_an_earlier_list_brings_no_root_back() {
+    let (store, old) = fixture(&["shop"]).await;
+    next_phase(&store).await;
+    let outdated = next_phase(&store).await.authority;
+    run(&store, &outdated).await;
+    let current = next_phase(&store).await.authority;
+    run(&store, &current).await;
+
+    assert_eq!(run(&store, &outdated).await.written, 0);
+    assert_eq!(command(&store, &outdated, old.roots()).await, 0);
+    assert_eq!(
+        data(&store, "shop", ROOT_MAP)[ROOT_KEY],
+        current.signer().to_pem()
+    );
 }

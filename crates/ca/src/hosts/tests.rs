@@ -4,7 +4,7 @@ use super::*;
 use crate::certificate::ParsedCertificate;
 use crate::fixtures::{HOUR, NOW, hours, namespace, openssl_text, openssl_verify, self_signed};
 use crate::identity::WorkloadNames;
-use crate::roots::{RootOptions, SelfSignedRoot, rollover, rotate};
+use crate::roots::{RootOptions, SelfSignedRoot, rotate};
 use crate::store::CertificateRequest;
 use crate::store::memory::MemoryStore;
 
@@ -179,12 +179,8 @@ async fn a_renewed_root_updates_the_bundle_and_a_new_key_the_certificate() {
         .unwrap();
     assert_eq!(fixture.pass(NOW).await.roots_updated, 1);
     assert_eq!(fixture.leaf("tls").serial, first);
-    let maps = Default::default();
     for _ in 0..2 {
-        let options = RootOptions::default();
-        let next =
-            rollover::advance(&fixture.store, &options, &maps, Duration::ZERO, true, NOW).await;
-        fixture.root = next.unwrap();
+        fixture.root.authority = crate::fixtures::next_phase(&fixture.store).await.authority;
         fixture.pass(NOW).await;
     }
     assert_ne!(fixture.leaf("tls").serial, first);

@@ -10,7 +10,8 @@ use crate::fixtures::{HOUR, NOW, account, authority, namespace};
 use crate::hosts::{self, HostOptions};
 use crate::key::KeyAlgorithm;
 use crate::renewal::GracePeriod;
-use crate::roots::{RootOptions, load_or_create, rollover};
+use crate::rollover;
+use crate::roots::{RootOptions, load_or_create};
 use crate::store::memory::MemoryStore;
 use crate::store::{CertificateRequest, IngressHosts};
 
@@ -230,10 +231,8 @@ async fn a_key_rotation_waits_only_for_objects_with_its_roots() {
         }
         .run(&store, NOW)
         .await;
-        rollover::advance(&store, &options, &MAPS, HOUR, false, NOW)
-            .await
-            .unwrap();
-        let missing = rollover::readiness(&store, &options, &MAPS, HOUR, NOW + HOUR)
+        let signer = crate::fixtures::next_phase(&store).await;
+        let missing = rollover::readiness(&store, &signer, &options, &MAPS, Some(HOUR), NOW + HOUR)
             .await
             .unwrap()
             .missing;

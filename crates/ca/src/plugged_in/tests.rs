@@ -12,6 +12,8 @@ use crate::fixtures::{
 };
 use crate::identity::WorkloadNames;
 use crate::key::KeyAlgorithm;
+use crate::roots::RootOptions;
+use crate::signing_ca::{CaSource, SigningCa};
 use crate::store::memory::MemoryStore;
 
 fn write(folder: &Path, ca: &TestCa) {
@@ -21,6 +23,10 @@ fn write(folder: &Path, ca: &TestCa) {
     fs::write(folder.join("ca-key.pem"), ca.key.serialize_pem()).unwrap();
     fs::write(folder.join("cert-chain.pem"), chain).unwrap();
     fs::write(folder.join("root-cert.pem"), ca.root_bundle().to_pem()).unwrap();
+}
+
+fn load(folder: &Path) -> Result<Authority, PluggedInCaError> {
+    CaFiles::read(folder)?.authority(NOW)
 }
 
 fn two_levels() -> TestCa {
@@ -38,9 +44,7 @@ fn both_formats_are_supported() {
     fs::write(tls.join("tls.key"), ca.key.serialize_pem()).unwrap();
     fs::write(tls.join("ca.crt"), ca.root_bundle().to_pem()).unwrap();
     for name in ["classic", "tls"] {
-        let (_, authority) = PluggedInCa::load(&folder.path().join(name), NOW)
-            .unwrap()
-            .unwrap();
+        let authority = load(&folder.path().join(name)).unwrap();
         assert_eq!(authority.signer(), ca.signer());
         let issued = issue(&authority, std::time::Duration::from_secs(60), NOW);
         let answer = authority.csr_response(&issued.leaf);
@@ -73,9 +77,9 @@ fn ca_17_missing_files_are_named() {
                 missing.insert(*name);
             }
         }
-        match PluggedInCa::load(folder.path(), NOW) {
-            Ok(None) => assert_eq!(kept, 0),
-            Ok(Some(_)) => assert_eq!(kept, 4),
+        match load(folder.path()) {
+            Err(PluggedInCaError::NotFound(_)) => assert_eq!(kept, 0),
+            Ok(_) => assert_eq!(kept, 4),
             Err(PluggedInCaError::Incomplete { missing: named, .. }) => {
                 assert_eq!(named.into_iter().collect::<BTreeSet<_>>(), missing);
             }
@@ -89,7 +93,7 @@ fn a_tls_key_without_certificate_is_incomplete() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("tls.key"), "x").unwrap();
     assert!(matches!(
-        PluggedInCa::load(folder.path(), NOW),
+        load(folder.path()),
         Err(PluggedInCaError::Incomplete { .. })
     ));
 }
@@ -97,9 +101,9 @@ fn a_tls_key_without_certificate_is_incomplete() {
 #[test]
 fn a_missing_directory_is_not_a_plugged_in_ca() {
     assert!(
-        PluggedInCa::load(Path::new("/does/not/exist"), NOW)
+        !CaFiles::read(Path::new("/does/not/exist"))
             .unwrap()
-            .is_none()
+            .has_ca()
     );
 }
 
@@ -111,12 +115,7 @@ fn a_secret_generated_by_istio_is_not_a_plugged_in_ca() {
     );
     secret.data.insert("ca-cert.pem".to_owned(), "x".into());
     secret.data.insert("istio-generated".to_owned(), "".into());
-    assert!(
-        CaFiles::from_secret(&secret)
-            .authority(NOW)
-            .unwrap()
-            .is_none()
-    );
+    assert!(!CaFiles::from_secret(&secret).has_ca());
 }
 
 #[tokio::test]
@@ -138,7 +137,6 @@ async fn errors_name_file_and_cause() {
 
 #[tokio::test]
 async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
-    let store = MemoryStore::default();
     // In a mounted Secret, the files link to `..data`, a link that the kubelet replaces.
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();
@@ -153,59 +151,68 @@ async fn a_new_intermediate_in_a_mounted_secret_is_loaded() {
     ] {
         symlink(Path::new("..data").join(name), path.join(name)).unwrap();
     }
-    let (mut plugged, authority) = PluggedInCa::load(path, NOW).unwrap().unwrap();
-    assert!(
-        plugged
-            .reload(&store, |_| Ok(()), NOW)
-            .await
-            .unwrap()
-            .is_none()
-    );
+    let ca = SigningCa::load(
+        &MemoryStore::default(),
+        &CaSource::Directory(path.into()),
+        &RootOptions::default(),
+        || NOW,
+    )
+    .await;
+    let mut ca = ca.unwrap();
+    assert!(!ca.have_files_changed());
 
     let second = root.below(ca_params("second signer"));
     write(&path.join("..2"), &second);
     symlink("..2", path.join("..next")).unwrap();
     fs::rename(path.join("..next"), path.join("..data")).unwrap();
-    let next = plugged
-        .reload(&store, |_| Ok(()), NOW)
-        .await
-        .unwrap()
-        .unwrap();
-    assert_eq!(next.signer(), second.signer());
-    assert!(next.roots().same_as(authority.roots()));
+    assert!(ca.have_files_changed());
+    assert_eq!(
+        ca.update(&MemoryStore::default(), true, NOW, NOW).await,
+        None
+    );
+    assert_eq!(ca.authority().signer(), second.signer());
 }
 
 #[tokio::test]
-async fn a_partial_update_is_rejected() {
-    let store = MemoryStore::default();
-    let folder = tempfile::tempdir().unwrap();
-    let first = two_levels();
-    write(folder.path(), &first);
-    let (mut plugged, _) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
-    // A certificate without its key.
-    fs::write(
-        folder.path().join("ca-cert.pem"),
-        two_levels().signer().to_pem(),
-    )
-    .unwrap();
-    assert!(matches!(
-        plugged.reload(&store, |_| Ok(()), NOW).await,
-        Err(PluggedInCaError::Material { .. })
-    ));
-    fs::remove_file(folder.path().join("ca-key.pem")).unwrap();
-    assert!(matches!(
-        plugged.reload(&store, |_| Ok(()), NOW).await,
-        Err(PluggedInCaError::Incomplete { .. })
-    ));
-    write(folder.path(), &first);
-    assert!(
-        plugged
-            .reload(&store, |_| Ok(()), NOW)
+async fn a_partial_update_changes_nothing_and_a_restart_needs_the_copy() {
+    for copies_key_from_files in [true, false] {
+        let (store, folder) = (MemoryStore::default(), tempfile::tempdir().unwrap());
+        let source = CaSource::Directory(folder.path().into());
+        let options = RootOptions {
+            copies_key_from_files,
+            ..RootOptions::default()
+        };
+        let first = two_levels();
+        write(folder.path(), &first);
+        let mut ca = SigningCa::load(&store, &source, &options, || NOW)
             .await
-            .unwrap()
-            .is_none(),
-        "equal to the files in use"
-    );
+            .unwrap();
+        assert_eq!(ca.update(&store, true, NOW, NOW).await, None);
+        assert_eq!(
+            store.contents().secrets.len(),
+            usize::from(copies_key_from_files)
+        );
+
+        // A certificate without its key.
+        fs::write(
+            folder.path().join("ca-cert.pem"),
+            two_levels().signer().to_pem(),
+        )
+        .unwrap();
+        let problem = ca.update(&store, true, NOW, NOW).await.unwrap();
+        assert!(
+            problem.contains("the private key does not match"),
+            "{problem}"
+        );
+        assert_eq!(ca.authority().signer(), first.signer());
+
+        match SigningCa::load(&store, &source, &options, || NOW).await {
+            Ok(restarted) => {
+                assert!(copies_key_from_files && restarted.authority().signer() == first.signer())
+            }
+            Err(error) => assert!(!copies_key_from_files && error.lacks_signer()),
+        }
+    }
 }
 
 #[test]
@@ -216,11 +223,7 @@ fn files_without_an_effect_are_named() {
         fs::write(folder.path().join(name), "").unwrap();
     }
     assert_eq!(
-        PluggedInCa::load(folder.path(), NOW)
-            .unwrap()
-            .unwrap()
-            .0
-            .ignored(),
+        CaFiles::read(folder.path()).unwrap().ignored(),
         ["ca.crt", "crl.pem"]
     );
 }
@@ -238,10 +241,7 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     write(folder.path(), &ca);
     let load = |lists: &str| {
         fs::write(folder.path().join("ca-crl.pem"), lists).unwrap();
-        CaFiles::read(folder.path())
-            .unwrap()
-            .authority(NOW)
-            .map(Option::unwrap)
+        CaFiles::read(folder.path()).unwrap().authority(NOW)
     };
     let encode = |list: &[u8]| portcullis_base::pem::encode("X509 CRL", list);
     let [of_root, of_signer] = [&root, &ca].map(|issuer| encode(&revocation_list(issuer, "07")));
@@ -262,9 +262,9 @@ async fn all_crls_are_distributed_and_must_be_valid() {
     let map = store.contents().config_maps[&ObjectName::new("shop", distribution::CRL_MAP)].clone();
     assert_eq!(map.data["ca-crl.pem"], both);
     // A CRL that revokes the CA itself is distributed as well.
-    assert!(!authority.is_revoked());
+    assert!(authority.revocation().is_none());
     let of_itself = load(&encode(&revocation_list(&root, &ca.signer().serial))).unwrap();
-    assert!(of_itself.is_revoked());
+    assert!(of_itself.revocation().is_some());
     // Signed with a key that is not the issuer's.
     let forged = encode(&revocation_list(&TestCa::root(may_revoke("root")), "07"));
     let garbage = encode(&[1, 2, 3]);
@@ -330,11 +330,7 @@ fn a_ca_with_name_constraints_is_accepted() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         write(folder.path(), &ca);
-        let authority = CaFiles::read(folder.path())
-            .unwrap()
-            .authority(NOW)
-            .unwrap()
-            .unwrap();
+        let authority = load(folder.path()).unwrap();
         let verify = |domain: &str| {
             let names = WorkloadNames::of(SpiffeId::new(domain, "shop", "web").unwrap());
             let key =
@@ -357,18 +353,17 @@ async fn a_ca_that_is_not_valid_yet_is_loaded_once_it_is() {
     let folder = tempfile::tempdir().unwrap();
     let root = TestCa::root(ca_params("root"));
     write(folder.path(), &root.below(ca_params("first signer")));
-    let (mut plugged, _) = PluggedInCa::load(folder.path(), NOW).unwrap().unwrap();
+    let source = CaSource::Directory(folder.path().into());
+    let mut ca = SigningCa::load(&store, &source, &RootOptions::default(), || NOW)
+        .await
+        .unwrap();
     let mut params = ca_params("second signer");
     params.not_before = NOW + hours(1);
     let second = root.below(params);
     write(folder.path(), &second);
-    assert!(plugged.reload(&store, |_| Ok(()), NOW).await.is_err());
-    let next = plugged
-        .reload(&store, |_| Ok(()), NOW + hours(2))
-        .await
-        .unwrap()
-        .unwrap();
-    assert_eq!(next.signer(), second.signer());
+    assert!(ca.update(&store, true, NOW, NOW).await.is_some());
+    assert_eq!(ca.update(&store, true, NOW + hours(2), NOW).await, None);
+    assert_eq!(ca.authority().signer(), second.signer());
 }
 
 #[test]

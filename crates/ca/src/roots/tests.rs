@@ -320,29 +320,6 @@ async fn secrets_of_older_and_newer_versions_are_supported() {
 }
 
 #[tokio::test]
-async fn additional_roots_are_trusted_but_not_stored() {
-    let store = MemoryStore::default();
-    let other = self_signed(&MemoryStore::default())
-        .await
-        .authority
-        .signer()
-        .clone();
-    let extra = RootOptions {
-        extra_roots: RootBundle::new([other.clone()]),
-        ..options()
-    };
-    let root = load_or_create(&store, &extra, NOW).await.unwrap();
-    assert!(root.authority.roots().contains(&other));
-    let rotated = rotate(&store, &extra, NOW).await.unwrap();
-    assert!(rotated.authority.roots().contains(&other));
-    assert!(
-        !RootBundle::from_pem(stored(&store).bytes("root-cert.pem"))
-            .unwrap()
-            .contains(&other)
-    );
-}
-
-#[tokio::test]
 async fn an_rsa_root_signs_too() {
     let rsa = RootOptions {
         key: KeyAlgorithm::Rsa2048,
@@ -355,56 +332,17 @@ async fn an_rsa_root_signs_too() {
 }
 
 #[tokio::test]
-async fn the_highest_maximum_ttl_is_stored() {
-    let store = MemoryStore::default();
-    let mut root = self_signed(&store).await;
-    assert_eq!(root.material.max_workload_ttl(), None);
-    for (given, noted) in [(100, 100), (50, 100), (400, 400)] {
-        let options = RootOptions {
-            max_workload_ttl: Some(given * HOUR),
-            ..options()
-        };
-        // Only the leader writes.
-        assert!(matches!(
-            check(&store, &options, &root, false, NOW).await.unwrap(),
-            RootCheck::Unchanged
-        ));
-        if let RootCheck::Reloaded(next) = check(&store, &options, &root, true, NOW).await.unwrap()
-        {
-            root = *next;
-        }
-        assert_eq!(root.material.max_workload_ttl(), Some(noted * HOUR));
-        assert!(matches!(
-            check(&store, &options, &root, true, NOW).await.unwrap(),
-            RootCheck::Unchanged
-        ));
-    }
-    let renewed = rotate(&store, &options(), NOW).await.unwrap();
-    assert_eq!(renewed.material.max_workload_ttl(), Some(400 * HOUR));
-}
-
-#[tokio::test]
 async fn an_old_root_leaves_the_bundle_when_it_expires() {
     let store = MemoryStore::default();
     load_or_create(&store, &short_lived(), NOW).await.unwrap();
     let root = rotate(&store, &options(), NOW).await.unwrap();
-    assert_eq!(
-        (
-            root.authority.roots().len(),
-            root.next_change(&options(), NOW)
-        ),
-        (2, NOW + HOUR + Duration::from_secs(1))
-    );
+    assert_eq!(root.authority.roots().len(), 2);
     let at = async |now| check(&store, &options(), &root, false, now).await.unwrap();
     assert!(matches!(at(NOW + HOUR).await, RootCheck::Unchanged));
     let RootCheck::Reloaded(pruned) = at(NOW + HOUR + Duration::from_secs(1)).await else {
         panic!("the bundle changes");
     };
     assert_eq!(pruned.authority.roots().len(), 1);
-    assert_eq!(
-        pruned.next_change(&options(), NOW + 2 * HOUR),
-        due_at(pruned.authority.signer(), 20)
-    );
 }
 
 #[tokio::test]

@@ -136,7 +136,7 @@ impl Running {
 }
 
 #[tokio::test]
-async fn a_client_certificate_of_another_ca_fails_the_handshake() {
+async fn a_client_certificate_of_another_ca_fails_the_call_and_leaves_room_for_a_token() {
     let running = Running::start().await;
     let stranger = self_signed(&MemoryStore::default()).await.authority;
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
@@ -148,7 +148,11 @@ async fn a_client_certificate_of_another_ca_fails_the_handshake() {
         key,
     };
     let roots = running.authority.load().roots().clone();
-    assert!(running.call(&roots, Some(&stranger)).await.is_err());
+    let refusal = running.call(&roots, Some(&stranger)).await.unwrap_err();
+    assert!(
+        refusal.contains("request authenticate failure"),
+        "{refusal}"
+    );
     let known = running.identity(&running.authority.load());
     assert!(running.call(&roots, Some(&known)).await.is_ok());
     let status = running.call(&roots, None).await.unwrap_err();
@@ -180,31 +184,6 @@ async fn rotation_under_load_fails_no_handshake() {
             assert!(answer.is_ok(), "{answer:?}");
         }
     }
-}
-
-#[tokio::test]
-async fn client_certificates_of_an_added_root_are_accepted() {
-    let mut running = Running::start().await;
-    let roots = running.authority.load().roots().clone();
-    let store = MemoryStore::default();
-    let other = crate::roots::load_or_create(&store, &RootOptions::default(), now())
-        .await
-        .unwrap()
-        .authority;
-    let stranger = running.identity(&other);
-    assert!(running.call(&roots, Some(&stranger)).await.is_err());
-    let extra_roots = other.roots().clone();
-    let options = RootOptions {
-        extra_roots,
-        ..RootOptions::default()
-    };
-    let joined = crate::roots::load(&running.store, &options, now())
-        .await
-        .unwrap()
-        .authority;
-    running.authority.store(Arc::clone(&joined));
-    running.server_certificate.refresh(&joined, now()).unwrap();
-    assert!(running.call(&roots, Some(&stranger)).await.is_ok());
 }
 
 #[tokio::test]

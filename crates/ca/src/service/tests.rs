@@ -2,12 +2,12 @@ use tonic::Code;
 
 use super::*;
 use crate::authn::AuthnMethod;
+use crate::commands::Advance;
 use crate::csr;
-use crate::distribution::RootConfigMaps;
 use crate::fixtures;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, malicious_request, web};
 use crate::key::{KeyAlgorithm, PrivateKey};
-use crate::roots::{RootOptions, rollover};
+use crate::roots::RootOptions;
 use crate::store::Accounts;
 use crate::store::memory::MemoryStore;
 
@@ -425,26 +425,43 @@ async fn a_certificate_renews_itself_only_while_its_account_exists() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_a_replaced_key_does_not_renew_itself() {
-    let store = MemoryStore::default();
-    let old = fixtures::self_signed(&store).await.authority;
-    let configured = fixtures::authority().await;
-    let options = RootOptions {
-        extra_roots: configured.roots().clone(),
-        ..RootOptions::default()
-    };
-    let maps = RootConfigMaps::default();
+async fn only_a_routine_rotation_lets_the_old_key_renew_and_no_peer_ever_does() {
+    for (is_routine, old_key_renews) in [(false, [true, false, false]), (true, [true, true, false])]
+    {
+        let store = MemoryStore::default();
+        let old = fixtures::self_signed(&store).await.authority;
+        let (configured, partner) = (fixtures::authority().await, fixtures::authority().await);
+        let options = RootOptions {
+            extra_roots: configured.roots().clone(),
+            ..RootOptions::default()
+        };
+        let commands = fixtures::commands(&store, &options, NOW);
+        commands.trust(partner.roots()).await.unwrap();
 
-    for (phase, renews) in [("trust", true), ("sign", false), ("drop", false)] {
-        let advanced = rollover::advance(&store, &options, &maps, HOUR, true, NOW).await;
-        let current = advanced.unwrap().authority;
-        let service = service(Arc::clone(&current), SigningLimits::default());
+        for (phase, renews) in old_key_renews.into_iter().enumerate() {
+            // The flag is only needed once.
+            let advance = Advance {
+                is_routine: is_routine && phase == 0,
+                ..fixtures::FORCED
+            };
+            let current = commands.advance(advance).await.unwrap().authority;
+            let service = service(Arc::clone(&current), SigningLimits::default());
 
-        for (issuer, expected) in [(&old, renews), (&current, true), (&configured, true)] {
-            let answer = service
-                .create_certificate(request(issuer, message(&good_csr(), 0)))
-                .await;
-            assert_eq!(answer.is_ok(), expected, "{phase}");
+            for (issuer, expected) in [
+                (&old, renews),
+                (&current, true),
+                (&configured, false),
+                (&partner, false),
+            ] {
+                let answer = service
+                    .create_certificate(request(issuer, message(&good_csr(), 0)))
+                    .await;
+                assert_eq!(
+                    answer.is_ok(),
+                    expected,
+                    "phase {phase}, routine: {is_routine}"
+                );
+            }
         }
     }
 }

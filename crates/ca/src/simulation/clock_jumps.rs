@@ -57,7 +57,9 @@ impl Mesh {
             now: NOW,
             store,
             replicas: [None, None],
+            keeps_replicas: false,
             events: Vec::new(),
+            last_news: Default::default(),
         };
         Self {
             world,
@@ -262,8 +264,11 @@ async fn a_jump_does_not_end_the_wait_for_a_lost_key() {
     let published = mesh.published();
 
     mesh.stop();
-    let secret = options().root.secret_name();
-    mesh.world.store.contents().secrets.remove(&secret);
+    mesh.world
+        .store
+        .contents()
+        .secrets
+        .retain(|name, _| &*name.namespace != "istio-system");
     mesh.run(ELEVEN_YEARS).await;
     assert!(mesh.world.replicas[0].is_none());
     assert_eq!(mesh.published(), published);

@@ -1,34 +1,45 @@
-//! An operator who renews, moves, revokes and restores as the manual says, and sometimes makes a
-//! mistake that the CA must refuse.
+//! An operator who renews, moves and revokes as the manual says, and sometimes makes a mistake that
+//! the CA must refuse. They keep their own record of the roots that workloads are to trust.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
+use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
 
 use super::workloads::{ACCOUNTS, SETTLE};
 use super::{DAY, STEP, World, options};
+use crate::authority::Authority;
 use crate::certificate::ParsedCertificate;
-use crate::fixtures::{TestCa, ca_params, revocation_list_at};
-use crate::roots::{self, rollover};
+use crate::commands::{Advance, CommandError};
+use crate::fixtures::{TestCa, ca_params, commands, issue, revocation_list_at};
 use crate::store::{CaStore, RawSecret};
 
 /// Each must occur in the default seeds.
-pub const KINDS: [&str; 11] = [
+pub const KINDS: [&str; 14] = [
     "RenewSigner",
     "RenewRoot",
-    "SignUnderNewRoot { keeps_key: true }",
-    "SignUnderNewRoot { keeps_key: false }",
-    "DropOldRoots",
+    "AddNewRoot { by_command: true }",
+    "AddNewRoot { by_command: false }",
+    "SignUnderNewRoot",
+    "ReplaceRootAtOnce",
+    "RetireOldRoot",
     "RevokeLeaf",
     "RevokeSigner",
-    "RotateKey",
+    "Rotate",
+    "GenerateKey",
+    "Cancel",
+    "RemovePartner",
     "SkipDistribution",
-    "loses",
-    "restores an earlier",
 ];
+
+const ROUTINE: Advance = Advance {
+    settle: Some(SETTLE),
+    force: false,
+    is_routine: true,
+};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -37,15 +48,28 @@ enum Step {
     },
     /// With the same key, and without the old certificate.
     RenewRoot,
-    AddNewRoot,
+    /// With `ca trust`, or in `root-cert.pem`.
+    AddNewRoot {
+        by_command: bool,
+    },
     SignUnderNewRoot {
         keeps_key: bool,
     },
-    DropOldRoots,
+    /// As cert-manager does: the files have a new signer, and only its root.
+    ReplaceRootAtOnce,
+    Consent,
+    /// Phase 1 for a self-signed root.
+    GenerateKey,
+    Cancel,
+    /// Phase 2.
+    SwitchKey,
+    /// Phase 3.
+    RetireOldRoot,
+    TrustPartner,
+    RemovePartner,
     RevokeLeaf,
     RevokeSigner,
     Rotate,
-    RotateKey,
     /// A signer under a root that no workload has yet.
     SkipDistribution {
         has_old_roots: bool,
@@ -54,22 +78,26 @@ enum Step {
     Apply,
 }
 
-/// The two Secrets of the CA.
-type Backup = Vec<RawSecret>;
+type PublicKeyInfo = Vec<u8>;
 
 pub struct Operator {
     /// `None` while the root is self-signed.
     signer: Option<TestCa>,
     root: TestCa,
     next_root: Option<TestCa>,
+    /// The content of `root-cert.pem`.
     roots: Vec<ParsedCertificate>,
+    partner: TestCa,
+    /// The keys of the roots that workloads are to trust.
+    trusted: BTreeSet<PublicKeyInfo>,
+    /// The one among them that was added last.
+    newest: PublicKeyInfo,
+    /// The chain of a machine without a token, and when it renews that.
+    machine: Option<(Vec<CertificateDer<'static>>, OffsetDateTime)>,
     /// By serial number.
     pub revoked: BTreeMap<String, OffsetDateTime>,
     steps: VecDeque<Step>,
     not_before: OffsetDateTime,
-    /// From before the last step, while its key is trusted.
-    earlier: Option<Backup>,
-    lost: Option<Backup>,
 }
 
 impl Operator {
@@ -80,87 +108,139 @@ impl Operator {
             roots: vec![root.signer().clone()],
             root,
             next_root: None,
+            partner: certify(None, None, "partner", world.now),
+            trusted: BTreeSet::new(),
+            newest: Vec::new(),
+            machine: None,
             revoked: BTreeMap::new(),
             steps: VecDeque::new(),
             not_before: world.now + STEP,
-            earlier: None,
-            lost: None,
         };
         this.apply(world);
         this
     }
 
-    pub async fn act(&mut self, world: &mut World) {
-        if let Some(backup) = self.lost.take() {
-            return self.restore(world, backup);
+    /// Compares what the CA publishes and renews with what the operator has asked for.
+    pub fn check(&mut self, world: &World, authority: &Authority) -> Result<(), String> {
+        let published = world.published_roots();
+        let published: BTreeSet<_> = published
+            .iter()
+            .map(|root| root.public_key_info.clone())
+            .collect();
+        if self.trusted.is_empty() {
+            self.trusted.clone_from(&published);
         }
+        if published != self.trusted {
+            return Err(format!(
+                "{} roots are trusted instead of these {}",
+                published.len(),
+                self.trusted.len()
+            ));
+        }
+
+        let partner = &self.partner;
+        if let Ok(other) = Authority::new(
+            partner.signer().clone(),
+            partner.key(),
+            Vec::new(),
+            partner.root_bundle(),
+            Vec::new(),
+            world.now,
+        ) && authority
+            .verify_renewable(&[issue(&other, DAY, world.now).leaf], world.now)
+            .is_ok()
+        {
+            return Err("a certificate of the partner can be exchanged".to_owned());
+        }
+
+        if let Some((chain, due)) = &self.machine {
+            let is_revoked = chain.iter().any(|der| {
+                let serial = ParsedCertificate::from_der(der.clone()).unwrap().serial;
+                self.revoked.contains_key(&serial)
+            });
+            if !is_revoked {
+                authority
+                    .verify_renewable(chain, world.now)
+                    .map_err(|error| format!("the machine is locked out: {error}"))?;
+            }
+            if world.now < *due {
+                return Ok(());
+            }
+        }
+        let leaf = issue(authority, SETTLE, world.now).leaf;
+        self.machine = Some((authority.chain_der(leaf), world.now + SETTLE / 2));
+        Ok(())
+    }
+
+    pub async fn act(&mut self, world: &mut World) -> Result<(), String> {
         if world.now < self.not_before {
-            return;
+            return Ok(());
         }
         if self.steps.is_empty() {
             self.steps = self.choose(world).into();
         }
-        let Some(step) = self.steps.pop_front() else {
-            return;
-        };
+        let step = self.steps.pop_front().unwrap();
         world.note(format!("{step:?}"));
-        let before = backup(world);
-        let keeps_backup = self.take(step, world).await;
-        if !matches!(step, Step::Apply) {
-            self.earlier = keeps_backup.then_some(before);
-        }
-        let is_mistake = matches!(step, Step::SkipDistribution { .. });
-        self.not_before = world.now + if is_mistake { STEP } else { SETTLE };
-        if !is_mistake && world.rng.u8(..4) == 0 {
-            // The step takes effect first.
-            for _ in 0..4 {
-                world.run_replicas().await;
-            }
-            self.lose(world);
-        }
+
+        self.take(step, world)
+            .await
+            .map_err(|error| error.to_string())?;
+        let is_noticed_soon = matches!(
+            step,
+            Step::SkipDistribution { .. } | Step::ReplaceRootAtOnce | Step::Apply
+        );
+        self.not_before = world.now + if is_noticed_soon { STEP } else { SETTLE + STEP };
+        Ok(())
     }
 
     fn choose(&self, world: &mut World) -> Vec<Step> {
-        let (keeps_key, left) = (world.rng.bool(), |ca: &TestCa| {
-            (ca.signer().not_after - world.now).whole_days()
-        });
-        let moves = vec![
-            Step::AddNewRoot,
-            Step::SignUnderNewRoot { keeps_key },
-            Step::DropOldRoots,
-        ];
-        let mistake = vec![
-            Step::SkipDistribution {
-                has_old_roots: keeps_key,
-            },
-            Step::Apply,
-        ];
-        match (&self.signer, world.rng.u8(..8)) {
-            (None, 0) => moves,
-            (None, 1 | 2) => mistake,
-            (None, 3 | 4) => vec![Step::Rotate],
-            (None, _) => vec![Step::RotateKey; 3],
+        let keeps_key = world.rng.bool();
+        let by_command = self.signer.is_none() || world.rng.bool();
+        let left = |ca: &TestCa| (ca.signer().not_after - world.now).whole_days();
+
+        match (&self.signer, world.rng.u8(..10)) {
             (Some(_), _) if left(&self.root) < 330 => vec![Step::RenewRoot],
             (Some(signer), _) if left(signer) < 230 => vec![Step::RenewSigner { keeps_key }],
-            (Some(_), 0 | 1) => moves,
-            (Some(_), 2) => mistake,
-            (Some(_), 3) => vec![Step::RenewRoot],
-            (Some(_), 4) => vec![Step::RevokeSigner],
-            (Some(_), 5 | 6) => vec![Step::RevokeLeaf],
+            (_, 0) | (Some(_), 1) => vec![
+                Step::AddNewRoot { by_command },
+                Step::SignUnderNewRoot { keeps_key },
+                Step::RetireOldRoot,
+            ],
+            (_, 2) => vec![
+                Step::SkipDistribution {
+                    has_old_roots: keeps_key,
+                },
+                Step::Apply,
+            ],
+            (_, 3) => vec![Step::TrustPartner, Step::RemovePartner],
+            (None, 1 | 4) => vec![Step::Rotate],
+            (None, 5 | 6) => vec![Step::GenerateKey, Step::Cancel],
+            (None, _) => vec![Step::GenerateKey, Step::SwitchKey, Step::RetireOldRoot],
+            (Some(_), 4 | 5) => vec![
+                Step::ReplaceRootAtOnce,
+                Step::Consent,
+                Step::SwitchKey,
+                Step::RetireOldRoot,
+            ],
+            (Some(_), 6) => vec![Step::RenewRoot],
+            (Some(_), 7) => vec![Step::RevokeSigner],
+            (Some(_), 8) => vec![Step::RevokeLeaf],
             (Some(_), _) => vec![Step::RenewSigner { keeps_key }],
         }
     }
 
-    /// Returns whether a backup from before the step still has a trusted key.
-    async fn take(&mut self, step: Step, world: &mut World) -> bool {
-        let (now, root_options) = (world.now, options().root);
+    async fn take(&mut self, step: Step, world: &mut World) -> Result<(), CommandError> {
+        let (now, store, root_options) = (world.now, world.store.clone(), options().root);
+        let commands = commands(&store, &root_options, now);
         let name = format!("mesh {}", world.events.len());
+        let new_root = || certify(None, None, &format!("root of {name}"), now);
         let successor = |root: &TestCa, old: Option<&TestCa>, keeps_key: bool| match old
             .filter(|_| keeps_key)
         {
             Some(old) => certify(Some(root), Some(old), &common_name(old), now),
             None => certify(Some(root), None, &name, now),
         };
+
         match step {
             Step::RenewSigner { keeps_key } => {
                 self.signer = Some(successor(&self.root, self.signer.as_ref(), keeps_key))
@@ -170,49 +250,61 @@ impl Operator {
                 self.roots = vec![self.root.signer().clone()];
                 self.signer = Some(successor(&self.root, None, false));
             }
-            Step::AddNewRoot => {
-                let next = self
-                    .next_root
-                    .insert(certify(None, None, &format!("root of {name}"), now))
-                    .signer()
-                    .clone();
-                if self.signer.is_none() {
-                    let mut secret = world
-                        .store
-                        .secret(&root_options.secret_name())
-                        .await
-                        .unwrap()
-                        .unwrap();
-                    self.roots =
-                        ParsedCertificate::from_pem(secret.bytes("root-cert.pem")).unwrap();
-                    let roots = self
-                        .roots
-                        .iter()
-                        .chain([&next])
-                        .map(ParsedCertificate::to_pem)
-                        .collect::<String>();
-                    secret.data.insert("root-cert.pem".into(), roots.into());
-                    world.store.write_secret(&secret).await.unwrap();
+            Step::AddNewRoot { by_command } => {
+                let next = new_root();
+                if by_command {
+                    commands.trust(&next.root_bundle()).await?;
+                } else {
+                    self.roots.push(next.signer().clone());
                 }
-                self.roots.push(next);
+                self.expect_new(next.signer());
+                self.next_root = Some(next);
             }
             Step::SignUnderNewRoot { keeps_key } => {
                 self.root = self.next_root.take().unwrap();
+                self.roots = vec![self.root.signer().clone()];
                 self.signer = Some(successor(&self.root, self.signer.as_ref(), keeps_key));
             }
-            Step::DropOldRoots => self.roots = vec![self.root.signer().clone()],
+            Step::ReplaceRootAtOnce => {
+                self.root = new_root();
+                self.roots = vec![self.root.signer().clone()];
+                self.signer = Some(successor(&self.root, None, false));
+            }
+            Step::Consent => {
+                commands.trust(&self.root.root_bundle()).await?;
+                self.expect_new(&self.root.signer().clone());
+            }
+            Step::GenerateKey => {
+                let roots = commands.advance(ROUTINE).await?.authority.roots().clone();
+                self.expect_new(roots.iter().last().unwrap());
+            }
+            Step::Cancel => {
+                commands.cancel().await?;
+                self.trusted.remove(&self.newest);
+            }
+            Step::SwitchKey => drop(commands.advance(ROUTINE).await?),
+            Step::RetireOldRoot => {
+                commands.advance(ROUTINE).await?;
+                self.trusted = BTreeSet::from([self.newest.clone()]);
+            }
+            Step::TrustPartner => {
+                self.partner = certify(None, None, "partner", now);
+                commands.trust(&self.partner.root_bundle()).await?;
+                self.expect_new(&self.partner.signer().clone());
+            }
+            Step::RemovePartner => {
+                commands.distrust(&self.partner.root_bundle()).await?;
+                self.trusted.remove(&self.newest);
+            }
             Step::RevokeLeaf => {
                 let name = ObjectName::new(
                     "shop",
                     format!("istio.{}", world.rng.choice(ACCOUNTS).unwrap()),
                 );
-                let secret = world.store.secret(&name).await.unwrap().unwrap();
-                self.revoked.insert(
-                    ParsedCertificate::first_from_pem(secret.bytes("cert-chain.pem"))
-                        .unwrap()
-                        .serial,
-                    now,
-                );
+                let secret = store.secret(&name).await?.unwrap();
+                let leaf =
+                    ParsedCertificate::first_from_pem(secret.bytes("cert-chain.pem")).unwrap();
+                self.revoked.insert(leaf.serial, now);
             }
             Step::RevokeSigner => {
                 let old = self
@@ -221,25 +313,9 @@ impl Operator {
                     .unwrap();
                 self.revoked.insert(old.signer().serial.clone(), now);
             }
-            Step::Rotate => drop(
-                roots::rotate(&world.store, &root_options, now)
-                    .await
-                    .unwrap(),
-            ),
-            Step::RotateKey => {
-                let next = rollover::advance(
-                    &world.store,
-                    &root_options,
-                    &options().maps,
-                    SETTLE,
-                    false,
-                    now,
-                )
-                .await;
-                return next.unwrap().rollover.since().is_some();
-            }
+            Step::Rotate => drop(commands.renew(false).await?),
             Step::SkipDistribution { has_old_roots } => {
-                let root = certify(None, None, "unknown", now);
+                let root = new_root();
                 let old = self.roots.iter().filter(|_| has_old_roots);
                 plug(
                     world,
@@ -247,15 +323,21 @@ impl Operator {
                     old.chain([root.signer()]),
                     String::new(),
                 );
-                return false;
+                return Ok(());
             }
             Step::Apply => {}
         }
         self.apply(world);
-        !matches!(step, Step::DropOldRoots | Step::RevokeSigner)
+        Ok(())
     }
 
-    fn apply(&mut self, world: &mut World) {
+    fn expect_new(&mut self, root: &ParsedCertificate) {
+        self.newest.clone_from(&root.public_key_info);
+        self.trusted.insert(self.newest.clone());
+    }
+
+    /// Writes `cacerts` as the operator intends it.
+    pub fn apply(&mut self, world: &mut World) {
         let Some(signer) = &self.signer else {
             world
                 .store
@@ -269,50 +351,6 @@ impl Operator {
             .map(|it| pem::encode("X509 CRL", &revocation_list_at(it, &serials, world.now)));
         plug(world, signer, self.roots.iter(), lists.concat());
     }
-
-    /// Often together with the replicas.
-    fn lose(&mut self, world: &mut World) {
-        world.note("loses the Secrets of the CA");
-        self.lost = Some(backup(world));
-        world
-            .store
-            .contents()
-            .secrets
-            .retain(|name, _| &*name.namespace != "istio-system");
-        for replica in &mut world.replicas {
-            replica.take_if(|_| world.rng.u8(..4) > 0);
-        }
-    }
-
-    fn restore(&mut self, world: &mut World, latest: Backup) {
-        let earlier = self.earlier.take().filter(|_| world.rng.bool());
-        world.note(if earlier.is_some() {
-            "restores an earlier backup"
-        } else {
-            "restores the latest backup"
-        });
-        self.not_before = world.now + SETTLE;
-        if earlier.is_some() {
-            self.steps.push_front(Step::Apply);
-            // The manual has the operator start the replacement of the key again.
-            self.steps.retain(|step| !matches!(step, Step::RotateKey));
-        }
-        earlier
-            .unwrap_or(latest)
-            .into_iter()
-            .for_each(|secret| put(world, secret));
-    }
-}
-
-fn backup(world: &World) -> Backup {
-    world
-        .store
-        .contents()
-        .secrets
-        .values()
-        .filter(|it| &*it.name.namespace == "istio-system")
-        .cloned()
-        .collect()
 }
 
 fn plug<'a>(
@@ -341,7 +379,7 @@ fn plug<'a>(
 }
 
 /// As `kubectl apply` does.
-fn put(world: &mut World, secret: RawSecret) {
+pub fn put(world: &mut World, secret: RawSecret) {
     let version = Some(crate::store::ResourceVersion(format!(
         "applied {}",
         world.rng.u64(..)

@@ -62,7 +62,7 @@ impl Workloads {
             } else {
                 let Some(authority) = world
                     .authority()
-                    .filter(|it| it.expires_at() > world.now && !it.is_revoked())
+                    .filter(|it| it.expires_at() > world.now && it.revocation().is_none())
                 else {
                     continue;
                 };

@@ -29,6 +29,7 @@ use super::{
     Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
     ResourceVersion, StoreError, documents,
 };
+use crate::offers::copy;
 use crate::store::trust_bundle::ClusterTrustBundle;
 use crate::{accounts, distribution, hosts, plugged_in, roots};
 
@@ -100,7 +101,11 @@ impl KubernetesStore {
         };
 
         // Only changes of these Secrets matter, not their content.
-        for name in [roots::SECRET_NAME, plugged_in::SECRET_NAME] {
+        for name in [
+            roots::SECRET_NAME,
+            plugged_in::SECRET_NAME,
+            copy::SECRET_NAME,
+        ] {
             watches.start(kinds::secret_versions(&needs.storage_namespace, name));
         }
 

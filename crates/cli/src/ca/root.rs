@@ -1,28 +1,18 @@
 //! `ca init`, `show`, `rotate` and `rotate-key`.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use portcullis_ca::authority::Authority;
-use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::commands::Advance;
 use portcullis_ca::distribution::{self, Role};
-use portcullis_ca::plugged_in::PluggedInCa;
-use portcullis_ca::roots::rollover::{self, Phase, Readiness};
-use portcullis_ca::roots::{self, RootError, SelfSignedRoot};
-use portcullis_ca::signing_ca::{self, CaSource};
-use serde::Serialize;
+use portcullis_ca::rollover::{self, Readiness};
+use portcullis_ca::signing_ca::Signer;
 
-use super::output::{CertificateView, Printer, rfc3339};
+use super::output::Printer;
+use super::root_view::RootView;
 use super::{Context, duration, now};
-use crate::output::Text;
-
-const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
-
-/// The default maximum TTL of a CSR service.
-const MIN_SETTLE_TIME: Duration = Duration::from_secs(90 * 24 * 3600);
 
 #[derive(Args)]
 pub struct ShowArgs {
@@ -41,9 +31,16 @@ pub struct RotateArgs {
 pub struct RotateKeyArgs {
     #[command(flatten)]
     settle: SettleArgs,
+    /// The old key has not leaked, so let its certificates renew themselves until phase 3. Without
+    /// this, clients that have no token are locked out from phase 2 on.
+    #[arg(long)]
+    routine: bool,
     /// Start the next phase even if not all workloads have the result of the current one.
     #[arg(long)]
     force: bool,
+    /// Go back one phase: withdraw the next root, or sign with the previous key if it still exists.
+    #[arg(long, conflicts_with_all = ["routine", "force"])]
+    cancel: bool,
 }
 
 #[derive(Args)]
@@ -54,112 +51,19 @@ struct SettleArgs {
     duration: Option<Duration>,
 }
 
-impl SettleArgs {
-    fn resolve(&self, root: &SelfSignedRoot) -> Duration {
-        let noted = root.material.max_workload_ttl().unwrap_or_default();
-        self.duration.unwrap_or_else(|| noted.max(MIN_SETTLE_TIME))
-    }
-}
-
-#[derive(Serialize)]
-struct RootView {
-    mode: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    secret: Option<String>,
-    signing: CertificateView,
-    chain: Vec<CertificateView>,
-    roots: Vec<CertificateView>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rollover: Option<RolloverView>,
-    warnings: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct RolloverView {
-    phase: Phase,
-    since: String,
-    waiting_for: Vec<String>,
-    /// The roots that the last phase removes.
-    drops: Vec<CertificateView>,
-}
-
 /// Creates the self-signed root if there is none, and publishes it.
 pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
-    let published = context.published().await?;
-    let replaced = published
-        .is_replaced(&context.root)
-        .then(|| published.roots());
-
-    if let Some(authority) = context.plugged().await? {
-        published.admit(&authority, None, &context.root, now())?;
-        // For a plugged-in CA, the command only has work to do with `--replace-root`.
-        let needless =
-            "the CA is plugged in and has its own root certificate: `ca init` is not needed";
-        let previous = replaced.ok_or(anyhow::anyhow!(needless))?;
-        distribute(context, &authority, previous).await?;
-        return print(context, output, &authority, None, Readiness::default());
-    }
-
-    let root = signing_ca::load_self_signed(
-        &context.store,
-        &CaSource::Store,
-        &context.root,
-        &published,
-        now(),
-    )
-    .await?;
-
-    let previous = replaced.unwrap_or(&root.material.roots);
-    distribute(context, &root.authority, previous).await?;
-    print_root(context, output, &root, Vec::new()).await
+    let signer = context.commands().init().await?;
+    distribute(context, &signer).await?;
+    print(context, output, &signer, None, Vec::new()).await
 }
 
-/// Prints the CA, with a warning for each stored certificate that it refuses to sign with.
+/// Prints the CA. Fails afterwards if one of its Secrets or files cannot be used.
 pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    let published = context.published().await?;
-    let refusal = |authority: &Authority| {
-        let reason = published
-            .admit(authority, None, &context.root, now())
-            .err()?;
-        Some(format!(
-            "the CA does not sign with {}: {reason}",
-            authority.signer().subject_text
-        ))
-    };
-
-    if let Some(stored) = context.plugged().await? {
-        let found = Readiness {
-            warnings: Vec::from_iter(refusal(&stored)),
-            ..Readiness::default()
-        };
-        let authority = published.with_inherited(
-            &Arc::new(stored),
-            &RootBundle::default(),
-            &context.root,
-            now(),
-            now(),
-        );
-        return print(context, output, &authority, None, found);
-    }
-
-    let root = match roots::load(&context.store, &context.root, now()).await {
-        Err(error @ RootError::Missing(_)) => {
-            // If a root is already published, that error says more than "missing".
-            published.admit_new_root(&context.root)?;
-            return Err(error.into());
-        }
-        other => other?,
-    };
-
-    let mut found = readiness(context, args.settle.resolve(&root)).await?;
-    // A plugged-in CA can be stored without being selected yet.
-    let stored =
-        PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
-    if let Some((_, authority)) = &stored {
-        found.warnings.extend(refusal(authority));
-    }
-    found.warnings.extend(refusal(&root.authority));
-    print(context, output, &root.authority, Some(&root), found)
+    let signer = context.commands().signer().await?;
+    let code = print(context, output, &signer, args.settle.duration, Vec::new()).await?;
+    signer.require_sound_files()?;
+    Ok(code)
 }
 
 pub async fn rotate(
@@ -167,19 +71,13 @@ pub async fn rotate(
     args: RotateArgs,
     output: Printer,
 ) -> anyhow::Result<ExitCode> {
+    let signer = context.commands().renew(args.if_due).await?;
     if args.if_due {
-        let root = context.self_signed().await?;
-        if !roots::is_due(root.authority.signer(), context.root.grace_percent, now()) {
-            distribute(context, &root.authority, &root.material.roots).await?;
-            return print_root(context, output, &root, Vec::new()).await;
-        }
+        distribute(context, &signer).await?;
+    } else {
+        publish_change(context, &signer).await?;
     }
-
-    // The root is not loaded first, so that one that is not valid yet can be renewed too.
-    context.prepare_change().await?;
-    let root = roots::rotate(&context.store, &context.root, now()).await?;
-    publish_change(context, &root, &root.material.roots).await?;
-    print_root(context, output, &root, Vec::new()).await
+    print(context, output, &signer, None, Vec::new()).await
 }
 
 pub async fn rotate_key(
@@ -187,57 +85,58 @@ pub async fn rotate_key(
     args: RotateKeyArgs,
     output: Printer,
 ) -> anyhow::Result<ExitCode> {
-    let before = context.self_signed().await?;
-    let settle = args.settle.resolve(&before);
-    let advanced = rollover::advance(
-        &context.store,
-        &context.root,
-        &context.maps,
-        settle,
-        args.force,
-        now(),
-    )
-    .await;
+    let settle = args.settle.duration;
+    let signer = if args.cancel {
+        context.commands().cancel().await?
+    } else {
+        let advance = Advance {
+            settle,
+            force: args.force,
+            is_routine: args.routine,
+        };
+        context.commands().advance(advance).await?
+    };
+    publish_change(context, &signer).await?;
 
-    let root = advanced?;
-    publish_change(context, &root, &before.material.roots).await?;
-    let waiting = readiness_or_reason(context, settle).await;
-    print(context, output, &root.authority, Some(&root), waiting)
+    // Whoever follows a procedure for a leaked key must learn that it does not lock anybody out.
+    let mut warnings = Vec::new();
+    let is_routine = signer
+        .list
+        .rotation()
+        .is_some_and(|rotation| rotation.is_routine);
+    if is_routine && !args.routine && !args.cancel {
+        warnings.push(
+            "this rotation began as a routine one, so certificates of the old key still renew \
+             themselves: if that key has leaked, start phase 3 now with --force"
+                .to_owned(),
+        );
+    }
+    print(context, output, &signer, settle, warnings).await
 }
 
-/// Publishes the roots of a Secret that the command has just changed, in place of `previous`.
+/// Publishes the roots that a command has just changed.
 ///
-/// Fails if a ConfigMap cannot be read or written. The error says that the Secret has the change.
-pub async fn publish_change(
-    context: &Context,
-    root: &SelfSignedRoot,
-    previous: &RootBundle,
-) -> anyhow::Result<()> {
+/// Fails if a ConfigMap cannot be read or written. The error says that the change is stored.
+pub async fn publish_change(context: &Context, signer: &Signer) -> anyhow::Result<()> {
     // A repeated `rotate-key` would start yet another phase.
-    let advice = format!(
-        "Secret {} has the change, so do not repeat this command. Workloads get it once the CA \
-         runs, because the command could not update their ConfigMaps",
-        context.root.secret_name()
-    );
-    distribute(context, &root.authority, previous)
-        .await
-        .context(advice)
+    let advice = "the CA has the change, so do not repeat this command. Workloads get it once the \
+                  CA runs, because the command could not update their ConfigMaps";
+    distribute(context, signer).await.context(advice)
 }
 
-async fn distribute(
-    context: &Context,
-    authority: &Authority,
-    previous: &RootBundle,
-) -> anyhow::Result<()> {
+async fn distribute(context: &Context, signer: &Signer) -> anyhow::Result<()> {
     let namespace = &context.root.storage_namespace;
+    let previous = &signer.list.roots(|_| true);
+    let role = Role::Command { previous };
     let done = distribution::distribute(
         &context.store,
-        authority,
+        &signer.authority,
         namespace,
         &context.maps,
-        Role::Command { previous },
+        role,
     )
     .await?;
+
     for (name, other) in &done.contested {
         tracing::warn!("cannot update ConfigMap {name}: {other}");
     }
@@ -247,174 +146,30 @@ async fn distribute(
     }
 }
 
-async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Readiness> {
-    Ok(rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?)
-}
-
-/// Like [`readiness`], for a command that has done its work and must no longer fail.
-async fn readiness_or_reason(context: &Context, settle: Duration) -> Readiness {
-    readiness(context, settle)
-        .await
-        .unwrap_or_else(|error| Readiness {
-            missing: vec![format!("unknown: {error}")],
-            warnings: Vec::new(),
-        })
-}
-
-/// Prints the result of a command that has no `--settle`, with its own `warnings`.
-pub async fn print_root(
+/// Prints the CA, with the `warnings` of the command itself.
+pub async fn print(
     context: &Context,
     output: Printer,
-    root: &SelfSignedRoot,
+    signer: &Signer,
+    settle: Option<Duration>,
     warnings: Vec<String>,
 ) -> anyhow::Result<ExitCode> {
-    let settle = SettleArgs { duration: None }.resolve(root);
-    let mut found = readiness_or_reason(context, settle).await;
-    found.warnings.extend(warnings);
-    print(context, output, &root.authority, Some(root), found)
-}
+    // The command has done its work, and must no longer fail.
+    let readiness = rollover::readiness(
+        &context.store,
+        signer,
+        &context.root,
+        &context.maps,
+        settle,
+        now(),
+    )
+    .await;
+    let mut readiness = readiness.unwrap_or_else(|error| Readiness {
+        missing: vec![format!("unknown: {error}")],
+        warnings: Vec::new(),
+    });
+    readiness.warnings.extend(warnings);
 
-/// Prints the CA's certificates, rollover and warnings. `root` is `None` for a plugged-in CA.
-fn print(
-    context: &Context,
-    output: Printer,
-    authority: &Authority,
-    root: Option<&SelfSignedRoot>,
-    readiness: Readiness,
-) -> anyhow::Result<ExitCode> {
-    let Readiness {
-        missing,
-        mut warnings,
-    } = readiness;
-    let now = now();
-    let view = |certificate| CertificateView::new(certificate, now);
-    let rollover = root.and_then(|root| rollover_view(root, missing));
-
-    let ends = authority.expires_at();
-    if ends - now < EXPIRY_WARNING_PERIOD {
-        warnings.push(format!(
-            "the CA certificate expires at {}; renew it now",
-            rfc3339(ends)
-        ));
-    }
-    warnings.extend(
-        authority
-            .warnings(now)
-            .iter()
-            .map(|concern| format!("the CA {concern}")),
-    );
-
-    let view = RootView {
-        mode: if root.is_some() {
-            "self-signed"
-        } else {
-            "plugged-in"
-        },
-        secret: root.map(|_| context.root.secret_name().to_string()),
-        signing: view(authority.signer()),
-        chain: authority.chain().iter().map(view).collect(),
-        roots: authority.roots().iter().map(view).collect(),
-        rollover,
-        warnings,
-    };
-    output.print(&view, text)?;
+    output.print(&RootView::new(signer, readiness, now()), RootView::text)?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn rollover_view(root: &SelfSignedRoot, waiting_for: Vec<String>) -> Option<RolloverView> {
-    let since = rfc3339(root.rollover.since()?);
-    let dropped = root.material.roots_to_drop();
-    Some(RolloverView {
-        phase: root.rollover.phase(),
-        since,
-        waiting_for,
-        drops: dropped
-            .iter()
-            .map(|old| CertificateView::new(old, now()))
-            .collect(),
-    })
-}
-
-/// The form of `view` for people: one line for each certificate, step or warning.
-fn text(view: &RootView) -> Text {
-    let mut lines = vec![format!("CA:       {}", view.mode)];
-    if let Some(secret) = &view.secret {
-        lines.push(format!("Secret:   {secret}"));
-    }
-    lines.push(format!("Signing:  {}", view.signing.line()));
-    let above = view
-        .chain
-        .iter()
-        .filter(|link| link.serial != view.signing.serial);
-    lines.extend(above.map(|link| format!("Chain:    {}", link.line())));
-    for root in &view.roots {
-        lines.push(format!("Trusted:  {}", root.line()));
-    }
-
-    if let Some(rollover) = &view.rollover {
-        let phase = match rollover.phase {
-            Phase::Trust => "1 of 3, trust: the next root is being distributed, the old key signs",
-            Phase::Sign => "2 of 3, sign: the new key signs, the old root is still trusted",
-            Phase::Steady => "none",
-        };
-        lines.push(format!("Rollover: phase {phase}; since {}", rollover.since));
-        for root in &rollover.drops {
-            lines.push(format!("  phase 3 drops: {}", root.line()));
-        }
-        for missing in &rollover.waiting_for {
-            lines.push(format!("  waits:  {missing}"));
-        }
-        if rollover.waiting_for.is_empty() {
-            lines.push("  ready for the next phase".to_owned());
-        }
-    }
-
-    for warning in &view.warnings {
-        lines.push(format!("WARNING:  {warning}"));
-    }
-    lines.iter().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use portcullis_ca::roots::{RootCheck, RootOptions};
-    use portcullis_ca::store::memory::MemoryStore;
-
-    use super::*;
-
-    const HOUR: Duration = Duration::from_secs(3600);
-
-    #[tokio::test]
-    async fn the_settle_time_covers_the_maximum_ttl() {
-        let store = MemoryStore::default();
-        let mut root = roots::load_or_create(&store, &RootOptions::default(), now())
-            .await
-            .unwrap();
-        let default = SettleArgs { duration: None };
-        assert_eq!(default.resolve(&root), MIN_SETTLE_TIME);
-        for (lifetime, settle) in [
-            (24 * HOUR, MIN_SETTLE_TIME),
-            (365 * 24 * HOUR, 365 * 24 * HOUR),
-        ] {
-            let options = RootOptions {
-                max_workload_ttl: Some(lifetime),
-                ..RootOptions::default()
-            };
-            let RootCheck::Reloaded(next) = roots::check(&store, &options, &root, true, now())
-                .await
-                .unwrap()
-            else {
-                panic!("the maximum TTL is stored");
-            };
-            root = *next;
-            assert_eq!(default.resolve(&root), settle);
-        }
-        assert_eq!(
-            SettleArgs {
-                duration: Some(HOUR)
-            }
-            .resolve(&root),
-            HOUR
-        );
-    }
 }

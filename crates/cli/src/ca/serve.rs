@@ -47,6 +47,10 @@ pub struct CaServeArgs {
     /// disabled.
     #[arg(long, value_name = "ADDRESS")]
     admin_address: Option<String>,
+    /// Keep no copy of a signing key from files in a Secret. If those files become unusable, a
+    /// restarted CA then waits for them.
+    #[arg(long)]
+    no_key_copy: bool,
     /// Port of the SPIFFE bundle endpoint. Default: disabled.
     #[arg(long, value_name = "PORT")]
     bundle_port: Option<u16>,
@@ -460,6 +464,7 @@ fn controller_options(
     let root = RootOptions {
         grace_percent: args.citadel.root_grace_percent(),
         max_workload_ttl: Some(args.max_workload_cert_ttl),
+        copies_key_from_files: !args.no_key_copy,
         ..context.root.clone()
     };
     ControllerOptions {

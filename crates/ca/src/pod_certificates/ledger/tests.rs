@@ -1,8 +1,11 @@
 use super::*;
 use crate::bundle::RootBundle;
+use crate::commands::{Advance, Commands};
 use crate::distribution::RootConfigMaps;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, hours, self_signed};
-use crate::roots::{RootOptions, rollover};
+use crate::fixtures::{commands, next_phase};
+use crate::rollover;
+use crate::roots::RootOptions;
 use crate::store::RawConfigMap;
 use crate::store::memory::MemoryStore;
 use crate::store::trust_bundle::ClusterTrustBundle;
@@ -72,7 +75,17 @@ async fn a_key_replacement_waits_for_the_bundle_and_for_certificates_of_the_old_
         all_namespaces: false,
         legacy: false,
     };
-    let advance = |now| rollover::advance(&store, &options, &maps, Duration::ZERO, false, now);
+    let advance = async |now| {
+        let commands = Commands {
+            maps: &maps,
+            ..commands(&store, &options, now)
+        };
+        let advance = Advance {
+            settle: Some(Duration::ZERO),
+            ..Advance::default()
+        };
+        commands.advance(advance).await
+    };
     let refusal = async |now| advance(now).await.unwrap_err().to_string();
     let old = self_signed(&store).await.authority;
     let mut ledger = Ledger::default();
@@ -130,18 +143,19 @@ async fn the_settle_time_starts_when_the_bundle_is_published() {
     let (store, options, maps) = (
         MemoryStore::default(),
         RootOptions::default(),
-        RootConfigMaps::default(),
+        RootConfigMaps {
+            all_namespaces: false,
+            legacy: false,
+        },
     );
+    self_signed(&store).await;
+    let signer = next_phase(&store).await;
+    let both = &signer.authority;
     let readiness = async |settle, now| {
-        rollover::readiness(&store, &options, &maps, settle, now)
+        rollover::readiness(&store, &signer, &options, &maps, Some(settle), now)
             .await
             .unwrap()
     };
-    self_signed(&store).await;
-    let both = rollover::advance(&store, &options, &maps, HOUR, false, NOW)
-        .await
-        .unwrap()
-        .authority;
     assert!(
         readiness(Duration::ZERO, NOW).await.warnings.is_empty(),
         "no pod certificates"

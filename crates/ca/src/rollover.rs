@@ -13,47 +13,40 @@
 
 use std::time::Duration;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{
-    BACKDATE, RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign,
-    write_edit,
-};
 use crate::accounts;
+use crate::authority::TtlPolicy;
 use crate::bundle::RootBundle;
 use crate::certificate::ParsedCertificate;
 use crate::distribution::{self, RootConfigMaps};
 use crate::hosts;
-use crate::key::PrivateKey;
 use crate::ownership::is_of_another_mesh;
 use crate::pod_certificates::ledger;
-use crate::profile;
+use crate::root_list::{Phase, RootState};
+use crate::roots::RootOptions;
+use crate::signing_ca::Signer;
 use crate::store::{CaStore, RawSecret, StoreError};
 
-/// A [`RolloverState`] without its data.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Phase {
-    Steady,
+/// What `ca rotate-key` does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
     Trust,
     Sign,
+    Drop,
 }
 
-impl RolloverState {
-    pub fn phase(&self) -> Phase {
-        match self {
-            Self::Steady => Phase::Steady,
-            Self::Trust { .. } => Phase::Trust,
-            Self::Sign { .. } => Phase::Sign,
-        }
-    }
-
-    pub fn since(&self) -> Option<OffsetDateTime> {
-        match self {
-            Self::Steady => None,
-            Self::Trust { since, .. } | Self::Sign { since } => Some(*since),
+impl Step {
+    pub fn after(signer: &Signer) -> Self {
+        let has_signing_key = signer.list.state_of(&signer.root) == Some(RootState::Signing);
+        match signer.list.rotation().map(|rotation| rotation.phase) {
+            Some(Phase::Trust) => Self::Sign,
+            Some(Phase::Sign) if has_signing_key => Self::Drop,
+            // The previous key stands in for a lost one, so its root cannot be dropped yet.
+            Some(Phase::Sign) | None => Self::Trust,
         }
     }
 }
@@ -72,107 +65,47 @@ impl Readiness {
     }
 }
 
-/// Why the next phase was not entered.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RolloverError {
-    #[error(transparent)]
-    Root(#[from] RootError),
-    #[error("the current phase is not complete: {}", .0.missing.join("; "))]
-    NotReady(Readiness),
-}
-
-impl From<StoreError> for RolloverError {
-    fn from(error: StoreError) -> Self {
-        Self::Root(error.into())
-    }
-}
-
-/// `settle` is how long clients of the CSR service may use an old certificate and bundle.
+/// Collects the reasons against the next phase.
+///
+/// `settle` is how long clients of the CSR service may use an old certificate and bundle. The
+/// default is the highest maximum TTL that the service ever had, and at least its default one.
 pub async fn readiness<S: CaStore>(
     store: &S,
+    signer: &Signer,
     options: &RootOptions,
     maps: &RootConfigMaps,
-    settle: Duration,
-    now: OffsetDateTime,
-) -> Result<Readiness, RolloverError> {
-    let material = read(store, options).await?;
-    Ok(readiness_of(store, options, maps, &material, settle, now).await?)
-}
-
-/// Enters the next phase. `force` ignores the reasons against it.
-pub async fn advance<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-    maps: &RootConfigMaps,
-    settle: Duration,
-    force: bool,
-    now: OffsetDateTime,
-) -> Result<SelfSignedRoot, RolloverError> {
-    let mut material = read(store, options).await?;
-    let readiness = readiness_of(store, options, maps, &material, settle, now).await?;
-    if !force && !readiness.is_complete() {
-        return Err(RolloverError::NotReady(readiness));
-    }
-
-    let previous = material.edition();
-    enter_next_phase(&mut material, options, now)?;
-    Ok(write_edit(store, options, previous, &material, now).await?)
-}
-
-/// Changes the Secret in memory by one phase: trust a new root, sign with it, or drop the old ones.
-fn enter_next_phase(
-    material: &mut RootMaterial,
-    options: &RootOptions,
-    now: OffsetDateTime,
-) -> Result<(), RootError> {
-    let refused = |reason| RootError::Refused {
-        secret: options.secret_name(),
-        reason,
-    };
-
-    match material.rollover.phase() {
-        Phase::Steady => {
-            let key = PrivateKey::generate(options.next.key.unwrap_or(material.key.algorithm()))?;
-            let name = match &options.next.organization {
-                Some(organization) => profile::organization_name(organization)?,
-                None => material.certificate.subject.clone(),
-            };
-            let next = self_sign(&key, &name, None, options, BACKDATE, now)?;
-            material.enter_trust_phase(&next, &key, now);
-        }
-        Phase::Trust => material.enter_sign_phase(now).map_err(refused)?,
-        Phase::Sign => material.drop_old_roots(),
-    }
-    Ok(())
-}
-
-/// Collects the reasons against the next phase. `settle` is the time for which the current phase
-/// must have lasted.
-async fn readiness_of<S: CaStore>(
-    store: &S,
-    options: &RootOptions,
-    maps: &RootConfigMaps,
-    material: &RootMaterial,
-    settle: Duration,
+    settle: Option<Duration>,
     now: OffsetDateTime,
 ) -> Result<Readiness, StoreError> {
-    let (mut missing, since) = match &material.rollover {
+    let list = &signer.list;
+    let longest_ttl = list.service.longest_ttl.unwrap_or_default();
+    let settle = settle.unwrap_or(longest_ttl.max(TtlPolicy::default().max));
+
+    let step = Step::after(signer);
+    let (Some(rotation), Step::Sign | Step::Drop) = (list.rotation(), step) else {
         // The first phase only adds a root, which no workload has to be ready for.
-        RolloverState::Steady => return Ok(Readiness::default()),
-        RolloverState::Trust { since, next } => {
-            let missing =
-                lacking_next_root(store, options, maps, &material.roots, next, settle, now).await?;
-            (missing, *since)
-        }
-        RolloverState::Sign { since } => {
-            (using_old_key(store, options, material, now).await?, *since)
-        }
+        return Ok(Readiness::default());
     };
 
+    let roots = signer.authority.roots();
+    let mut missing = Vec::new();
+    if step == Step::Sign {
+        let next_roots = list.roots(RootState::is_next);
+        for next in next_roots.iter().filter(|next| roots.contains(next)) {
+            missing
+                .extend(lacking_next_root(store, options, maps, roots, next, settle, now).await?);
+        }
+    } else {
+        missing.extend(using_old_key(store, options, signer, now).await?);
+    }
+
     // The store has no record of what clients of the CSR service hold, so only time can decide.
-    let settled = since + settle;
-    if now < settled {
-        let until = settled.format(&Rfc3339).unwrap_or_default();
+    let settled = rotation.since + settle;
+    if Timestamp::from(now) < settled {
+        let until = OffsetDateTime::from_unix_timestamp(settled.unix()).ok();
+        let until = until
+            .and_then(|until| until.format(&Rfc3339).ok())
+            .unwrap_or_default();
         missing.push(format!(
             "callers of the CSR service may hold older certificates until {until}"
         ));
@@ -216,15 +149,16 @@ async fn lacking_next_root<S: CaStore>(
 async fn using_old_key<S: CaStore>(
     store: &S,
     options: &RootOptions,
-    material: &RootMaterial,
+    signer: &Signer,
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
-    let secrets = secrets_of_mesh(store, options, &material.roots).await?;
-    let signer = material.signer_at(now);
+    let secrets = secrets_of_mesh(store, options, signer.authority.roots()).await?;
+    let staying = signer.list.roots(RootState::is_signing);
 
-    let mut missing = ledger::outstanding(store, &options.storage_namespace, signer, now).await?;
+    let namespace = &options.storage_namespace;
+    let mut missing = ledger::outstanding(store, namespace, signer.authority.signer(), now).await?;
     for secret in &secrets {
-        if !is_signed_by(secret, signer, now) {
+        if !is_signed_by(secret, &staying, now) {
             missing.push(format!(
                 "Secret {} holds a certificate of the old key",
                 secret.name
@@ -286,8 +220,8 @@ fn roots_in(secret: &RawSecret) -> RootBundle {
     RootBundle::from_pem_lossy(secret.bytes(key))
 }
 
-/// Whether the certificate in a managed Secret verifies against this root alone.
-fn is_signed_by(secret: &RawSecret, root: &ParsedCertificate, now: OffsetDateTime) -> bool {
+/// Whether the certificate in a managed Secret verifies against `roots` alone.
+fn is_signed_by(secret: &RawSecret, roots: &RootBundle, now: OffsetDateTime) -> bool {
     let key = if hosts::is_managed(secret) {
         hosts::CERTIFICATE
     } else {
@@ -299,8 +233,7 @@ fn is_signed_by(secret: &RawSecret, root: &ParsedCertificate, now: OffsetDateTim
     let Some((leaf, rest)) = chain.split_first() else {
         return false;
     };
-    let bundle = RootBundle::new([root.clone()]);
-    crate::authority::verify(leaf.der(), rest, &bundle, Purpose::Server, now).is_ok()
+    crate::authority::verify(leaf.der(), rest, roots, Purpose::Server, now).is_ok()
 }
 
 #[cfg(test)]

@@ -1,19 +1,24 @@
+mod earlier_releases;
+
+use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem::encode;
 
 use super::*;
 use crate::accounts::AccountOptions;
 use crate::authority::TrustWarning;
+use crate::bundle::RootBundle;
 use crate::clock::{JUMP_GRACE, Reading};
+use crate::commands::{CommandError, Commands};
 use crate::controller::{Controller, ControllerOptions};
-use crate::distribution::RootConfigMaps;
+use crate::distribution::{CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP, RootConfigMaps};
 use crate::fixtures::{
-    NOW, TestCa, account, ca_params, hours, namespace, openssl_verify, revocation_list_at,
+    FORCED, HOUR, NOW, TestCa, account, ca_params, commands, hours, namespace, next_phase,
+    openssl_verify, revocation_list_at,
 };
 use crate::metrics::Metrics;
-use crate::roots::{self, rollover};
-use crate::signing_ca::{CaSource, SigningCaError};
+use crate::root_list::{PeerOrigin, RootState};
 use crate::store::memory::MemoryStore;
-use crate::store::{RawConfigMap, RawSecret, ResourceVersion};
+use crate::store::{RawConfigMap, RawSecret, ResourceVersion, StoreError};
 
 const STORAGE: &str = "istio-system";
 const ELEVEN_YEARS: time::Duration = time::Duration::days(11 * 365);
@@ -73,6 +78,19 @@ impl Mesh {
             .insert(secret.name.clone(), RawSecret { version, ..secret });
     }
 
+    fn own_secret(&self) -> RawSecret {
+        self.store.contents().secrets[&self.root.secret_name()].clone()
+    }
+
+    fn commands(&self) -> Commands<'_, MemoryStore> {
+        commands(&self.store, &self.root, NOW)
+    }
+
+    async fn state_of(&self, root: &ParsedCertificate) -> Option<RootState> {
+        self.commands().signer().await.unwrap().list.state_of(root)
+    }
+
+    /// Deletes all Secrets of the CA, also its copy of the key.
     fn lose(&self) {
         self.store
             .contents()
@@ -152,11 +170,7 @@ async fn a_start_without_the_signer_waits_until_the_root_is_given_up_by_its_fing
     );
     for roots in [&[&other_root][..], &[&root, &other_root]] {
         mesh.plug(&other, roots, "");
-        assert!(
-            mesh.waits()
-                .await
-                .contains("does not lead to the published root")
-        );
+        assert!(mesh.waits().await.contains("which workloads do not trust"));
     }
     mesh.root.replaced_root = Some(other_root.signer().fingerprint());
     mesh.waits().await;
@@ -175,9 +189,10 @@ async fn only_roots_of_its_own_storage_namespace_make_the_ca_wait() {
         mesh.plug(&signer, &[&root], "");
         mesh.start().await.unwrap();
         mesh.store.contents().config_maps.retain(change);
-        Published::read(&mesh.store, STORAGE).await.unwrap()
+        mesh.lose();
+        mesh.start().await
     };
-    let admits = |published: Published| published.admit_new_root(&RootOptions::default()).is_ok();
+    let admits = |started: Result<Controller<MemoryStore>, _>| started.is_ok();
     assert!(!admits(
         published(|name, _| *name.name == *LEGACY_MAP).await
     ));
@@ -189,10 +204,10 @@ async fn only_roots_of_its_own_storage_namespace_make_the_ca_wait() {
         *name.name == *ROOT_MAP
     });
     assert!(!admits(of_istiod.await));
-    let of_another = published(|_, map| {
+    let of_another = published(|name, map| {
         map.labels
-            .insert("portcullis.dev/ca-namespace".into(), "other".into())
-            .is_some()
+            .insert("portcullis.dev/ca-namespace".into(), "other".into());
+        *name.name == *ROOT_MAP
     });
     assert!(admits(of_another.await));
 }
@@ -221,7 +236,7 @@ async fn a_refused_signer_is_reported_while_the_working_one_stays() {
             &root.below(constrained),
             &[&root][..],
             String::new(),
-            "cannot issue for the trust domain cluster.local",
+            "cannot issue for this trust domain",
         ),
         (
             &revoked,
@@ -233,11 +248,14 @@ async fn a_refused_signer_is_reported_while_the_working_one_stays() {
             &next,
             &[&root, &next_root],
             String::new(),
-            "give it the new root first",
+            "run `portcullis ca trust` with it",
         ),
     ] {
         mesh.plug(candidate, roots, &lists);
-        for _ in 0..2 {
+        for is_restarted in [false, true] {
+            if is_restarted {
+                ca = mesh.start().await.unwrap();
+            }
             ca.reconcile(NOW).await;
             assert!(
                 ca.root_error().unwrap().contains(reason),
@@ -282,7 +300,10 @@ async fn a_revoked_secret_gets_a_new_key_and_a_revoked_signer_issues_nothing() {
             && ca.authority().load().can_issue(NOW).is_err()
     );
     mesh.plug(&signer, &[&root], "");
-    assert!(mesh.waits().await.contains("a published list revokes"));
+    let restarted = mesh.start().await.unwrap();
+    assert!(
+        matches!(restarted.warnings(NOW)[0], TrustWarning::Revoked(_)) && mesh.leaf() == second
+    );
 }
 
 #[tokio::test]
@@ -347,75 +368,266 @@ async fn the_list_of_a_former_signer_stays_while_its_certificates_can_be_valid()
 }
 
 #[tokio::test]
-async fn a_backup_removes_no_root_but_the_next_step_and_an_edit_do() {
+async fn files_add_a_root_once_and_only_a_command_removes_it() {
     let (mesh, (old, first), (new, second)) = (Mesh::new(), company(), company());
     let restarted = async |signer, roots: &[&TestCa]| {
         mesh.plug(signer, roots, "");
         mesh.start().await.unwrap()
     };
     restarted(&first, &[&old]).await;
-    let mut ca = restarted(&first, &[&old, &new]).await;
-    mesh.plug(&first, &[&old], "");
-    ca.reconcile(NOW).await;
-    assert!(
-        !mesh.trusts(new.signer()),
-        "the operator takes the step back"
+    restarted(&first, &[&old, &new]).await;
+    let ca = restarted(&first, &[&old]).await;
+    assert!(mesh.trusts(new.signer()));
+    assert_eq!(
+        ca.warnings(NOW),
+        [TrustWarning::RootNotInFiles(new.signer().describe())]
     );
 
-    restarted(&first, &[&old, &new]).await;
     restarted(&second, &[&old, &new]).await;
-    for _ in 0..2 {
-        let ca = restarted(&first, &[&old]).await;
-        assert!(mesh.trusts(new.signer()) && mesh.leaf().is_issued_by(first.signer()));
+    let ca = restarted(&first, &[&old]).await;
+    assert!(
+        ca.root_error()
+            .unwrap()
+            .contains("belongs to the previous root")
+    );
+    assert!(mesh.leaf().is_issued_by(second.signer()));
+
+    next_phase(&mesh.store).await;
+    for (signer, roots) in [(&first, &[&old][..]), (&second, &[&old, &new])] {
+        let ca = restarted(signer, roots).await;
+        assert!(!mesh.trusts(old.signer()));
+        assert!(
+            ca.root_error().is_some()
+                || ca.warnings(NOW) == [TrustWarning::RootRetired(old.signer().describe())]
+        );
         assert_eq!(
-            ca.warnings(NOW),
-            [TrustWarning::RootInherited(new.signer().describe())]
+            openssl_verify(
+                &mesh.of_web("cert-chain.pem"),
+                &mesh.of_web("root-cert.pem"),
+                NOW
+            ),
+            Ok(())
         );
     }
-    restarted(&second, &[&new]).await;
-    assert!(!mesh.trusts(old.signer()));
-    assert_eq!(
-        openssl_verify(
-            &mesh.of_web("cert-chain.pem"),
-            &mesh.of_web("root-cert.pem"),
-            NOW
-        ),
-        Ok(())
-    );
-    mesh.plug(&first, &[&old], "");
-    mesh.waits().await;
 }
 
 #[tokio::test]
-async fn a_self_signed_backup_keeps_later_roots_through_its_next_renewal() {
-    for phases in [1, 2] {
-        let mesh = Mesh::new();
-        let first = mesh.start().await.unwrap().authority().load_full();
-        let backup = mesh.store.contents().secrets[&mesh.root.secret_name()].clone();
-        for _ in 0..phases {
-            rollover::advance(
-                &mesh.store,
-                &mesh.root,
-                &RootConfigMaps::default(),
-                Default::default(),
-                true,
-                NOW,
-            )
-            .await
-            .unwrap();
-            mesh.start().await.unwrap();
-        }
-        let next = RootBundle::from_pem_lossy(mesh.of_web("root-cert.pem").as_bytes())
-            .without(first.roots());
-        mesh.put(backup);
-        assert_eq!(
-            mesh.start().await.unwrap().authority().load().signer(),
-            first.signer()
-        );
-        roots::rotate(&mesh.store, &mesh.root, NOW).await.unwrap();
+async fn a_root_that_cert_manager_replaces_takes_three_phases_after_the_consent() {
+    for by_flag in [false, true] {
+        let (mut mesh, (old, first), (new, second)) = (Mesh::new(), company(), company());
+        mesh.plug(&first, &[&old], "");
         mesh.start().await.unwrap();
-        assert!(mesh.trusts(next.iter().next().unwrap()), "phase {phases}");
+        mesh.plug(&second, &[&new], "");
+        let observe = async |mesh: &Mesh| {
+            mesh.start().await.unwrap();
+            let signs = mesh.leaf().is_issued_by(second.signer());
+            (mesh.trusts(old.signer()), mesh.trusts(new.signer()), signs)
+        };
+        assert_eq!(observe(&mesh).await, (true, false, false));
+
+        if by_flag {
+            mesh.root.extra_roots = new.root_bundle();
+        } else {
+            mesh.commands().trust(&new.root_bundle()).await.unwrap();
+        }
+        for _ in 0..2 {
+            assert_eq!(observe(&mesh).await, (true, true, false));
+        }
+        assert_eq!(mesh.start().await.unwrap().root_error(), None);
+
+        next_phase(&mesh.store).await;
+        assert_eq!(observe(&mesh).await, (true, true, true));
+        next_phase(&mesh.store).await;
+        assert_eq!(observe(&mesh).await, (false, true, true));
     }
+}
+
+#[tokio::test]
+async fn a_root_of_the_flag_ends_with_it_and_a_removed_one_stays_out() {
+    let (mut mesh, (partner, _)) = (Mesh::new(), company());
+    for is_set in [true, false, true] {
+        mesh.root.extra_roots = if is_set {
+            partner.root_bundle()
+        } else {
+            RootBundle::default()
+        };
+        mesh.start().await.unwrap();
+        assert_eq!(mesh.trusts(partner.signer()), is_set);
+        assert!(
+            !mesh
+                .own_secret()
+                .bytes("root-cert.pem")
+                .ends_with(partner.signer().to_pem().as_bytes())
+        );
+    }
+
+    mesh.commands()
+        .distrust(&partner.root_bundle())
+        .await
+        .unwrap();
+    let ca = mesh.start().await.unwrap();
+    assert!(!mesh.trusts(partner.signer()));
+    assert_eq!(
+        ca.warnings(NOW),
+        [TrustWarning::RootRetired(partner.signer().describe())]
+    );
+}
+
+#[tokio::test]
+async fn cancelling_goes_back_one_phase_while_the_key_for_that_exists() {
+    let (mesh, (root, signer)) = (Mesh::new(), company());
+    let first = mesh.start().await.unwrap().authority().load_full();
+    let backup = mesh.own_secret();
+    assert!(matches!(
+        mesh.commands().cancel().await,
+        Err(CommandError::NoRotation)
+    ));
+
+    next_phase(&mesh.store).await;
+    let cancelled = mesh.commands().cancel().await.unwrap();
+    assert!(cancelled.authority.roots().same_as(first.roots()));
+    assert_eq!(mesh.own_secret().data, backup.data);
+
+    mesh.commands().trust(&root.root_bundle()).await.unwrap();
+    mesh.plug(&signer, &[&root], "");
+    mesh.start().await.unwrap();
+    mesh.commands().cancel().await.unwrap();
+    mesh.start().await.unwrap();
+    assert!(mesh.leaf().is_issued_by(first.signer()) && mesh.trusts(root.signer()));
+    mesh.commands().cancel().await.unwrap();
+    assert_eq!(mesh.state_of(root.signer()).await, Some(RootState::Retired));
+
+    next_phase(&mesh.store).await;
+    next_phase(&mesh.store).await;
+    assert!(matches!(
+        mesh.commands().cancel().await,
+        Err(CommandError::NoPreviousKey)
+    ));
+}
+
+#[tokio::test]
+async fn a_list_that_is_deleted_damaged_or_restored_is_written_back() {
+    let (mesh, (partner, _)) = (Mesh::new(), company());
+    let name = ObjectName::new(STORAGE, LEGACY_MAP);
+    let mut ca = mesh.start().await.unwrap();
+    mesh.commands().trust(&partner.root_bundle()).await.unwrap();
+    ca.reconcile(NOW).await;
+    let backup = mesh.store.contents().config_maps[&name].clone();
+    mesh.commands()
+        .distrust(&partner.root_bundle())
+        .await
+        .unwrap();
+    ca.reconcile(NOW).await;
+
+    let mut damaged = backup.clone();
+    damaged.data.insert("portcullis-roots".into(), "{".into());
+    for found in [None, Some(damaged), Some(backup)] {
+        mesh.store.contents().config_maps.remove(&name);
+        mesh.store
+            .contents()
+            .config_maps
+            .extend(found.map(|map| (name.clone(), map)));
+        ca.reconcile(NOW).await;
+        assert_eq!(
+            mesh.state_of(partner.signer()).await,
+            Some(RootState::Retired)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_command_outlasts_some_conflicts_and_then_changes_nothing() {
+    let (mesh, (partner, _)) = (Mesh::new(), company());
+    mesh.start().await.unwrap();
+
+    mesh.store.contents().conflicts = MAX_CONFLICTS + 1;
+    let refused = mesh.commands().trust(&partner.root_bundle()).await;
+    assert!(matches!(
+        refused,
+        Err(CommandError::NotMade(SignerProblem::ListNotStored(
+            StoreError::Conflict(_)
+        )))
+    ));
+    assert_eq!(mesh.state_of(partner.signer()).await, None);
+
+    mesh.store.contents().conflicts = MAX_CONFLICTS;
+    mesh.commands().trust(&partner.root_bundle()).await.unwrap();
+    assert_eq!(
+        mesh.state_of(partner.signer()).await,
+        Some(RootState::peer(PeerOrigin::Command))
+    );
+}
+
+#[tokio::test]
+async fn commands_use_the_lifetimes_of_the_service() {
+    let mut mesh = Mesh::new();
+    mesh.root.lifetime = 100 * HOUR;
+    for days in [400, 100] {
+        mesh.root.max_workload_ttl = Some(days * 24 * HOUR);
+        mesh.start().await.unwrap();
+    }
+
+    let options = RootOptions::default();
+    let commands = commands(&mesh.store, &options, NOW);
+    assert_eq!(
+        commands.renew(false).await.unwrap().root.not_after,
+        NOW + hours(100)
+    );
+
+    commands.advance(FORCED).await.unwrap();
+    let refusal = commands
+        .advance(Default::default())
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(refusal.ends_with("until 2027-04-05T12:00:00Z"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_restored_secret_loses_no_key_and_changes_no_trust() {
+    for phases in 1..=3 {
+        let mesh = Mesh::new();
+        mesh.start().await.unwrap();
+        let backup = mesh.own_secret();
+        for _ in 0..phases {
+            next_phase(&mesh.store).await;
+        }
+        let before = mesh.start().await.unwrap().authority().load_full();
+        let current = mesh.own_secret();
+
+        mesh.put(backup);
+        let of_command = mesh.commands().signer().await.unwrap().authority;
+        let ca = mesh.start().await.unwrap();
+        assert!(
+            of_command.is_same_as(&before) && ca.authority().load().is_same_as(&before),
+            "phase {phases}"
+        );
+        assert_eq!(ca.root_error(), None);
+        for key in ["ca-key.pem", "next-ca-key.pem"] {
+            assert_eq!(mesh.own_secret().bytes(key), current.bytes(key), "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_previous_key_stands_in_for_a_lost_one_until_another_rotation() {
+    let mesh = Mesh::new();
+    let old = mesh.start().await.unwrap().authority().load_full();
+    let backup = mesh.own_secret();
+    next_phase(&mesh.store).await;
+    let lost = next_phase(&mesh.store).await.root;
+
+    mesh.lose();
+    mesh.put(backup);
+    let ca = mesh.start().await.unwrap();
+    assert!(ca.root_error().unwrap().contains("stands in"));
+    assert!(mesh.trusts(&lost) && mesh.leaf().is_issued_by(old.signer()));
+
+    for _ in 0..3 {
+        next_phase(&mesh.store).await;
+    }
+    assert_eq!(mesh.start().await.unwrap().root_error(), None);
+    assert!(!mesh.trusts(&lost) && !mesh.trusts(old.signer()));
 }
 
 #[tokio::test]
@@ -430,14 +642,8 @@ async fn a_self_signed_ca_hands_over_to_cacerts_once_its_root_is_published() {
         mesh.start().await.unwrap().root_error().is_some() && mesh.leaf() == leaf,
         "also after a restart"
     );
-    roots::change_trusted(
-        &mesh.store,
-        &mesh.root,
-        (&root.root_bundle(), &RootBundle::default()),
-        NOW,
-    )
-    .await
-    .unwrap();
+    mesh.commands().trust(&root.root_bundle()).await.unwrap();
+    next_phase(&mesh.store).await;
     for _ in 0..2 {
         ca.reconcile(NOW).await;
     }
@@ -453,10 +659,7 @@ async fn a_self_signed_ca_hands_over_to_cacerts_once_its_root_is_published() {
     ca.reconcile(NOW).await;
     assert!(mesh.trusts(first.signer()), "after a jump of the clock");
 
-    mesh.store
-        .contents()
-        .secrets
-        .remove(&mesh.root.secret_name());
+    next_phase(&mesh.store).await;
     ca.reconcile(NOW).await;
     assert!(!mesh.trusts(first.signer()) && ca.warnings(NOW).is_empty());
 }
@@ -487,10 +690,7 @@ async fn a_backup_that_starts_with_a_clock_ahead_keeps_the_later_roots() {
     let backup = mesh.store.contents().secrets[&mesh.root.secret_name()].clone();
 
     let (later, _) = company();
-    let change = (&later.root_bundle(), &RootBundle::default());
-    roots::change_trusted(&mesh.store, &mesh.root, change, NOW)
-        .await
-        .unwrap();
+    mesh.commands().trust(&later.root_bundle()).await.unwrap();
     mesh.start().await.unwrap();
 
     mesh.put(backup);

@@ -4,7 +4,9 @@ use portcullis_tls::path::Purpose;
 use super::*;
 use crate::accounts::{AccountOptions, reconcile_all};
 use crate::authority::verify;
+use crate::commands::{Advance, CommandError};
 use crate::distribution::Role;
+use crate::fixtures::{FORCED, commands};
 use crate::fixtures::{HOUR, NOW, account, hours, issue, namespace, openssl_verify, self_signed};
 use crate::hosts::HostOptions;
 use crate::key::KeyAlgorithm;
@@ -43,14 +45,13 @@ impl Fixture {
             store,
             maps: RootConfigMaps::default(),
         };
-        fixture
-            .spread(&self_signed(&fixture.store).await, NOW)
-            .await;
+        self_signed(&fixture.store).await;
+        fixture.spread(&fixture.signer().await, NOW).await;
         fixture
     }
 
     /// Performs the controller's steps of one reconciliation.
-    async fn spread(&self, root: &SelfSignedRoot, now: OffsetDateTime) {
+    async fn spread(&self, root: &Signer, now: OffsetDateTime) {
         distribution::distribute(
             &self.store,
             &root.authority,
@@ -86,24 +87,31 @@ impl Fixture {
         assert!(done.failed.is_empty(), "{done:?}");
     }
 
-    async fn advance(&self, now: OffsetDateTime) -> Result<SelfSignedRoot, RolloverError> {
-        advance(
-            &self.store,
-            &RootOptions::default(),
-            &self.maps,
-            24 * HOUR,
-            false,
-            now,
-        )
-        .await
+    async fn signer(&self) -> Signer {
+        commands(&self.store, &RootOptions::default(), NOW)
+            .signer()
+            .await
+            .unwrap()
+    }
+
+    async fn advance(&self, now: OffsetDateTime) -> Result<Signer, CommandError> {
+        let advance = Advance {
+            settle: Some(24 * HOUR),
+            ..Advance::default()
+        };
+        commands(&self.store, &RootOptions::default(), now)
+            .advance(advance)
+            .await
     }
 
     async fn missing(&self, now: OffsetDateTime) -> Vec<String> {
+        let signer = self.signer().await;
         readiness(
             &self.store,
+            &signer,
             &RootOptions::default(),
             &self.maps,
-            24 * HOUR,
+            Some(24 * HOUR),
             now,
         )
         .await
@@ -112,7 +120,7 @@ impl Fixture {
     }
 }
 
-fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateTime) -> bool {
+fn verifies(signer: &Signer, trusting: &Signer, now: OffsetDateTime) -> bool {
     let issued = issue(&signer.authority, HOUR, now);
     let roots = trusting.authority.roots();
     let ours = verify(&issued.leaf, &[], roots, Purpose::Server, now).is_ok();
@@ -129,10 +137,10 @@ fn verifies(signer: &SelfSignedRoot, trusting: &SelfSignedRoot, now: OffsetDateT
 #[tokio::test]
 async fn each_phase_waits_for_all_workloads() {
     let fixture = Fixture::new().await;
-    let start = self_signed(&fixture.store).await;
+    let start = fixture.signer().await;
 
     let trust = fixture.advance(NOW).await.unwrap();
-    assert_eq!(trust.rollover.phase(), Phase::Trust);
+    assert_eq!(trust.list.rotation().unwrap().phase, Phase::Trust);
     assert_eq!(
         trust.authority.signer(),
         start.authority.signer(),
@@ -165,12 +173,12 @@ async fn each_phase_waits_for_all_workloads() {
     );
     assert!(matches!(
         fixture.advance(NOW + hours(23)).await,
-        Err(RolloverError::NotReady(_))
+        Err(CommandError::NotReady(_))
     ));
 
     let now = NOW + hours(24);
     let sign = fixture.advance(now).await.unwrap();
-    assert_eq!(sign.rollover.phase(), Phase::Sign);
+    assert_eq!(sign.list.rotation().unwrap().phase, Phase::Sign);
     assert_ne!(
         sign.authority.signer().public_key_info,
         start.authority.signer().public_key_info
@@ -193,12 +201,12 @@ async fn each_phase_waits_for_all_workloads() {
     fixture.spread(&sign, now).await;
     assert!(matches!(
         fixture.advance(now).await,
-        Err(RolloverError::NotReady(_))
+        Err(CommandError::NotReady(_))
     ));
 
     let now = now + hours(24);
     let drop = fixture.advance(now).await.unwrap();
-    assert_eq!(drop.rollover.phase(), Phase::Steady);
+    assert_eq!(drop.list.rotation(), None);
     assert_eq!(drop.authority.roots().len(), 1);
     assert!(verifies(&sign, &drop, now) && !verifies(&start, &drop, now));
     let secret = fixture
@@ -220,12 +228,13 @@ async fn each_phase_waits_for_all_workloads() {
 async fn a_phase_survives_a_restart_and_a_renewal() {
     let fixture = Fixture::new().await;
     fixture.advance(NOW).await.unwrap();
-    let renewed = super::super::rotate(&fixture.store, &RootOptions::default(), NOW)
+    let renewed = commands(&fixture.store, &RootOptions::default(), NOW)
+        .renew(false)
         .await
         .unwrap();
-    assert_eq!(renewed.rollover.phase(), Phase::Trust);
+    assert_eq!(renewed.list.rotation().unwrap().phase, Phase::Trust);
     assert_eq!(renewed.authority.roots().len(), 3);
-    assert_eq!(self_signed(&fixture.store).await.rollover, renewed.rollover);
+    assert_eq!(fixture.signer().await.list, renewed.list);
 }
 
 #[tokio::test]
@@ -234,10 +243,7 @@ async fn a_failed_write_does_not_change_the_phase() {
     fixture.store.contents().fail_writes = Some(StoreError::Forbidden("403".to_owned()));
     assert!(fixture.advance(NOW).await.is_err());
     fixture.store.contents().fail_writes = None;
-    assert_eq!(
-        self_signed(&fixture.store).await.rollover,
-        RolloverState::Steady
-    );
+    assert_eq!(fixture.signer().await.list.rotation(), None);
 }
 
 #[tokio::test]
@@ -245,17 +251,11 @@ async fn force_ignores_missing_workloads() {
     let fixture = Fixture::new().await;
     fixture.advance(NOW).await.unwrap();
     let options = RootOptions::default();
-    let forced = advance(
-        &fixture.store,
-        &options,
-        &fixture.maps,
-        24 * HOUR,
-        true,
-        NOW,
-    )
-    .await
-    .unwrap();
-    assert_eq!(forced.rollover.phase(), Phase::Sign);
+    let forced = commands(&fixture.store, &options, NOW)
+        .advance(FORCED)
+        .await
+        .unwrap();
+    assert_eq!(forced.list.rotation().unwrap().phase, Phase::Sign);
 }
 
 #[tokio::test]
@@ -263,6 +263,7 @@ async fn the_next_root_inherits_subject_and_algorithm_unless_they_are_given() {
     let given = NextRoot {
         organization: Some("other.org".to_owned()),
         key: Some(KeyAlgorithm::EcdsaP256),
+        lifetime: None,
     };
     let first = RootOptions {
         trust_domain: "example.org".to_owned(),
@@ -276,16 +277,18 @@ async fn the_next_root_inherits_subject_and_algorithm_unless_they_are_given() {
         ),
         (given, ("O=other.org", KeyAlgorithm::EcdsaP256)),
     ] {
-        let (store, maps) = (MemoryStore::default(), RootConfigMaps::default());
+        let store = MemoryStore::default();
         load_or_create(&store, &first, NOW).await.unwrap();
         let options = RootOptions {
             next,
             ..Default::default()
         };
-        advance(&store, &options, &maps, HOUR, true, NOW)
+        commands(&store, &options, NOW)
+            .advance(FORCED)
             .await
             .unwrap();
-        let new = advance(&store, &options, &maps, HOUR, true, NOW)
+        let new = commands(&store, &options, NOW)
+            .advance(FORCED)
             .await
             .unwrap()
             .authority;

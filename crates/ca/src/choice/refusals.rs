@@ -1,0 +1,159 @@
+//! Why a key does not sign, and why none does.
+
+use portcullis_tls::path::ChainRefusal;
+
+use crate::certificate::{ParsedCertificate, RootFingerprint};
+use crate::offers::{KeyFault, OfferedKey};
+use crate::root_list::{RootList, RootState};
+use crate::store::StoreError;
+
+/// Why a Secret or a folder was passed over.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error(transparent)]
+    Fault(KeyFault),
+    #[error("{location}: the signing certificate {signer} {reason}")]
+    Key {
+        location: String,
+        signer: String,
+        is_self_signed: bool,
+        reason: Reason,
+    },
+}
+
+/// Completes a sentence whose subject is a signing certificate.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Reason {
+    #[error(
+        "belongs to the root {0}, which workloads do not trust. To move to that root, run \
+         `portcullis ca trust` with it; if it is a mistake, restore the previous CA"
+    )]
+    Unrelated(String),
+    #[error(
+        "belongs to the retired root {0}: restore the current CA, or run `portcullis ca trust` \
+         with that root to return to it"
+    )]
+    Retired(String),
+    #[error(
+        "belongs to the previous root {0}: restore the current CA, or return to that root with \
+         `portcullis ca rotate-key --cancel`"
+    )]
+    Previous(String),
+    #[error("cannot be used, because {0}: replace it")]
+    Revoked(ChainRefusal),
+    #[error("cannot issue for this trust domain: {0}")]
+    Unfit(String),
+}
+
+impl Refusal {
+    pub(super) fn unrelated(key: &OfferedKey, root: &ParsedCertificate) -> Self {
+        Self::of(key, Reason::Unrelated(root.describe()))
+    }
+
+    pub(super) fn retired(key: &OfferedKey, root: &ParsedCertificate) -> Self {
+        Self::of(key, Reason::Retired(root.describe()))
+    }
+
+    pub(super) fn previous(key: &OfferedKey, root: &ParsedCertificate) -> Self {
+        Self::of(key, Reason::Previous(root.describe()))
+    }
+
+    pub(super) fn revoked(key: &OfferedKey, refusal: &ChainRefusal) -> Self {
+        Self::of(key, Reason::Revoked(refusal.clone()))
+    }
+
+    pub(super) fn unfit(key: &OfferedKey, error: impl std::error::Error) -> Self {
+        Self::of(key, Reason::Unfit(error.to_string()))
+    }
+
+    fn of(key: &OfferedKey, reason: Reason) -> Self {
+        Self::Key {
+            location: key.location.clone(),
+            signer: key.authority.signer().subject_text.clone(),
+            is_self_signed: key.own.is_some(),
+            reason,
+        }
+    }
+
+    /// Whether it is about the Secret of a self-signed root.
+    pub(crate) fn is_about_self_signed(&self) -> bool {
+        match self {
+            Self::Fault(fault) => matches!(fault, KeyFault::SelfSigned(_)),
+            Self::Key { is_self_signed, .. } => *is_self_signed,
+        }
+    }
+}
+
+/// Why no key can sign.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoSigner {
+    #[error("there is no root certificate yet")]
+    NoRootYet,
+    /// The first key of a new mesh does not work.
+    #[error(transparent)]
+    Unusable(Refusal),
+    #[error(
+        "there is no signing certificate, and the published roots are unknown ({0}): restore the \
+         Secret or the files of the CA. To start over, after which no running workload is trusted, \
+         delete the damaged file"
+    )]
+    UnknownRoots(StoreError),
+    #[error(
+        "{}there is no signing certificate for the published root {subject}: restore the Secret or \
+         the files of the CA. To start over, after which no running workload is trusted, run \
+         `portcullis ca init --replace-root {fingerprint}` or set that fingerprint as \
+         ca.replaceRoot in the chart",
+        refusal.as_ref().map(|refusal| format!("{refusal}. So ")).unwrap_or_default()
+    )]
+    KeyLost {
+        subject: String,
+        fingerprint: RootFingerprint,
+        refusal: Option<Refusal>,
+    },
+}
+
+impl NoSigner {
+    /// `damage` is the error of a ConfigMap that may have had roots.
+    pub(super) fn new(
+        list: &RootList,
+        refusals: Vec<Refusal>,
+        damage: Option<&StoreError>,
+    ) -> Self {
+        let refusal = refusals.into_iter().next();
+
+        // Expired roots count, because the clock may be wrong.
+        let trusted = list
+            .roots(RootState::is_signing)
+            .union(&list.roots(RootState::is_trusted));
+        if let Some(root) = trusted.iter().next() {
+            return Self::KeyLost {
+                subject: root.subject_text.clone(),
+                fingerprint: root.fingerprint(),
+                refusal,
+            };
+        }
+
+        match (refusal, damage) {
+            (Some(refusal), _) => Self::Unusable(refusal),
+            (None, Some(damage)) => Self::UnknownRoots(damage.clone()),
+            (None, None) => Self::NoRootYet,
+        }
+    }
+
+    /// Whether a mesh exists, and the key for it does not.
+    pub fn is_loss(&self) -> bool {
+        matches!(self, Self::UnknownRoots(_) | Self::KeyLost { .. })
+    }
+
+    /// Whether a key would work at another time, which may be the fault of the clock.
+    pub fn is_about_time(&self) -> bool {
+        match self {
+            Self::Unusable(Refusal::Fault(fault))
+            | Self::KeyLost {
+                refusal: Some(Refusal::Fault(fault)),
+                ..
+            } => fault.is_about_time(),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! The commands that change the CA. Each changes the list or the self-signed Secret, and then loads
+//! the signer as a running CA would. So one that is interrupted leaves nothing to clean up.
+
+use std::time::Duration;
+
+use portcullis_base::clock::Timestamp;
+use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
+
+use crate::bundle::RootBundle;
+use crate::certificate::{ParsedCertificate, RootFingerprint};
+use crate::choice::{Fitness, root_of, state_of_new_root};
+use crate::distribution::RootConfigMaps;
+use crate::offers::{CaSource, KeyFault};
+use crate::rollover::{self, Readiness, Step};
+use crate::root_list::{PeerOrigin, Phase, RootList, RootState};
+use crate::roots::{self, RootError, RootOptions};
+use crate::signing_ca::state::CaState;
+use crate::signing_ca::{self, Actor, MAX_CONFLICTS, Signer, SignerProblem, SigningCaError};
+use crate::store::{CaStore, StoreError};
+
+/// Why a command failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error(transparent)]
+    Signer(#[from] SigningCaError),
+    #[error(transparent)]
+    Problem(#[from] SignerProblem),
+    #[error("the change was not made: {0}")]
+    NotMade(SignerProblem),
+    #[error("the change is stored, so do not repeat this command, but {0}")]
+    Unfinished(Box<Self>),
+    #[error("the CA is plugged in and has its own root certificate: `ca init` is not needed")]
+    InitNotNeeded,
+    #[error(
+        "the CA is plugged in: change its files or its Secret instead. For another root, run `ca \
+         trust` with it"
+    )]
+    PluggedIn,
+    #[error("the current phase is not complete: {}", .0.missing.join("; "))]
+    NotReady(Readiness),
+    #[error("another command has changed the rotation meanwhile: see `ca show`")]
+    Overtaken,
+    #[error("no rotation is in progress")]
+    NoRotation,
+    #[error(
+        "the key of the next root was not found: supply it, or end the rotation with `ca rotate-key \
+         --cancel`"
+    )]
+    NoNextKey,
+    #[error(
+        "the new key signs already, and the previous one was not found: restore it first, or finish \
+         the rotation"
+    )]
+    NoPreviousKey,
+    #[error("the change was not made, because no key could sign afterwards")]
+    WouldLoseSigner,
+    #[error("{0} is no CA certificate, or is not valid now")]
+    NoRoot(String),
+    #[error("{0} is a root of this CA: use `ca rotate-key` to replace it")]
+    SigningRoot(String),
+    #[error("{0} is the next root of this CA: use `ca rotate-key --cancel` to remove it")]
+    NextRoot(String),
+    #[error("no root has the fingerprint {0}: `ca show` lists them")]
+    UnknownFingerprint(RootFingerprint),
+}
+
+impl CommandError {
+    /// Whether the CA has no root yet.
+    pub fn is_missing_root(&self) -> bool {
+        matches!(
+            self,
+            Self::Signer(SigningCaError::Root(RootError::Missing(_)))
+        )
+    }
+}
+
+impl From<RootError> for CommandError {
+    fn from(error: RootError) -> Self {
+        Self::Signer(error.into())
+    }
+}
+
+impl From<StoreError> for CommandError {
+    fn from(error: StoreError) -> Self {
+        Self::Signer(error.into())
+    }
+}
+
+/// The options of `ca rotate-key`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Advance {
+    /// See [`rollover::readiness`].
+    pub settle: Option<Duration>,
+    /// Ignores the reasons against the next phase.
+    pub force: bool,
+    /// Lets certificates of the old key renew themselves until the last phase.
+    pub is_routine: bool,
+}
+
+/// The result of a command that changes the trusted roots.
+#[derive(Debug)]
+pub struct Changed {
+    pub signer: Signer,
+    pub warnings: Vec<String>,
+}
+
+/// The CA that commands work on.
+pub struct Commands<'a, S> {
+    pub store: &'a S,
+    pub source: &'a CaSource,
+    pub options: &'a RootOptions,
+    pub maps: &'a RootConfigMaps,
+    pub now: OffsetDateTime,
+}
+
+impl<S: CaStore> Commands<'_, S> {
+    /// The signer, for a command that changes nothing.
+    pub async fn signer(&self) -> Result<Signer, CommandError> {
+        self.load(Actor::Reader).await
+    }
+
+    /// Creates a self-signed root if there is none, and stores what is missing.
+    pub async fn init(&self) -> Result<Signer, CommandError> {
+        signing_ca::create_first_root(self.store, self.source, self.options, self.now).await?;
+
+        let found = self.signer().await?;
+        found.require_sound_files()?;
+        if found.own.is_none() && self.options.replaced_root.is_none() {
+            return Err(CommandError::InitNotNeeded);
+        }
+        self.prepare().await
+    }
+
+    /// Renews the self-signed root with the same key and subject.
+    pub async fn renew(&self, only_if_due: bool) -> Result<Signer, CommandError> {
+        let state = self.read().await?;
+        let secret = match state.offers.first() {
+            // Such a root cannot be loaded, and renewing it is the repair.
+            Some(Err(KeyFault::SelfSigned(RootError::NotYetValid { secret, .. })))
+                if !only_if_due =>
+            {
+                secret.clone()
+            }
+            _ => {
+                let signer = self.prepare().await?;
+                let secret = own_secret_of(&signer)?;
+                if only_if_due
+                    && !roots::is_due(
+                        signer.authority.signer(),
+                        self.options.grace_percent,
+                        self.now,
+                    )
+                {
+                    return Ok(signer);
+                }
+                secret
+            }
+        };
+
+        roots::rotate(self.store, &options_for(&secret, &state), self.now).await?;
+        self.finish().await
+    }
+
+    /// Enters the next phase of a rotation.
+    pub async fn advance(&self, advance: Advance) -> Result<Signer, CommandError> {
+        let before = self.prepare().await?;
+        let readiness = rollover::readiness(
+            self.store,
+            &before,
+            self.options,
+            self.maps,
+            advance.settle,
+            self.now,
+        )
+        .await?;
+        if !advance.force && !readiness.is_complete() {
+            return Err(CommandError::NotReady(readiness));
+        }
+
+        let since = Timestamp::from(self.now);
+        let rotation = before.list.rotation();
+        let step = Step::after(&before);
+        let new_root = match step {
+            Step::Trust => Some(self.store_next_key(&before).await?),
+            Step::Sign | Step::Drop => None,
+        };
+
+        let edit = |list: &mut RootList, state: &CaState| {
+            if list.rotation() != rotation {
+                return Err(CommandError::Overtaken);
+            }
+
+            if let Some(root) = &new_root {
+                let is_routine = advance.is_routine;
+                list.set(root, RootState::Next { since, is_routine });
+            } else if step == Step::Sign {
+                let root = root_with_key(state, list, RootState::is_next)
+                    .ok_or(CommandError::NoNextKey)?;
+                let was_routine = rotation.is_some_and(|rotation| rotation.is_routine);
+                list.sign_under(&root, advance.is_routine || was_routine, since);
+            } else {
+                list.set_all(RootState::ends_with_rotation, RootState::Retired);
+            }
+            Ok(Vec::new())
+        };
+        Ok(self.change(edit).await?.signer)
+    }
+
+    /// Takes a rotation back by one phase.
+    pub async fn cancel(&self) -> Result<Signer, CommandError> {
+        let edit = |list: &mut RootList, state: &CaState| {
+            let rotation = list.rotation().ok_or(CommandError::NoRotation)?;
+            match rotation.phase {
+                Phase::Trust => list.set_all(RootState::is_next, RootState::Retired),
+                // Certificates of the new key are in use, so its root must stay trusted for now.
+                Phase::Sign => {
+                    let root = root_with_key(state, list, RootState::is_previous)
+                        .ok_or(CommandError::NoPreviousKey)?;
+                    let next = RootState::Next {
+                        since: self.now.into(),
+                        is_routine: rotation.is_routine,
+                    };
+                    list.set_all(RootState::is_signing, next);
+                    list.set(&root, RootState::Signing);
+                }
+            }
+            Ok(Vec::new())
+        };
+        Ok(self.change(edit).await?.signer)
+    }
+
+    /// Lets workloads trust `roots`, also retired ones.
+    pub async fn trust(&self, roots: &RootBundle) -> Result<Changed, CommandError> {
+        for root in roots.iter() {
+            if !root.permissions.is_ca || !root.is_valid_at(self.now) {
+                return Err(CommandError::NoRoot(root.subject_text.clone()));
+            }
+        }
+
+        self.change(|list, state| {
+            let mut warnings = Vec::new();
+            for root in roots.iter() {
+                warnings.extend(add_root(root, list, state));
+            }
+
+            // A self-signed root finds itself here.
+            let trusted = list.roots(RootState::is_trusted);
+            for root in roots.iter() {
+                if !trusted.iter().any(|issuer| root.is_issued_by(issuer)) {
+                    warnings.push(format!(
+                        "{} is not self-signed, so peers with OpenSSL reject its certificates: add \
+                         its root",
+                        root.describe()
+                    ));
+                }
+            }
+            Ok(warnings)
+        })
+        .await
+    }
+
+    /// Retires `roots`, with all versions that have their keys.
+    pub async fn distrust(&self, roots: &RootBundle) -> Result<Changed, CommandError> {
+        self.change(|list, state| {
+            let mut warnings = Vec::new();
+            for root in roots.iter() {
+                warnings.extend(retire_root(root, list, state)?);
+            }
+            Ok(warnings)
+        })
+        .await
+    }
+
+    /// The listed root with this fingerprint.
+    pub async fn listed_root(
+        &self,
+        fingerprint: &RootFingerprint,
+    ) -> Result<RootBundle, CommandError> {
+        let state = self.read().await?;
+        match state.list.find(fingerprint) {
+            Some(listed) => Ok(RootBundle::new([listed.certificate.clone()])),
+            None => Err(CommandError::UnknownFingerprint(fingerprint.clone())),
+        }
+    }
+
+    /// Generates the key and the root of a rotation, and stores them beside the key that signs.
+    async fn store_next_key(&self, signer: &Signer) -> Result<ParsedCertificate, CommandError> {
+        let options = options_for(&own_secret_of(signer)?, &self.read().await?);
+        let mut own = roots::read(self.store, &options).await?;
+        if !own.certificate.has_key_of(&signer.root) {
+            return Err(CommandError::Overtaken);
+        }
+
+        let root = own.generate_next_key(&options, self.now)?;
+        self.store.write_secret(&own.secret).await?;
+        Ok(root)
+    }
+
+    /// Stores what `edit` makes of the list. `edit` returns warnings, and runs again if another
+    /// process has changed the list meanwhile.
+    async fn change(
+        &self,
+        edit: impl Fn(&mut RootList, &CaState) -> Result<Vec<String>, CommandError>,
+    ) -> Result<Changed, CommandError> {
+        let mut conflicts = 0;
+        loop {
+            let state = self.read().await?;
+            let (mut list, had_signer) = match state.choose(&state.list, UNPROVEN) {
+                Ok(choice) => (choice.list, true),
+                // Trusting the root of a new key is a way out of a loss.
+                Err(error) if error.is_loss() && state.list.iter().len() > 0 => {
+                    (state.list.clone(), false)
+                }
+                Err(error) => {
+                    return Err(SigningCaError::without_signer(error, self.options).into());
+                }
+            };
+
+            let warnings = edit(&mut list, &state)?;
+            if had_signer && state.choose(&list, UNPROVEN).is_err() {
+                return Err(CommandError::WouldLoseSigner);
+            }
+
+            match state.store_list(self.store, &list).await {
+                Ok(_) => {
+                    let signer = self.finish().await?;
+                    return Ok(Changed { signer, warnings });
+                }
+                Err(error) if error.is_conflict() && conflicts < MAX_CONFLICTS => conflicts += 1,
+                Err(error) => {
+                    return Err(CommandError::NotMade(SignerProblem::ListNotStored(error)));
+                }
+            }
+        }
+    }
+
+    /// Fails unless the list can be read. Without it, a command would undo earlier changes.
+    async fn read(&self) -> Result<CaState, CommandError> {
+        let memory = Default::default();
+        let state = CaState::read(
+            self.store,
+            self.source,
+            self.options,
+            Actor::Command,
+            &memory,
+            self.now,
+        )
+        .await?;
+        match state.published.list_map() {
+            Ok(_) => Ok(state),
+            Err(error) => Err(CommandError::NotMade(SignerProblem::ListNotStored(error))),
+        }
+    }
+
+    /// Brings the Secrets in line with the list, before a command builds on them.
+    async fn prepare(&self) -> Result<Signer, CommandError> {
+        self.read().await?;
+        let signer = self.load(Actor::Command).await?;
+        signer.require_sound_files()?;
+        match list_problem(&signer) {
+            Some(problem) => Err(CommandError::NotMade(problem)),
+            None => Ok(signer),
+        }
+    }
+
+    /// Stores what follows from the change that a command has just made.
+    async fn finish(&self) -> Result<Signer, CommandError> {
+        let unfinished = |error: CommandError| CommandError::Unfinished(Box::new(error));
+        let signer = self.load(Actor::Command).await.map_err(unfinished)?;
+        match list_problem(&signer) {
+            Some(problem) => Err(unfinished(problem.into())),
+            None => Ok(signer),
+        }
+    }
+
+    async fn load(&self, actor: Actor) -> Result<Signer, CommandError> {
+        Ok(Signer::load(self.store, self.source, self.options, actor, self.now).await?)
+    }
+}
+
+/// A command knows nothing about the clock, so it takes no time as proven.
+const UNPROVEN: OffsetDateTime = OffsetDateTime::UNIX_EPOCH;
+
+/// Returns a warning.
+fn add_root(root: &ParsedCertificate, list: &mut RootList, state: &CaState) -> Option<String> {
+    let before = list.state_of(root);
+    let after = match before {
+        None | Some(RootState::Retired) => {
+            state_of_new_root(root, PeerOrigin::Command, list, &state.offers, state.now)
+        }
+        Some(RootState::Peer { .. }) => RootState::peer(PeerOrigin::Command),
+        // A bundle often has the CA's own roots too, and those must still retire in their turn.
+        Some(own) => own,
+    };
+    list.set(root, after);
+
+    let name = root.describe();
+    match before? {
+        RootState::Retired => Some(format!("{name} was retired, and is trusted again")),
+        RootState::Previous { .. } => Some(format!(
+            "phase 3 still drops {name}: if it belongs to another CA, add it again afterwards"
+        )),
+        RootState::Next { .. } | RootState::Signing | RootState::Peer { .. } => None,
+    }
+}
+
+/// Returns a warning.
+fn retire_root(
+    root: &ParsedCertificate,
+    list: &mut RootList,
+    state: &CaState,
+) -> Result<Option<String>, CommandError> {
+    let name = root.describe();
+    let before = match list.state_of(root) {
+        // This is no error, so that a script can repeat the command.
+        None | Some(RootState::Retired) => {
+            return Ok(Some(format!(
+                "{name} was not removed, because it is not trusted: compare it with the trusted roots"
+            )));
+        }
+        Some(RootState::Next { .. }) => return Err(CommandError::NextRoot(name)),
+        Some(before) => before,
+    };
+    list.set(root, RootState::Retired);
+
+    // A cross-signed key still signs, under its other root.
+    let still_signs = || {
+        state.choose(list, UNPROVEN).is_ok_and(|choice| {
+            choice.fitness == Fitness::Signs && choice.key.authority.leads_to(root, state.now)
+        })
+    };
+    if before.is_signing() && !still_signs() {
+        return Err(CommandError::SigningRoot(name));
+    }
+    Ok(None)
+}
+
+/// The first root with a wanted state whose key is offered.
+fn root_with_key(
+    state: &CaState,
+    list: &RootList,
+    is_wanted: fn(RootState) -> bool,
+) -> Option<ParsedCertificate> {
+    let keys = state.offers.iter().flatten();
+    let listed = keys
+        .filter_map(|key| root_of(key, list, state.now))
+        .find(|listed| is_wanted(listed.state))?;
+    Some(listed.certificate.clone())
+}
+
+/// The self-signed Secret, provided that it has the key that signs.
+fn own_secret_of(signer: &Signer) -> Result<ObjectName, CommandError> {
+    let own = signer.own.as_ref().ok_or(CommandError::PluggedIn)?;
+    for problem in &signer.problems {
+        if let SignerProblem::OwnSecretRefused(_) | SignerProblem::OwnSecretNotStored(..) = problem
+        {
+            return Err(CommandError::NotMade(problem.clone()));
+        }
+    }
+    Ok(own.secret.name.clone())
+}
+
+fn list_problem(signer: &Signer) -> Option<SignerProblem> {
+    let mut problems = signer.problems.iter();
+    problems
+        .find(|problem| matches!(problem, SignerProblem::ListNotStored(_)))
+        .cloned()
+}
+
+fn options_for(secret: &ObjectName, state: &CaState) -> RootOptions {
+    RootOptions {
+        secret: secret.name.to_string(),
+        ..state.options.clone()
+    }
+}

@@ -1,0 +1,315 @@
+//! The keys that Secrets and files offer. They supply no trust: the
+//! [list of roots](crate::root_list) decides which of them may sign.
+
+pub(crate) mod copy;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
+
+use self::copy::StoredCopy;
+use crate::authority::{Authority, CaMaterialError};
+use crate::plugged_in::{self, CaFiles, CaPaths, GENERATED_MARKER, PluggedInCaError};
+use crate::roots::{RootError, RootMaterial, RootOptions};
+use crate::store::{CaStore, RawSecret, StoreError};
+
+/// Where the CA looks for its signing certificate and key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CaSource {
+    /// The first of: a plugged-in CA in `cacerts`, `istio-ca-secret`, a `cacerts` of istiod, a new
+    /// root.
+    Store,
+    /// Like `Store`, but `cacerts` is not used beside a self-signed root.
+    SelfSigned,
+    /// A self-signed root that another process creates.
+    ExistingRoot,
+    Directory(PathBuf),
+    Paths(CaPaths),
+}
+
+impl CaSource {
+    /// `None` unless the CA is in files.
+    pub(crate) fn read_files(&self) -> Option<Result<CaFiles, PluggedInCaError>> {
+        match self {
+            Self::Directory(directory) => Some(CaFiles::read(directory)),
+            Self::Paths(paths) => Some(CaFiles::read_paths(paths)),
+            Self::Store | Self::SelfSigned | Self::ExistingRoot => None,
+        }
+    }
+}
+
+/// Where a key was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The files of a plugged-in CA, or the Secret `cacerts`.
+    PluggedIn,
+    /// The Secret of a self-signed root.
+    SelfSigned,
+    /// The CA has put it aside: in its copy, in its memory, or as the next key of a rotation.
+    Spare,
+}
+
+/// A key with its certificates.
+#[derive(Clone, Debug)]
+pub struct OfferedKey {
+    pub place: Place,
+    /// Names the Secret or the files in messages.
+    pub location: String,
+    /// It trusts the roots that came with the key, and no others.
+    pub authority: Arc<Authority>,
+    /// The Secret of a self-signed root.
+    pub own: Option<RootMaterial>,
+    /// Whether `own` has a renewed root, which must be stored before it signs.
+    pub is_renewed: bool,
+    /// The files beside the key that the CA does not read.
+    pub ignored: Vec<String>,
+}
+
+/// Why a Secret or a folder offers no key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeyFault {
+    #[error(transparent)]
+    SelfSigned(#[from] RootError),
+    #[error(transparent)]
+    PluggedIn(#[from] PluggedInCaError),
+}
+
+impl KeyFault {
+    /// Whether the key would work at another time, which may be the fault of the clock.
+    pub fn is_about_time(&self) -> bool {
+        match self {
+            Self::SelfSigned(RootError::NotYetValid { .. }) => true,
+            Self::SelfSigned(RootError::Refused { reason, .. })
+            | Self::PluggedIn(PluggedInCaError::Material { reason, .. }) => matches!(
+                reason,
+                CaMaterialError::Expired(_)
+                    | CaMaterialError::NotYetValid(_)
+                    | CaMaterialError::ChainExpired { .. }
+            ),
+            _ => false,
+        }
+    }
+}
+
+/// A key, or the reason why a place that should have one has none.
+pub type Offer = Result<OfferedKey, KeyFault>;
+
+/// Which self-signed roots are renewed before they are offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// Those that cannot sign otherwise.
+    IfOutOfDate,
+    IfDue,
+}
+
+/// The content of all places that can have a key, as it was read.
+pub(crate) struct KeyPlaces {
+    plugged_in: Option<Result<CaFiles, PluggedInCaError>>,
+    /// `istio-ca-secret`, and a `cacerts` that istiod generated, as far as they exist.
+    own: Vec<(ObjectName, Result<RootMaterial, RootError>)>,
+    pub copy: StoredCopy,
+    /// What this process last signed with.
+    remembered: Option<RawSecret>,
+    /// The names to which a self-signed root can be written back.
+    own_name: ObjectName,
+    has_cacerts: bool,
+}
+
+impl KeyPlaces {
+    /// Fails if the store is unavailable, because a key that could not be read is not a lost one.
+    pub async fn read<S: CaStore>(
+        store: &S,
+        source: &CaSource,
+        options: &RootOptions,
+        remembered: Option<RawSecret>,
+    ) -> Result<Self, StoreError> {
+        let own_name = options.secret_name();
+        let cacerts_name =
+            ObjectName::new(options.storage_namespace.as_str(), plugged_in::SECRET_NAME);
+        let mut own_secret = read_secret(store, &own_name).await?;
+        let mut cacerts = read_secret(store, &cacerts_name).await?;
+        let copy = StoredCopy::read(store, &options.storage_namespace).await?;
+
+        // A CA in files may have no permission for these Secrets, and needs none.
+        let files = source.read_files();
+        if files.is_some() {
+            own_secret = own_secret.filter(Result::is_ok);
+            cacerts = cacerts.filter(Result::is_ok);
+        }
+
+        let has_cacerts = cacerts.is_some();
+        let generated = cacerts.take_if(|found| found.as_ref().is_ok_and(is_self_signed));
+        let mut own = Vec::new();
+        for (name, found) in [(own_name.clone(), own_secret), (cacerts_name, generated)] {
+            if let Some(found) = found {
+                own.push((
+                    name,
+                    found
+                        .map_err(RootError::Store)
+                        .and_then(RootMaterial::parse),
+                ));
+            }
+        }
+
+        let mut places = Self {
+            plugged_in: files,
+            own,
+            copy,
+            remembered,
+            own_name,
+            has_cacerts,
+        };
+        let reads_cacerts = match source {
+            CaSource::Store => true,
+            CaSource::SelfSigned => places.own.is_empty() && !places.spares().any(is_self_signed),
+            CaSource::ExistingRoot | CaSource::Directory(_) | CaSource::Paths(_) => false,
+        };
+        if reads_cacerts {
+            places.plugged_in = match cacerts {
+                Some(Ok(secret)) => Some(CaFiles::from_secret(&secret))
+                    .filter(CaFiles::has_ca)
+                    .map(Ok),
+                Some(Err(error)) => Some(Err(error.into())),
+                None => None,
+            };
+        }
+        Ok(places)
+    }
+
+    /// The files or the Secret of a plugged-in CA, if there are any.
+    pub fn plugged_in(&self) -> Option<&Result<CaFiles, PluggedInCaError>> {
+        self.plugged_in.as_ref()
+    }
+
+    /// The first Secret of a self-signed root that can be read.
+    pub fn self_signed(&self) -> Option<&RootMaterial> {
+        self.own.iter().find_map(|(_, found)| found.as_ref().ok())
+    }
+
+    /// The Secret that `own` belongs in, and what that has now.
+    pub fn home_of(
+        &self,
+        own: &RootMaterial,
+    ) -> (ObjectName, Option<&Result<RootMaterial, RootError>>) {
+        let content_of = |name: &ObjectName| {
+            let (_, content) = self.own.iter().find(|(found, _)| found == name)?;
+            Some(content)
+        };
+
+        // The operator has replaced the `cacerts` that istiod generated with a plugged-in CA.
+        let name = &own.secret.name;
+        if content_of(name).is_none() && *name.name == *plugged_in::SECRET_NAME && self.has_cacerts
+        {
+            return (self.own_name.clone(), content_of(&self.own_name));
+        }
+        (name.clone(), content_of(name))
+    }
+
+    fn spares(&self) -> impl Iterator<Item = &RawSecret> {
+        let copy = self.copy.content();
+        let remembered = self
+            .remembered
+            .as_ref()
+            .filter(|secret| Some(*secret) != copy);
+        copy.into_iter().chain(remembered)
+    }
+
+    /// All offers at `now`, in the order of their precedence.
+    pub fn offers(
+        &self,
+        options: &RootOptions,
+        renewal: Renewal,
+        now: OffsetDateTime,
+    ) -> Vec<Offer> {
+        let offer_own =
+            |own: &RootMaterial, place| self_signed_key(own.clone(), place, options, renewal, now);
+
+        let mut offers = Vec::new();
+        if let Some(files) = self.plugged_in.clone() {
+            let offer = files.and_then(|files| plugged_in_key(&files, Place::PluggedIn, now));
+            offers.push(offer.map_err(KeyFault::from));
+        }
+
+        // A spare key that does not work is no fault of the operator, and is not reported.
+        let mut spare_roots = Vec::new();
+        for (_, found) in &self.own {
+            match found {
+                Ok(own) => {
+                    offers.push(offer_own(own, Place::SelfSigned).map_err(KeyFault::from));
+                    spare_roots.extend(own.next_key());
+                }
+                Err(error) => offers.push(Err(error.clone().into())),
+            }
+        }
+        for secret in self.spares() {
+            if !is_self_signed(secret) {
+                let files = CaFiles::from_secret(secret);
+                offers.extend(plugged_in_key(&files, Place::Spare, now).ok().map(Ok));
+            } else if let Ok(own) = RootMaterial::parse(secret.clone()) {
+                let next = own.next_key();
+                spare_roots.push(own);
+                spare_roots.extend(next);
+            }
+        }
+        for own in &spare_roots {
+            offers.extend(offer_own(own, Place::Spare).ok().map(Ok));
+        }
+        offers
+    }
+}
+
+/// `None` if the Secret does not exist, and an inner error if it is damaged or forbidden.
+async fn read_secret<S: CaStore>(
+    store: &S,
+    name: &ObjectName,
+) -> Result<Option<Result<RawSecret, StoreError>>, StoreError> {
+    match store.secret(name).await {
+        Err(error @ StoreError::Unavailable(_)) => Err(error),
+        found => Ok(found.transpose()),
+    }
+}
+
+/// Without istiod's marker, `cacerts` belongs to the operator, and the CA must not change it.
+fn is_self_signed(secret: &RawSecret) -> bool {
+    *secret.name.name != *plugged_in::SECRET_NAME || secret.data.contains_key(GENERATED_MARKER)
+}
+
+fn plugged_in_key(
+    files: &CaFiles,
+    place: Place,
+    now: OffsetDateTime,
+) -> Result<OfferedKey, PluggedInCaError> {
+    Ok(OfferedKey {
+        place,
+        location: files.location().to_owned(),
+        authority: Arc::new(files.authority(now)?),
+        own: None,
+        is_renewed: false,
+        ignored: files.ignored(),
+    })
+}
+
+fn self_signed_key(
+    mut own: RootMaterial,
+    place: Place,
+    options: &RootOptions,
+    renewal: Renewal,
+    now: OffsetDateTime,
+) -> Result<OfferedKey, RootError> {
+    let is_renewed =
+        own.is_out_of_date(now) || (renewal == Renewal::IfDue && own.is_due(options, now));
+    if is_renewed {
+        own.renew(options, now)?;
+    }
+
+    Ok(OfferedKey {
+        place,
+        location: format!("Secret {}", own.secret.name),
+        authority: Arc::new(own.authority(now)?),
+        is_renewed,
+        ignored: own.ignored(),
+        own: Some(own),
+    })
+}

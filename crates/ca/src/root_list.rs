@@ -1,0 +1,309 @@
+//! The one list of roots that workloads trust or have trusted
+//! (`docs/adr/0108-one-list-of-roots.md`).
+//!
+//! ```text
+//! Next ──► Signing ──► Previous ──► Retired
+//! Peer ───────┘
+//! ```
+//!
+//! A state belongs to a key, so the renewed versions of a root share it.
+
+pub(crate) mod earlier_releases;
+pub(crate) mod stored;
+
+use std::time::Duration;
+
+use portcullis_base::clock::Timestamp;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use crate::bundle::RootBundle;
+use crate::certificate::{ParsedCertificate, RootFingerprint};
+
+/// What a root is to the mesh. Workloads trust all roots but the retired ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "lowercase")]
+pub enum RootState {
+    /// Phase 1 of a rotation: it is being distributed, and signs from phase 2 on.
+    Next {
+        since: Timestamp,
+        is_routine: bool,
+    },
+    Signing,
+    /// Phase 2 of a rotation: its certificates are still in use.
+    Previous {
+        since: Timestamp,
+        may_renew: bool,
+    },
+    /// The root of another CA. Its certificates cannot be exchanged for ours.
+    Peer {
+        added_by: PeerOrigin,
+    },
+    /// It stays in the list so that no restored file brings it back.
+    Retired,
+}
+
+impl RootState {
+    pub fn is_trusted(self) -> bool {
+        self != Self::Retired
+    }
+
+    pub fn is_signing(self) -> bool {
+        self == Self::Signing
+    }
+
+    pub fn is_next(self) -> bool {
+        matches!(self, Self::Next { .. })
+    }
+
+    pub fn is_previous(self) -> bool {
+        matches!(self, Self::Previous { .. })
+    }
+
+    /// Whether a certificate under such a root can be exchanged for its successor.
+    pub fn may_renew(self) -> bool {
+        match self {
+            Self::Signing => true,
+            Self::Previous { may_renew, .. } => may_renew,
+            Self::Next { .. } | Self::Peer { .. } | Self::Retired => false,
+        }
+    }
+
+    /// Whether the last phase of a rotation retires such a root.
+    pub fn ends_with_rotation(self) -> bool {
+        // A root of unknown origin may be a former one of this CA, whose key has leaked.
+        self.is_previous() || self == Self::peer(PeerOrigin::Unknown)
+    }
+
+    pub fn peer(added_by: PeerOrigin) -> Self {
+        Self::Peer { added_by }
+    }
+}
+
+/// How a peer got into the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PeerOrigin {
+    /// `ca trust`.
+    Command,
+    /// `--root-cert`. The root leaves the list when the service runs without it.
+    Flag,
+    /// The roots in the files of a plugged-in CA.
+    Files,
+    /// It was published before there was a list.
+    Unknown,
+}
+
+/// The phase of a rotation that is in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// The next root is being distributed.
+    Trust,
+    /// The new key signs, and the previous root is still trusted.
+    Sign,
+}
+
+/// A rotation in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rotation {
+    pub phase: Phase,
+    pub since: Timestamp,
+    /// Whether certificates of the old key can renew themselves until the last phase.
+    pub is_routine: bool,
+}
+
+/// One version of a root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedRoot {
+    pub certificate: ParsedCertificate,
+    pub state: RootState,
+}
+
+/// The options of the service that commands need, so that nobody has to repeat them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceOptions {
+    pub trust_domain: Option<String>,
+    pub root_lifetime: Option<Duration>,
+    /// The highest maximum TTL that the CSR service ever had, which a rotation has to wait for.
+    pub longest_ttl: Option<Duration>,
+}
+
+/// The roots of a mesh with their states. It has no private keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RootList {
+    /// Grows with each stored change. It is 0 for a list that was never stored.
+    revision: u64,
+    pub service: ServiceOptions,
+    roots: Vec<ListedRoot>,
+}
+
+impl RootList {
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub fn iter(&self) -> std::slice::Iter<'_, ListedRoot> {
+        self.roots.iter()
+    }
+
+    pub fn state_of(&self, root: &ParsedCertificate) -> Option<RootState> {
+        let listed = self
+            .iter()
+            .find(|listed| listed.certificate.has_key_of(root))?;
+        Some(listed.state)
+    }
+
+    pub fn find(&self, fingerprint: &RootFingerprint) -> Option<&ListedRoot> {
+        self.iter()
+            .find(|listed| listed.certificate.fingerprint() == *fingerprint)
+    }
+
+    /// All versions of the roots whose state passes `is_wanted`.
+    pub fn roots(&self, is_wanted: impl Fn(RootState) -> bool) -> RootBundle {
+        let wanted = self.iter().filter(|listed| is_wanted(listed.state));
+        RootBundle::new(wanted.map(|listed| listed.certificate.clone()))
+    }
+
+    /// A new rotation can start before the last one has dropped its root. The new one counts then.
+    pub fn rotation(&self) -> Option<Rotation> {
+        let rotation_of = |listed: &ListedRoot| match listed.state {
+            RootState::Next { since, is_routine } => Some(Rotation {
+                phase: Phase::Trust,
+                since,
+                is_routine,
+            }),
+            RootState::Previous { since, may_renew } => Some(Rotation {
+                phase: Phase::Sign,
+                since,
+                is_routine: may_renew,
+            }),
+            RootState::Signing | RootState::Peer { .. } | RootState::Retired => None,
+        };
+        self.iter().filter_map(rotation_of).max_by_key(|rotation| {
+            (
+                rotation.phase == Phase::Trust,
+                rotation.since,
+                rotation.is_routine,
+            )
+        })
+    }
+
+    /// The roots that workloads get at `now`, with the signing one first. `of_signer` are the roots
+    /// that came with the signing key, whose dates do not matter.
+    pub fn bundle(&self, of_signer: &RootBundle, now: OffsetDateTime) -> RootBundle {
+        let mut roots = Vec::new();
+        for root in of_signer.iter() {
+            if self.state_of(root).is_some_and(RootState::is_trusted) {
+                roots.push(root);
+            }
+        }
+        for listed in self.iter() {
+            if listed.state.is_trusted() && self.is_current(&listed.certificate, now) {
+                roots.push(&listed.certificate);
+            }
+        }
+
+        roots.sort_by_key(|root| self.state_of(root) != Some(RootState::Signing));
+        RootBundle::new(roots.into_iter().cloned())
+    }
+
+    fn is_current(&self, root: &ParsedCertificate, now: OffsetDateTime) -> bool {
+        if now < root.not_before {
+            // A wrong clock may have dated it, and workloads do not need it beside a valid version.
+            return !self.versions_of(root).any(|other| other.is_valid_at(now));
+        }
+        now <= root.not_after
+    }
+
+    fn versions_of<'a>(
+        &'a self,
+        root: &'a ParsedCertificate,
+    ) -> impl Iterator<Item = &'a ParsedCertificate> {
+        self.iter()
+            .map(|listed| &listed.certificate)
+            .filter(|other| other.has_key_of(root))
+    }
+
+    /// When the time alone changes [`Self::bundle`] next.
+    pub fn next_change(&self, now: OffsetDateTime) -> Option<OffsetDateTime> {
+        let trusted = self.iter().filter(|listed| listed.state.is_trusted());
+        trusted
+            .flat_map(|listed| listed.certificate.changes_of_validity())
+            .filter(|change| *change > now)
+            .min()
+    }
+
+    /// Lists `root`, and gives all of its versions this state.
+    pub(crate) fn set(&mut self, root: &ParsedCertificate, state: RootState) {
+        // If a retired key is trusted again, only the certificate that was asked for returns.
+        if self.state_of(root) == Some(RootState::Retired) && state.is_trusted() {
+            self.forget(root);
+        }
+
+        if !self.iter().any(|listed| listed.certificate == *root) {
+            let certificate = root.clone();
+            self.roots.push(ListedRoot { certificate, state });
+        }
+        for listed in &mut self.roots {
+            if listed.certificate.has_key_of(root) {
+                listed.state = state;
+            }
+        }
+    }
+
+    /// Gives all roots whose state passes `is_wanted` the state `next`.
+    pub(crate) fn set_all(&mut self, is_wanted: impl Fn(RootState) -> bool, next: RootState) {
+        for listed in &mut self.roots {
+            if is_wanted(listed.state) {
+                listed.state = next;
+            }
+        }
+    }
+
+    /// Takes `root` out of the list. Unlike a retired root, it can return with a file or a flag.
+    pub(crate) fn forget(&mut self, root: &ParsedCertificate) {
+        self.roots
+            .retain(|listed| !listed.certificate.has_key_of(root));
+    }
+
+    /// Enters phase 2: `root` signs, and the roots that signed or were about to are previous ones.
+    pub(crate) fn sign_under(&mut self, root: &ParsedCertificate, may_renew: bool, now: Timestamp) {
+        let previous = |may_renew| RootState::Previous {
+            since: now,
+            may_renew,
+        };
+
+        // A certificate of a leaked key may have been exchanged under any of the earlier roots.
+        if !may_renew {
+            self.set_all(RootState::is_previous, previous(false));
+        }
+        self.set_all(RootState::is_next, previous(false));
+        self.set_all(RootState::is_signing, previous(may_renew));
+        self.set(root, RootState::Signing);
+    }
+
+    /// Notes a root that a file or a flag names. Only a root that the list has never had gets the
+    /// state `new`, so that naming it again after a restore changes nothing.
+    pub(crate) fn mention(&mut self, root: &ParsedCertificate, new: RootState) {
+        match self.state_of(root) {
+            Some(RootState::Retired) => {}
+            Some(known) if known != RootState::peer(PeerOrigin::Unknown) => self.set(root, known),
+            Some(_) | None => self.set(root, new),
+        }
+    }
+
+    /// Forgets the versions that had expired before a later one started, except those in `needed`.
+    /// The current time alone would let a wrong clock delete a root.
+    pub(crate) fn forget_superseded(&mut self, needed: &RootBundle, now: OffsetDateTime) {
+        let before = self.clone();
+        self.roots.retain(|listed| {
+            let root = &listed.certificate;
+            let is_superseded = before
+                .versions_of(root)
+                .any(|later| root.not_after < later.not_before && later.not_before <= now);
+            !is_superseded || needed.contains(root)
+        });
+    }
+}

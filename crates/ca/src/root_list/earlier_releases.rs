@@ -1,0 +1,162 @@
+//! Citadel and earlier releases know no list. They keep the trusted roots and the phase of a
+//! rotation in the self-signed Secret. [`import`] builds the list from that, and [`export`] keeps
+//! the Secret fit for a rollback.
+
+use std::time::Duration;
+
+use portcullis_base::clock::Timestamp;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::{PeerOrigin, Phase, RootList, RootState};
+use crate::bundle::RootBundle;
+use crate::roots::RootMaterial;
+
+const PHASE: &str = "ca.portcullis.dev/rollover-phase";
+const TRUST_PHASE: &str = "trust";
+const SIGN_PHASE: &str = "sign";
+const SINCE: &str = "ca.portcullis.dev/rollover-since";
+/// The digest of the replaced key, in the sign phase only.
+const OLD_KEY: &str = "ca.portcullis.dev/rollover-old-key";
+/// In seconds.
+const LONGEST_TTL: &str = "ca.portcullis.dev/longest-life";
+/// The fingerprints of the roots that outlast a rotation, separated by spaces.
+const FOREIGN_ROOTS: &str = "ca.portcullis.dev/foreign-roots";
+
+/// Builds the list of the `published` roots, with the states that the self-signed Secret `own`
+/// gives them. `outdated` is the list from before a rollback, or an empty one.
+pub fn import(
+    published: &RootBundle,
+    own: Option<&RootMaterial>,
+    outdated: &RootList,
+    now: OffsetDateTime,
+) -> RootList {
+    let mut list = outdated.clone();
+    for listed in outdated.iter() {
+        let root = &listed.certificate;
+        match listed.state {
+            RootState::Peer { .. } | RootState::Previous { .. } if published.has_key_of(root) => {}
+            RootState::Peer {
+                added_by: PeerOrigin::Flag,
+            } => list.forget(root),
+            _ => list.set(root, RootState::Retired),
+        }
+    }
+    for root in published.iter() {
+        let state = list.state_of(root).filter(|state| state.is_trusted());
+        list.set(root, state.unwrap_or(RootState::peer(PeerOrigin::Unknown)));
+    }
+
+    // A Secret whose key no workload trusts is left over, or comes from a backup. So is one whose
+    // root was replaced by another that is still published.
+    let signing_roots = outdated.roots(RootState::is_signing);
+    let has_successor = signing_roots.iter().any(|root| published.has_key_of(root));
+    if let Some(own) = own
+        && let Some(state) = list.state_of(&own.certificate)
+        && state.is_trusted()
+        && !(state.is_previous() && has_successor)
+    {
+        apply_annotations(&mut list, own, outdated, now);
+    }
+    list
+}
+
+fn apply_annotations(
+    list: &mut RootList,
+    own: &RootMaterial,
+    outdated: &RootList,
+    now: OffsetDateTime,
+) {
+    let annotation = |name| own.secret.annotations.get(name).map_or("", String::as_str);
+    let since = Timestamp::from(OffsetDateTime::parse(annotation(SINCE), &Rfc3339).unwrap_or(now));
+    let is_routine = outdated
+        .rotation()
+        .is_some_and(|rotation| rotation.is_routine);
+
+    for root in own.roots.iter() {
+        if !list.state_of(root).is_some_and(RootState::is_trusted) {
+            continue;
+        }
+        if annotation(FOREIGN_ROOTS).contains(&root.fingerprint().to_string()) {
+            list.set(root, RootState::peer(PeerOrigin::Command));
+        } else if annotation(PHASE) == SIGN_PHASE {
+            let may_renew = is_routine;
+            list.set(root, RootState::Previous { since, may_renew });
+        }
+    }
+    list.set(&own.certificate, RootState::Signing);
+
+    if let Some(next) = own.next_key() {
+        let state = list.state_of(&next.certificate);
+        if state.map_or(annotation(PHASE) == TRUST_PHASE, RootState::is_trusted) {
+            list.set(&next.certificate, RootState::Next { since, is_routine });
+        }
+    }
+
+    let longest_ttl = annotation(LONGEST_TTL)
+        .parse()
+        .ok()
+        .map(Duration::from_secs);
+    list.service.longest_ttl = list.service.longest_ttl.max(longest_ttl);
+}
+
+/// Writes what `list` says into the self-signed Secret `own`, which must hold the key that signs.
+pub fn export(list: &RootList, own: &mut RootMaterial) {
+    // An earlier release adds the roots of the flag itself, and they must end with it.
+    let others =
+        list.roots(|state| state.is_trusted() && state != RootState::peer(PeerOrigin::Flag));
+    own.set_other_roots(&others);
+
+    let is_foreign = |state| {
+        state == RootState::peer(PeerOrigin::Command) || state == RootState::peer(PeerOrigin::Files)
+    };
+    let foreign = list.roots(is_foreign);
+    let foreign: Vec<_> = foreign
+        .iter()
+        .map(|root| root.fingerprint().to_string())
+        .collect();
+
+    let mut annotations = rotation_annotations(list, own);
+    if !foreign.is_empty() {
+        annotations.push((FOREIGN_ROOTS, foreign.join(" ")));
+    }
+    if let Some(ttl) = list.service.longest_ttl {
+        annotations.push((LONGEST_TTL, ttl.as_secs().to_string()));
+    }
+
+    for name in [PHASE, SINCE, OLD_KEY, FOREIGN_ROOTS] {
+        own.secret.annotations.remove(name);
+    }
+    for (name, value) in annotations {
+        own.secret.annotations.insert(name.to_owned(), value);
+    }
+}
+
+/// Empty unless an earlier release could continue the rotation with the keys in `own`.
+fn rotation_annotations(list: &RootList, own: &RootMaterial) -> Vec<(&'static str, String)> {
+    let Some(rotation) = list.rotation() else {
+        return Vec::new();
+    };
+    let since = OffsetDateTime::from_unix_timestamp(rotation.since.unix()).ok();
+    let Some(since) = since.and_then(|since| since.format(&Rfc3339).ok()) else {
+        return Vec::new();
+    };
+
+    let next = own.next_key();
+    let has_next_key = next.is_some_and(|next| {
+        list.state_of(&next.certificate)
+            .is_some_and(RootState::is_next)
+    });
+    let has_new_key = list.state_of(&own.certificate) == Some(RootState::Signing);
+    match rotation.phase {
+        Phase::Trust if has_next_key => vec![(PHASE, TRUST_PHASE.to_owned()), (SINCE, since)],
+        Phase::Sign if has_new_key => {
+            let mut annotations = vec![(PHASE, SIGN_PHASE.to_owned()), (SINCE, since)];
+            if let Some(old) = list.roots(RootState::is_previous).iter().last() {
+                annotations.push((OLD_KEY, old.key_digest()));
+            }
+            annotations
+        }
+        Phase::Trust | Phase::Sign => Vec::new(),
+    }
+}

@@ -1,0 +1,165 @@
+//! The list of roots as JSON in the ConfigMap `istio-security`.
+//!
+//! Each change is one write against the version that was read, so writers cannot overwrite each
+//! other.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use portcullis_base::names::object::ObjectName;
+use serde::{Deserialize, Serialize};
+
+use super::{ListedRoot, RootList, RootState, ServiceOptions};
+use crate::certificate::ParsedCertificate;
+use crate::store::{CaStore, RawConfigMap, StoreError};
+
+/// In the storage namespace. The name is Citadel's, so each installation may already write it.
+pub const MAP: &str = "istio-security";
+const LIST_KEY: &str = "portcullis-roots";
+/// Earlier releases write this key whenever they publish roots, and [`write`] removes it.
+const EARLIER_RELEASE_KEY: &str = "portcullis-history";
+
+#[derive(Serialize, Deserialize)]
+struct ListDocument {
+    revision: u64,
+    service: ServiceOptions,
+    roots: Vec<RootDocument>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct RootDocument {
+    #[serde(flatten)]
+    state: RootState,
+    /// DER in base64.
+    certificate: String,
+}
+
+/// The list in `map`, unless it has none or a damaged one.
+pub fn read(map: &RawConfigMap) -> Option<RootList> {
+    decode(map.data.get(LIST_KEY)?)
+}
+
+/// Whether a release that knows no list has published roots since the list was written.
+pub fn is_outdated(map: &RawConfigMap) -> bool {
+    map.data.contains_key(EARLIER_RELEASE_KEY)
+}
+
+/// Stores `list` as its next revision, in place of the ConfigMap that was `read`.
+pub async fn write<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+    read: Option<&RawConfigMap>,
+    list: &RootList,
+) -> Result<RootList, StoreError> {
+    let next = RootList {
+        revision: list.revision.saturating_add(1),
+        ..list.clone()
+    };
+
+    let mut map = read.cloned().unwrap_or_else(|| RawConfigMap {
+        name: ObjectName::new(storage_namespace, MAP),
+        labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
+        data: BTreeMap::new(),
+        version: None,
+    });
+    map.data.remove(EARLIER_RELEASE_KEY);
+    map.data.insert(LIST_KEY.to_owned(), encode(&next));
+
+    store.write_config_map(&map).await?;
+    Ok(next)
+}
+
+pub fn encode(list: &RootList) -> String {
+    let document_of = |listed: &ListedRoot| RootDocument {
+        state: listed.state,
+        certificate: STANDARD.encode(listed.certificate.der()),
+    };
+    let document = ListDocument {
+        revision: list.revision,
+        service: list.service.clone(),
+        roots: list.iter().map(document_of).collect(),
+    };
+    serde_json::to_string(&document).unwrap_or_default()
+}
+
+pub fn decode(text: &str) -> Option<RootList> {
+    let document: ListDocument = serde_json::from_str(text).ok()?;
+
+    let mut list = RootList {
+        revision: document.revision,
+        service: document.service,
+        roots: Vec::new(),
+    };
+    for root in document.roots {
+        let der = STANDARD.decode(root.certificate).ok()?;
+        list.set(&ParsedCertificate::from_der(der.into()).ok()?, root.state);
+    }
+    Some(list)
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::clock::Timestamp;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::fixtures::{TestCa, ca_params};
+    use crate::root_list::PeerOrigin;
+
+    /// A list as it is stored, with a root in each state.
+    fn stored_list() -> String {
+        let states = [
+            r#""state":"next","since":1772366400,"is_routine":true"#,
+            r#""state":"signing""#,
+            r#""state":"previous","since":1772366400,"may_renew":false"#,
+            r#""state":"peer","added_by":"command""#,
+            r#""state":"retired""#,
+        ];
+        let roots = states.map(|state| {
+            let certificate = STANDARD.encode(TestCa::root(ca_params("root")).signer().der());
+            format!(r#"{{{state},"certificate":"{certificate}"}}"#)
+        });
+        let service = r#"{"trust_domain":"example.org","root_lifetime":{"secs":60,"nanos":0},"longest_ttl":null}"#;
+        format!(
+            r#"{{"revision":7,"service":{service},"roots":[{}]}}"#,
+            roots.join(",")
+        )
+    }
+
+    #[test]
+    fn the_stored_form_keeps_its_meaning() {
+        let text = stored_list();
+        let list = decode(&text).unwrap();
+
+        let since = Timestamp::from(crate::fixtures::NOW);
+        let states: Vec<_> = list.iter().map(|listed| listed.state).collect();
+        assert_eq!(
+            states,
+            [
+                RootState::Next {
+                    since,
+                    is_routine: true
+                },
+                RootState::Signing,
+                RootState::Previous {
+                    since,
+                    may_renew: false
+                },
+                RootState::peer(PeerOrigin::Command),
+                RootState::Retired,
+            ]
+        );
+        assert_eq!(encode(&list), text);
+    }
+
+    proptest! {
+        #[test]
+        fn a_damaged_list_is_refused_or_can_be_stored_again(at: prop::sample::Index, byte in 0..128_u8) {
+            let mut bytes = stored_list().into_bytes();
+            let at = at.index(bytes.len());
+            bytes[at] = byte;
+            crate::fuzz::root_list(&bytes);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! What keeps the CA from having a signer, and what is wrong although it has one.
+
+use portcullis_base::names::object::ObjectName;
+
+use crate::choice::{NoSigner, Refusal};
+use crate::roots::{RootError, RootOptions};
+use crate::store::StoreError;
+
+/// Why no signer could be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum SigningCaError {
+    #[error(transparent)]
+    Root(#[from] RootError),
+    #[error(transparent)]
+    NoSigner(NoSigner),
+}
+
+impl SigningCaError {
+    pub(crate) fn without_signer(reason: NoSigner, options: &RootOptions) -> Self {
+        match reason {
+            NoSigner::NoRootYet => RootError::Missing(options.secret_name()).into(),
+            reason => Self::NoSigner(reason),
+        }
+    }
+
+    /// Whether a mesh exists, and the signer for it does not.
+    pub fn lacks_signer(&self) -> bool {
+        matches!(self, Self::NoSigner(reason) if reason.is_loss())
+    }
+
+    /// Whether there is no valid signer at the current time, which may be the fault of the clock.
+    pub fn is_about_time(&self) -> bool {
+        match self {
+            Self::Root(error) => matches!(error, RootError::ClockImplausible),
+            Self::NoSigner(reason) => reason.is_about_time(),
+        }
+    }
+
+    /// Whether the store is unavailable or busy, or another process has yet to create the root.
+    pub(super) fn is_transient(&self) -> bool {
+        self.is_conflict()
+            || matches!(
+                self,
+                Self::Root(RootError::Store(StoreError::Unavailable(_)) | RootError::Missing(_))
+            )
+    }
+
+    pub(super) fn is_conflict(&self) -> bool {
+        matches!(self, Self::Root(RootError::Store(error)) if error.is_conflict())
+    }
+}
+
+impl From<StoreError> for SigningCaError {
+    fn from(error: StoreError) -> Self {
+        Self::Root(error.into())
+    }
+}
+
+/// What the operator must act on, although the CA signs.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignerProblem {
+    #[error(transparent)]
+    Refused(Refusal),
+    #[error("{0}; or delete it so that the CA writes it back")]
+    OwnSecretRefused(Refusal),
+    #[error(
+        "no key of the signing root can be used, so a key of the root {0} stands in: restore the \
+         CA, or see `portcullis ca show` for the next step"
+    )]
+    StandIn(String),
+    #[error(
+        "the Secret or the files of the plugged-in CA were not found, so the CA's copy of the key \
+         signs: restore them, or name them with --ca-dir"
+    )]
+    PluggedInMissing,
+    #[error(
+        "Secret {0} lacks the key that signs, so the CA's copy is used: `portcullis ca init` or a \
+         running CA writes it back"
+    )]
+    OwnSecretOutdated(ObjectName),
+    #[error("cannot write Secret {0}, which Citadel and earlier releases read: {1}")]
+    OwnSecretNotStored(ObjectName, StoreError),
+    #[error(
+        "cannot keep a copy of the signing key in Secret {0}, so a restart may lose the key: {1}. \
+         Grant get and patch for that Secret, or delete it if it is damaged"
+    )]
+    CopyNotStored(ObjectName, StoreError),
+    #[error(
+        "cannot store the list of roots, which requires list, create and patch for the ConfigMap \
+         istio-security: {0}"
+    )]
+    ListNotStored(StoreError),
+}
+
+impl SignerProblem {
+    /// Whether a Secret or file of the CA cannot be used, whatever the list says.
+    pub fn is_fault(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(Refusal::Fault(_)) | Self::OwnSecretRefused(Refusal::Fault(_))
+        )
+    }
+}

@@ -1,0 +1,145 @@
+//! What happens to the CA's objects without the operator's intent, often while no replica runs.
+
+use portcullis_base::names::object::ObjectName;
+
+use super::operator::put;
+use super::{DAY, World, options};
+use crate::certificate::ParsedCertificate;
+use crate::offers::copy;
+use crate::roots::load_or_create;
+use crate::store::RawSecret;
+use crate::store::memory::MemoryStore;
+
+/// Each must occur in the default seeds.
+pub const KINDS: [&str; 6] = [
+    "restores an earlier",
+    "deletes the Secrets",
+    "damages",
+    "applies another cluster's",
+    "deletes the copy",
+    "stops all replicas",
+];
+
+const STORAGE: &str = "istio-system";
+
+#[derive(Default)]
+pub struct Accidents {
+    /// `istio-ca-secret` and `cacerts`, from all times.
+    backups: Vec<Vec<RawSecret>>,
+    /// Set until the operator has repaired the last accident.
+    is_pending: bool,
+    /// What the accident has put into `istio-ca-secret`, and the CA must not overwrite.
+    intruder: Option<RawSecret>,
+}
+
+impl Accidents {
+    pub fn back_up(&mut self, world: &World) {
+        let mut backup = operators_secrets(world);
+        for secret in &mut backup {
+            secret.version = None;
+        }
+        if self.backups.last() != Some(&backup) {
+            self.backups.push(backup);
+        }
+    }
+
+    pub async fn strike(&mut self, world: &mut World) {
+        self.is_pending = true;
+        if world.rng.bool() {
+            world.note("stops all replicas");
+            world.replicas = [None, None];
+        }
+
+        match world.rng.u8(..8) {
+            0 => {
+                world.note("deletes the Secrets of the CA");
+                for secret in operators_secrets(world) {
+                    world.store.contents().secrets.remove(&secret.name);
+                }
+            }
+            1 => {
+                world.note("damages the Secrets of the CA");
+                for mut secret in operators_secrets(world) {
+                    secret.data.insert("ca-key.pem".into(), "garbage".into());
+                    self.intrude(world, secret);
+                }
+            }
+            2 => {
+                world.note("applies another cluster's istio-ca-secret");
+                let other =
+                    load_or_create(&MemoryStore::default(), &options().root, world.now).await;
+                self.intrude(world, other.unwrap().material.secret);
+            }
+            3 => self.delete_copy(world),
+            _ => self.restore(world),
+        }
+    }
+
+    fn intrude(&mut self, world: &mut World, secret: RawSecret) {
+        if secret.name == options().root.secret_name() {
+            self.intruder = Some(secret.clone());
+        }
+        put(world, secret);
+    }
+
+    /// The copy is the only one of a key that cert-manager or a mistake has replaced in `cacerts`.
+    /// Only a running CA can write it back then.
+    fn delete_copy(&self, world: &mut World) {
+        if world.replicas.iter().all(Option::is_some) {
+            world.note("deletes the copy of the key");
+            world
+                .store
+                .contents()
+                .secrets
+                .remove(&ObjectName::new(STORAGE, copy::SECRET_NAME));
+            world.keeps_replicas = true;
+        }
+    }
+
+    fn restore(&self, world: &mut World) {
+        let Some(backup) = world.rng.choice(&self.backups) else {
+            return;
+        };
+
+        // An earlier signer under the same root signs again, and its end limits all certificates.
+        let ends_soon = |secret: &RawSecret| {
+            let signer = ParsedCertificate::first_from_pem(secret.bytes("ca-cert.pem")).unwrap();
+            &*secret.name.name == "cacerts"
+                && signer.is_valid_at(world.now)
+                && !signer.is_valid_at(world.now + 60 * DAY)
+        };
+        if backup.iter().any(ends_soon) {
+            return;
+        }
+
+        world.note("restores an earlier backup");
+        for secret in backup {
+            put(world, secret.clone());
+        }
+    }
+
+    /// Follows the CA's advice. Returns whether there was an accident, after which the operator
+    /// applies `cacerts` again.
+    pub fn repair(&mut self, world: &mut World) -> Result<bool, String> {
+        world.keeps_replicas = false;
+        if self.is_pending {
+            world.note("repairs");
+        }
+        if let Some(intruder) = self.intruder.take() {
+            let found = world.store.contents().secrets.remove(&intruder.name);
+            if found.is_none_or(|found| found.data != intruder.data) {
+                return Err("the CA has overwritten a key that it does not know".to_owned());
+            }
+        }
+        Ok(std::mem::take(&mut self.is_pending))
+    }
+}
+
+fn operators_secrets(world: &World) -> Vec<RawSecret> {
+    let contents = world.store.contents();
+    let names = ["istio-ca-secret", "cacerts"].map(|name| ObjectName::new(STORAGE, name));
+    names
+        .iter()
+        .filter_map(|name| contents.secrets.get(name).cloned())
+        .collect()
+}
