@@ -2,6 +2,7 @@
 //! generated Python client.
 
 mod citadel;
+mod dns_names;
 mod folders;
 mod foreign_roots;
 mod procedures;

@@ -4,6 +4,7 @@
 //! [`reconcile_all`] applies the plans.
 
 mod history;
+mod names;
 mod plan;
 mod reconcile;
 
@@ -12,6 +13,7 @@ use std::time::Duration;
 use portcullis_base::names::object::ObjectName;
 
 pub use self::history::{Causes, History};
+pub(crate) use self::names::AccountNames;
 pub use self::plan::{managed, plan};
 pub(super) use self::reconcile::{CheckedAccounts, Progress, SecretWriter, reconcile_changed};
 pub use self::reconcile::{ReconcileSummary, SecretError, reconcile_all};
@@ -28,6 +30,9 @@ pub const ROOT_CERT: &str = "root-cert.pem";
 pub const ENABLE_BY_DEFAULT: &str = "CITADEL_ENABLE_NAMESPACES_BY_DEFAULT";
 
 const ACCOUNT_ANNOTATION: &str = "istio.io/service-account.name";
+/// The annotation of a Secret that lists the DNS names that its account requested. A renewal keeps
+/// the other names of a certificate, but these end with the request.
+const REQUESTED_NAMES_ANNOTATION: &str = "ca.portcullis.dev/requested-dns-names";
 const NAME_PREFIX: &str = "istio.";
 
 /// Which ServiceAccounts get a Secret, and what its certificate contains.
@@ -42,7 +47,10 @@ pub struct AccountOptions {
     pub lifetime: Duration,
     pub grace: GracePeriod,
     pub dns_names: CustomDnsNames,
-    /// Removes DNS names that are not in `dns_names` from valid certificates.
+    /// The names of the CA's own service. No account can request them, and they show the cluster
+    /// domain.
+    pub ca_hosts: Vec<String>,
+    /// Removes DNS names that are neither configured nor requested from valid certificates.
     pub prune_dns_names: bool,
     /// Writes RSA keys as PKCS#1 instead of PKCS#8.
     pub pkcs1: bool,
@@ -60,6 +68,7 @@ impl Default for AccountOptions {
             lifetime: Duration::from_secs(90 * 24 * 3600),
             grace: GracePeriod::default(),
             dns_names: CustomDnsNames::default(),
+            ca_hosts: Vec::new(),
             prune_dns_names: false,
             pkcs1: false,
             dual_use: false,

@@ -470,7 +470,7 @@ fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option
     result.ok()
 }
 
-/// Logs the writes to one kind of Secret, and adds its failures to `errors`.
+/// Logs the writes to one kind of Secret, and adds its failures and warnings to `errors`.
 fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
     let ReconcileSummary {
         created,
@@ -478,6 +478,7 @@ fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<
         roots_updated,
         deleted,
         failed,
+        warnings,
         ..
     } = done;
     if created + refreshed + roots_updated + deleted > 0 {
@@ -491,6 +492,7 @@ fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<
         );
     }
 
+    errors.extend(warnings.iter().cloned());
     for (name, error) in failed {
         errors.insert(format!(
             "cannot update the Secret for {name} ({of}): {error}"

@@ -95,6 +95,13 @@ impl PublicKey {
         }
     }
 
+    /// Only for test certificates, which are never handed out.
+    pub(crate) fn of_certificate(certificate: &super::certificate::ParsedCertificate) -> Self {
+        Self {
+            info: certificate.public_key_info.clone(),
+        }
+    }
+
     /// DER of `SubjectPublicKeyInfo`, unchanged from the request.
     pub fn info(&self) -> &[u8] {
         &self.info

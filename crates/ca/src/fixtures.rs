@@ -25,7 +25,7 @@ use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
 use super::roots::{RootOptions, SelfSignedRoot, load_or_create};
 use super::store::memory::MemoryStore;
-use super::store::{Account, CaStore, Namespace};
+use super::store::{CaStore, Namespace, ServiceAccount};
 
 /// The current time of the tests.
 pub const NOW: OffsetDateTime = datetime!(2026-03-01 12:00 UTC);
@@ -78,10 +78,11 @@ pub fn issue(authority: &Authority, ttl: Duration, now: OffsetDateTime) -> Issue
         .unwrap()
 }
 
-pub fn account(namespace: &str, name: &str) -> Account {
-    Account {
+pub fn account(namespace: &str, name: &str) -> ServiceAccount {
+    ServiceAccount {
         name: ObjectName::new(namespace, name),
         uid: format!("uid-of-{name}"),
+        services: Default::default(),
     }
 }
 

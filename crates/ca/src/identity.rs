@@ -56,12 +56,13 @@ impl WorkloadNames {
         }
     }
 
-    /// Adds the names of a verified certificate. Citadel accepted any text, so they are not
-    /// validated.
-    pub(super) fn inherit(mut self, mut names: Vec<String>) -> Self {
-        names.retain(|name| !self.dns.contains(name));
-        self.dns.append(&mut names);
-        self
+    /// For names that are already validated, or from a verified certificate: Citadel accepted any
+    /// text.
+    pub(super) fn unchecked(id: SpiffeId, dns: Vec<String>) -> Self {
+        Self {
+            dns,
+            ..Self::of(id)
+        }
     }
 
     /// With dual use, the SPIFFE ID is also the common name, for peers that do not read URI names.

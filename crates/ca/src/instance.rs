@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use super::accounts::AccountOptions;
 use super::authn::Authenticators;
 use super::authn::accounts::KnownAccounts;
 use super::authn::api_server::ApiServer;
@@ -49,6 +50,8 @@ use super::store::{CaStore, ChangeToken};
 const DEBOUNCE: Duration = Duration::from_millis(200);
 /// Interval of attempts to load a signer for the published roots.
 const WAITING_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the start of the CSR service waits for the first list of accounts.
+const FIRST_ACCOUNTS_WAIT: Duration = Duration::from_secs(5);
 /// Lower limit of [`InstanceOptions::resync`].
 const MIN_RESYNC_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -57,6 +60,8 @@ const MIN_RESYNC_INTERVAL: Duration = Duration::from_millis(100);
 pub struct InstanceOptions {
     pub controller: ControllerOptions,
     pub source: CaSource,
+    /// Decides the DNS names in certificates of the CSR service, even if the CA writes no Secrets.
+    pub accounts: AccountOptions,
     /// Limits Secrets and ConfigMaps in a cluster to these namespaces; empty means all.
     pub namespaces: Vec<String>,
     /// Has no effect outside a cluster.
@@ -199,17 +204,15 @@ impl Instance {
             SigningLimits::default(),
             metrics.clone(),
             now,
-        );
+        )
+        .with_account_options(options.accounts.clone());
         // No impersonation succeeds until `follow_pods` has listed the pods.
         service.set_impersonation(Impersonation {
             trusted: options.trusted.clone(),
             clusters: BTreeMap::new(),
         });
         if checks_accounts(&store, &options) {
-            service.set_accounts(match store.accounts().await {
-                Ok(accounts) => KnownAccounts::new(&options.namespaces, accounts),
-                Err(_) => KnownAccounts::unread(&options.namespaces),
-            });
+            service.set_accounts(first_accounts(&store, &options.namespaces).await);
         }
 
         Ok(Self {
@@ -599,7 +602,31 @@ fn checks_accounts(store: &AnyStore, options: &InstanceOptions) -> bool {
     options.controller.accounts.is_some() && store.has_accounts()
 }
 
-/// Keeps the accounts up to date whose certificates can renew themselves.
+/// Waits briefly for the watch, because certificates that are issued before its first list lack
+/// the names of requested Services.
+async fn first_accounts(store: &AnyStore, namespaces: &[String]) -> KnownAccounts {
+    let listed = async {
+        loop {
+            match store.accounts().await {
+                Ok(accounts) => return KnownAccounts::new(namespaces, accounts),
+                Err(_) => sleep(DEBOUNCE).await,
+            }
+        }
+    };
+
+    match timeout(FIRST_ACCOUNTS_WAIT, listed).await {
+        Ok(accounts) => accounts,
+        Err(_) => {
+            tracing::warn!(
+                "the ServiceAccounts are not listed yet: until they are, certificates from the CSR \
+                 service lack the DNS names of requested Services"
+            );
+            KnownAccounts::unread(namespaces)
+        }
+    }
+}
+
+/// Keeps the accounts of the CSR service up to date.
 async fn follow_accounts(
     store: AnyStore,
     options: InstanceOptions,

@@ -48,6 +48,7 @@ mod profile;
 pub mod proto;
 pub mod published;
 pub mod renewal;
+pub mod requested_services;
 pub mod roots;
 pub mod server_certificate;
 pub mod service;

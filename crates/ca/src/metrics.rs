@@ -352,7 +352,7 @@ impl Metrics {
                     };
                     self.secret_sign_errors.get_or_create(&labels).inc();
                 }
-                SecretError::Key(_) | SecretError::Identity(_) | SecretError::Names(_) => {
+                SecretError::Key(_) | SecretError::Identity(_) => {
                     self.secret_request_errors.inc();
                 }
                 // These are not failures to issue, so only `secrets_failed` counts them.

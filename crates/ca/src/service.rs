@@ -1,6 +1,6 @@
 //! CSR service (`istio.v1.auth.IstioCertificateService`).
 //!
-//! The identity in a certificate comes from authentication or authorized impersonation, never from
+//! The names in a certificate follow from authentication or authorized impersonation, never from
 //! the request. Responses contain no details about failed authentication; the log does, without
 //! tokens or keys.
 
@@ -17,13 +17,13 @@ use tonic::{Code, Request, Response, Status};
 
 pub use self::limits::SigningLimits;
 use self::limits::{CallLimiter, RateExceeded};
+use super::accounts::{AccountNames, AccountOptions};
 use super::authn::accounts::KnownAccounts;
 use super::authn::impersonation::{self, Impersonation};
 use super::authn::{Authenticators, AuthnError, Caller, Credentials};
 use super::authority::{Authority, ClientCertificateError, IssueError, TtlPolicy};
 use super::certificate::ParsedCertificate;
 use super::csr::{MAX_CSR_BYTES, PublicKey};
-use super::identity::WorkloadNames;
 use super::metrics::Metrics;
 use super::proto::istio_certificate_service_server::{
     IstioCertificateService, IstioCertificateServiceServer,
@@ -49,6 +49,7 @@ pub struct CertificateService {
     impersonation: ArcSwap<Impersonation>,
     /// `None` if the CA reads no ServiceAccounts.
     accounts: ArcSwapOption<KnownAccounts>,
+    account_options: AccountOptions,
     ttl: TtlPolicy,
     limiter: CallLimiter,
     metrics: Metrics,
@@ -70,10 +71,20 @@ impl CertificateService {
             authenticators: ArcSwap::from_pointee(authenticators),
             impersonation: ArcSwap::default(),
             accounts: ArcSwapOption::empty(),
+            account_options: AccountOptions::default(),
             ttl,
             limiter: CallLimiter::new(limits),
             metrics,
             clock,
+        }
+    }
+
+    /// Sets the options that decide the DNS names of an account.
+    #[must_use]
+    pub fn with_account_options(self, account_options: AccountOptions) -> Self {
+        Self {
+            account_options,
+            ..self
         }
     }
 
@@ -141,10 +152,14 @@ impl CertificateService {
     ) -> Result<(Vec<String>, String), IssueError> {
         let ttl = self.ttl.resolve(message.validity_duration)?;
         let key = PublicKey::from_csr(message.csr.as_bytes())?;
-        let names = WorkloadNames::of(id.clone());
+
+        // An unknown account still gets its identity, or a missing permission would stop the mesh.
+        let accounts = self.accounts.load_full();
+        let services = accounts.as_ref().and_then(|accounts| accounts.services(id));
+        let names = AccountNames::of(id.clone(), services, &self.account_options);
 
         let authority = self.authority.load();
-        let issued = authority.issue(&key, &names, ttl, now)?;
+        let issued = names.issue(&authority, &key, ttl, now)?;
         Ok((authority.csr_response(&issued.leaf), issued.serial))
     }
 

@@ -18,6 +18,7 @@ use portcullis_base::names::object::ObjectName;
 use tokio::sync::watch;
 
 use self::trust_bundle::ClusterTrustBundle;
+use crate::requested_services::RequestedServices;
 
 pub use self::ingress_hosts::{CertificateRequest, IngressHosts};
 pub use portcullis_store::objects::Namespace;
@@ -64,10 +65,29 @@ impl ChangeToken {
     }
 }
 
+/// The parts of a ServiceAccount that concern the CA.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ServiceAccount {
+    pub name: ObjectName,
+    /// Empty if the store has no UIDs.
+    pub uid: String,
+    pub services: RequestedServices,
+}
+
+impl ServiceAccount {
+    /// Identifies the account as an owner reference does, whatever its annotations.
+    pub fn reference(&self) -> Account {
+        Account {
+            name: self.name.clone(),
+            uid: self.uid.clone(),
+        }
+    }
+}
+
 /// The ServiceAccounts that a store knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accounts {
-    pub list: Vec<Account>,
+    pub list: Vec<ServiceAccount>,
     /// Whether the list is complete. If not, a missing account may still exist.
     pub complete: bool,
 }

@@ -132,6 +132,10 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
     plane.apply(
         "apiVersion: v1\nkind: Namespace\nmetadata: { name: out, labels: { ca.istio.io/env: other } }",
     );
+    plane.apply(
+        "apiVersion: v1\nkind: ServiceAccount\nmetadata:\n  namespace: shop\n  name: web\n  \
+         annotations: { ca.portcullis.dev/services: web }",
+    );
     install(&plane, "ca.extraArgs.server-only=true");
     let first = start_ca(&plane);
     let old_roots = roots(&plane, 1);
@@ -164,6 +168,10 @@ fn pods_get_certificates_through_a_key_replacement_and_a_change_of_leader() {
         );
         let leaf = leaf(&plane, &name);
         assert!(trusts(&old_roots, &leaf), "{key}");
+        assert_eq!(
+            leaf.dns_names,
+            ["web.shop.svc", "web.shop.svc.cluster.local"]
+        );
         assert_eq!(
             (leaf.not_after - leaf.not_before).whole_seconds(),
             lifetime,

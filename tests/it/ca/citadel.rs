@@ -102,13 +102,13 @@ impl State {
         serde_json::from_slice(&fs::read(self.secret_path(name)).unwrap()).unwrap()
     }
 
-    fn data(&self, name: &str, key: &str) -> Vec<u8> {
+    pub(super) fn data(&self, name: &str, key: &str) -> Vec<u8> {
         BASE64_STANDARD
             .decode(self.secret(name)["data"][key].as_str().unwrap())
             .unwrap()
     }
 
-    fn leaf(&self, name: &str) -> ParsedCertificate {
+    pub(super) fn leaf(&self, name: &str) -> ParsedCertificate {
         StoredChain::read(
             &self.data(name, "cert-chain.pem"),
             &self.data(name, "key.pem"),

@@ -2,16 +2,19 @@
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
-use portcullis_tls::spiffe::SpiffeId;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use time::OffsetDateTime;
 
-use super::{ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE};
+use super::{
+    ACCOUNT_ANNOTATION, AccountNames, AccountOptions, CERT_CHAIN, KEY, REQUESTED_NAMES_ANNOTATION,
+    ROOT_CERT, SECRET_TYPE,
+};
 use crate::authority::{Authority, BACKDATE};
 use crate::bundle::RootBundle;
 use crate::certificate::ParsedCertificate;
 use crate::ownership::ENVIRONMENT_LABEL;
 use crate::renewal::{IssueReason, RenewalAction, StoredChain};
-use crate::store::{Account, Namespace, RawSecret};
+use crate::store::{Namespace, RawSecret, ServiceAccount};
 
 /// Whether the CA creates Secrets for the accounts of a namespace.
 ///
@@ -37,7 +40,7 @@ pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool 
 /// Decides what to do with the Secret of the account `name`. `account` is `None` if it is deleted.
 pub fn plan(
     name: &ObjectName,
-    account: Option<&Account>,
+    account: Option<&ServiceAccount>,
     namespace: Option<&Namespace>,
     existing: Option<&RawSecret>,
     authority: &Authority,
@@ -59,7 +62,9 @@ pub fn plan(
     let stored = usable_chain(existing, account);
     let wanted = if managed {
         match stored {
-            Ok(stored) if has_expected_names(&stored.leaf, name, existing, options) => {
+            Ok(stored)
+                if has_expected_names(&stored.leaf, account, existing, authority, options, now) =>
+            {
                 stored.plan(name, authority, &options.grace, now)
             }
             Ok(_) => RenewalAction::Issue(IssueReason::NamesChanged),
@@ -83,7 +88,7 @@ pub fn plan(
 }
 
 /// The certificates in `secret`, or the reason why `account` needs new ones.
-fn usable_chain(secret: &RawSecret, account: &Account) -> Result<StoredChain, IssueReason> {
+fn usable_chain(secret: &RawSecret, account: &ServiceAccount) -> Result<StoredChain, IssueReason> {
     let stored = StoredChain::read(
         secret.bytes(CERT_CHAIN),
         secret.bytes(KEY),
@@ -131,28 +136,66 @@ pub(super) fn inherited_names(
     let started = ParsedCertificate::first_from_pem(secret.bytes(CERT_CHAIN)).map_or(now, |leaf| {
         now.max(leaf.not_before.saturating_add(BACKDATE))
     });
-    match authority.verify_client(&chain, started) {
+    let mut names = match authority.verify_client(&chain, started) {
         Ok(leaf) if matches!(leaf.uris.as_slice(), [uri] if uri.ends_with(&path)) => leaf.dns_names,
         _ => Vec::new(),
-    }
+    };
+
+    names.retain(|name| !requested_names(secret).any(|requested| requested == name));
+    names
 }
 
-/// Whether the certificate and the annotation of its Secret have the names of the account.
+/// The DNS names that the account requested when the certificate in `secret` was issued.
+fn requested_names(secret: &RawSecret) -> impl Iterator<Item = &str> {
+    let list = secret.annotations.get(REQUESTED_NAMES_ANNOTATION);
+    list.into_iter().flat_map(|list| list.split(','))
+}
+
+/// Fails if the account's name cannot be part of a SPIFFE ID.
+pub(super) fn names_of(
+    name: &ObjectName,
+    account: Option<&ServiceAccount>,
+    options: &AccountOptions,
+) -> Result<AccountNames, SpiffeError> {
+    let id = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name)?;
+    let services = account.map(|account| &account.services);
+    Ok(AccountNames::of(id, services, options))
+}
+
+/// Whether the certificate and the annotations of its Secret have the names of the account.
 fn has_expected_names(
     leaf: &ParsedCertificate,
-    name: &ObjectName,
+    account: &ServiceAccount,
     secret: &RawSecret,
+    authority: &Authority,
     options: &AccountOptions,
+    now: OffsetDateTime,
 ) -> bool {
-    let Ok(id) = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name) else {
+    let Ok(names) = names_of(&account.name, Some(account), options) else {
         return false;
     };
-    let configured = options.dns_names.of(&name.namespace, &name.name);
-    leaf.uris == [id.to_string()]
-        && configured.iter().all(|name| leaf.dns_names.contains(name))
-        && (!options.prune_dns_names || leaf.dns_names.iter().all(|name| configured.contains(name)))
-        && secret
-            .annotations
-            .get(ACCOUNT_ANNOTATION)
-            .is_some_and(|account| **account == *name.name)
+
+    let annotated_account = secret.annotations.get(ACCOUNT_ANNOTATION);
+    let is_for_account = leaf.uris == [names.id().to_string()]
+        && annotated_account.is_some_and(|name| **name == *account.name.name);
+    let is_request_unchanged =
+        requested_names(secret).eq(names.requested().iter().map(String::as_str));
+    if !is_for_account || !is_request_unchanged {
+        return false;
+    }
+
+    if options.prune_dns_names
+        && leaf
+            .dns_names
+            .iter()
+            .any(|name| !names.dns().contains(name))
+    {
+        return false;
+    }
+
+    // A new certificate would lack a forbidden name too.
+    names
+        .dns()
+        .iter()
+        .all(|name| leaf.dns_names.contains(name) || names.is_forbidden(name, authority, now))
 }

@@ -9,23 +9,23 @@ use std::sync::Arc;
 use futures_util::stream::{self, StreamExt};
 use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::ObjectName;
-use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
+use portcullis_tls::spiffe::SpiffeError;
 use time::OffsetDateTime;
 
 use super::history::SecretState;
-use super::plan::inherited_names;
+use super::plan::{inherited_names, names_of};
 use super::{
-    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE, account_name,
-    managed, plan, secret_name,
+    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, REQUESTED_NAMES_ANNOTATION, ROOT_CERT,
+    SECRET_TYPE, account_name, managed, plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
 use crate::checked::CheckedSecrets;
 use crate::csr::PublicKey;
-use crate::identity::{NameError, WorkloadNames};
 use crate::key::{KeyError, PrivateKey};
 use crate::ownership::{Claim, Claims, OtherWriter, Ownership};
 use crate::renewal::{IssueReason, RenewalAction};
-use crate::store::{Account, Accounts, CaStore, Namespace, RawSecret, StoreError};
+use crate::requested_services::SERVICES_ANNOTATION;
+use crate::store::{Account, Accounts, CaStore, Namespace, RawSecret, ServiceAccount, StoreError};
 pub(crate) use progress::Progress;
 pub(crate) use secret_writer::SecretWriter;
 
@@ -42,8 +42,6 @@ pub enum SecretError {
     Key(#[from] KeyError),
     #[error(transparent)]
     Identity(#[from] SpiffeError),
-    #[error(transparent)]
-    Names(#[from] NameError),
     #[error(
         "Secret {0} exists but was not created by the CA, which leaves it unchanged; delete it if \
          the CA should issue one"
@@ -65,13 +63,15 @@ pub struct ReconcileSummary {
     pub deferred: usize,
     /// Failures by the name of the account or Secret; the next run retries them.
     pub failed: Vec<(ObjectName, SecretError)>,
+    /// Problems that keep no Secret from being written.
+    pub warnings: BTreeSet<String>,
     /// When the next Secret is due for renewal.
     pub next: Option<OffsetDateTime>,
     pub accounts: BTreeMap<Account, SecretState>,
 }
 
 /// The plan for a Secret also depends on its account and its namespace.
-pub(crate) type CheckedAccounts = CheckedSecrets<(Option<Account>, Option<Arc<Namespace>>)>;
+pub(crate) type CheckedAccounts = CheckedSecrets<(Option<ServiceAccount>, Option<Arc<Namespace>>)>;
 
 /// Creates, renews and deletes the Secrets of all accounts.
 pub async fn reconcile_all<S: CaStore>(
@@ -189,7 +189,8 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
             } else {
                 SecretState::Missing
             };
-            done.accounts.insert(account.clone(), state);
+            done.accounts.insert(account.reference(), state);
+            done.warnings.extend(ignored_services(account, options));
         }
         done.add(name, action, outcome);
         progress.advance().await;
@@ -215,39 +216,41 @@ fn is_created(action: &RenewalAction, outcome: &Result<ReconcileOutcome, SecretE
     was_missing && matches!(outcome, Ok(ReconcileOutcome::Done))
 }
 
+/// A warning for each entry of the account's annotation that gets no DNS names.
+fn ignored_services(account: &ServiceAccount, options: &AccountOptions) -> Vec<String> {
+    let name = &account.name;
+    // An invalid account name is reported as the failure of its Secret.
+    let Ok(names) = names_of(name, Some(account), options) else {
+        return Vec::new();
+    };
+    let describe =
+        |error| format!("ServiceAccount {name}: annotation {SERVICES_ANNOTATION}: {error}");
+    names.errors().iter().map(describe).collect()
+}
+
 /// Issues a certificate for `key`, and returns the account's Secret with both.
 fn issue(
     name: &ObjectName,
     key: PrivateKey,
-    account: Option<&Account>,
+    account: Option<&ServiceAccount>,
     existing: Option<&RawSecret>,
     authority: &Authority,
     options: &AccountOptions,
     now: OffsetDateTime,
 ) -> Result<RawSecret, SecretError> {
-    let id = SpiffeId::new(&options.trust_domain, &name.namespace, &name.name)?;
-    let names = WorkloadNames::new(
-        id,
-        options.dns_names.of(&name.namespace, &name.name).to_vec(),
-    )?;
     let inherited = match existing {
         Some(secret) if !options.prune_dns_names => inherited_names(name, secret, authority, now),
         _ => Vec::new(),
     };
-
-    let sign = |names: WorkloadNames| {
-        authority.issue(
-            &PublicKey::from_own_key(&key),
-            &names.with_dual_use(options.dual_use),
-            options.lifetime,
-            now,
-        )
-    };
-    let issued = match sign(names.clone().inherit(inherited)) {
-        // A new signer can have constraints that the previous one had not.
-        Err(error) if error.is_about_names() => sign(names)?,
-        other => other?,
-    };
+    let names = names_of(name, account, options)?
+        .with_dns_names(inherited)
+        .with_dual_use(options.dual_use);
+    let issued = names.issue(
+        authority,
+        &PublicKey::from_own_key(&key),
+        options.lifetime,
+        now,
+    )?;
 
     let mut secret = existing
         .cloned()
@@ -255,6 +258,14 @@ fn issue(
     secret
         .annotations
         .insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
+    secret.annotations.remove(REQUESTED_NAMES_ANNOTATION);
+    if !names.requested().is_empty() {
+        secret.annotations.insert(
+            REQUESTED_NAMES_ANNOTATION.to_owned(),
+            names.requested().join(","),
+        );
+    }
+
     secret.data.insert(
         CERT_CHAIN.to_owned(),
         authority.chain_pem(&issued.leaf).into(),
@@ -265,7 +276,9 @@ fn issue(
     };
     secret.data.insert(KEY.to_owned(), key.as_bytes().into());
     // An owner reference without a UID would make the garbage collector delete the Secret.
-    secret.owner = account.filter(|account| !account.uid.is_empty()).cloned();
+    secret.owner = account
+        .filter(|account| !account.uid.is_empty())
+        .map(ServiceAccount::reference);
     Ok(secret)
 }
 

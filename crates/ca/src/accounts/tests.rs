@@ -96,7 +96,7 @@ async fn an_account_gets_its_secret() {
         secret.data.keys().collect::<Vec<_>>(),
         ["cert-chain.pem", "key.pem", "root-cert.pem"]
     );
-    assert_eq!(secret.owner, Some(account("shop", "web")));
+    assert_eq!(secret.owner, Some(account("shop", "web").reference()));
     let leaf = fixture.leaf();
     assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
     assert_eq!(leaf.not_after, NOW + time::Duration::days(90));

@@ -1,14 +1,15 @@
-//! The ServiceAccounts whose certificates can renew themselves.
+//! The ServiceAccounts that the CSR service knows, with the Services that they request.
 //!
-//! A token ends with its account. Without this check, a certificate would not.
+//! A token ends with its account. Without [`KnownAccounts::check`], a certificate would not.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_tls::spiffe::SpiffeId;
 
 use crate::authority::ClientCertificateError;
 use crate::certificate::ParsedCertificate;
+use crate::requested_services::RequestedServices;
 use crate::store::Accounts;
 
 /// The accounts of the namespaces that the CA reads.
@@ -16,7 +17,7 @@ use crate::store::Accounts;
 pub struct KnownAccounts {
     /// Empty means all.
     namespaces: Vec<String>,
-    names: BTreeSet<ObjectName>,
+    accounts: BTreeMap<ObjectName, RequestedServices>,
     is_complete: bool,
 }
 
@@ -25,18 +26,27 @@ impl KnownAccounts {
     pub fn unread(namespaces: &[String]) -> Self {
         Self {
             namespaces: namespaces.to_vec(),
-            names: BTreeSet::new(),
+            accounts: BTreeMap::new(),
             is_complete: false,
         }
     }
 
     pub fn new(namespaces: &[String], accounts: Accounts) -> Self {
-        let names = accounts.list.into_iter().map(|account| account.name);
+        let by_name = accounts
+            .list
+            .into_iter()
+            .map(|account| (account.name, account.services));
         Self {
             namespaces: namespaces.to_vec(),
-            names: names.collect(),
+            accounts: by_name.collect(),
             is_complete: accounts.complete,
         }
+    }
+
+    /// `None` if the account is not known.
+    pub fn services(&self, id: &SpiffeId) -> Option<&RequestedServices> {
+        self.accounts
+            .get(&ObjectName::new(id.namespace(), id.service_account()))
     }
 
     /// Fails if `certificate` names an account that the CA would know if it existed.
@@ -49,7 +59,7 @@ impl KnownAccounts {
         let is_read =
             self.namespaces.is_empty() || self.namespaces.iter().any(|name| name == id.namespace());
         let name = ObjectName::new(id.namespace(), id.service_account());
-        if !is_read || self.names.contains(&name) {
+        if !is_read || self.accounts.contains_key(&name) {
             Ok(())
         } else if self.is_complete {
             Err(ClientCertificateError::NoAccount(name))

@@ -13,12 +13,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::timestamp;
-use crate::accounts::{self, AccountOptions};
+use crate::accounts::{self, AccountNames, AccountOptions};
 use crate::authority::{Authority, BACKDATE, IssueError};
 use crate::certificate::{CertificateError, ParsedCertificate};
 use crate::csr::{CsrError, PublicKey};
-use crate::identity::WorkloadNames;
 use crate::renewal;
+use crate::requested_services::RequestedServices;
 use crate::store::Namespace;
 
 /// The API server rejects a shorter validity period.
@@ -122,22 +122,28 @@ impl Request {
         })
     }
 
+    /// The ServiceAccount of the pod.
+    pub fn account(&self) -> ObjectName {
+        ObjectName::new(self.name.namespace.clone(), self.account.as_str())
+    }
+
     /// Issues the certificate or denies the request. After an error, the request stays open.
     pub fn answer(
         &self,
         namespace: &Namespace,
+        services: Option<&RequestedServices>,
         authority: &Authority,
         options: &AccountOptions,
         now: OffsetDateTime,
     ) -> Result<Answer, SignError> {
-        let (key, names) = match self.check(namespace, options) {
+        let (key, names) = match self.check(namespace, services, options) {
             Ok(subject) => subject,
             Err(denial) => return Ok(Answer::Denied(denial)),
         };
 
         // The API server counts the lifetime from `notBefore`, which is backdated.
         let lifetime = options.lifetime.min(self.max_lifetime).max(MIN_LIFETIME);
-        let issued = authority.issue(&key, &names, lifetime - BACKDATE.unsigned_abs(), now)?;
+        let issued = names.issue(authority, &key, lifetime - BACKDATE.unsigned_abs(), now)?;
         let chain = authority.chain_pem(&issued.leaf);
         let leaf = ParsedCertificate::from_der(issued.leaf)?;
 
@@ -161,8 +167,9 @@ impl Request {
     fn check(
         &self,
         namespace: &Namespace,
+        services: Option<&RequestedServices>,
         options: &AccountOptions,
-    ) -> Result<(PublicKey, WorkloadNames), Denial> {
+    ) -> Result<(PublicKey, AccountNames), Denial> {
         if !accounts::managed(Some(namespace), options) {
             return Err(Denial::Namespace);
         }
@@ -173,12 +180,7 @@ impl Request {
         let key = PublicKey::from_csr_der(&self.csr)?;
         let id = SpiffeId::new(&options.trust_domain, &self.name.namespace, &self.account)
             .map_err(|error| Denial::Identity(error.to_string()))?;
-        let dns_names = options
-            .dns_names
-            .of(&self.name.namespace, &self.account)
-            .to_vec();
-        let names = WorkloadNames::new(id, dns_names)
-            .map_err(|error| Denial::Identity(error.to_string()))?;
+        let names = AccountNames::of(id, services, options);
         Ok((key, names.with_dual_use(options.dual_use)))
     }
 }

@@ -65,6 +65,8 @@ enum Problem {
     Ledger(StoreError),
     #[error("its namespace has not been listed yet")]
     UnknownNamespace,
+    #[error("the ServiceAccounts have not been listed yet")]
+    AccountsNotListed,
     #[error(transparent)]
     Sign(#[from] SignError),
 }
@@ -195,9 +197,23 @@ impl Running {
             .store
             .namespace(&request.name.namespace)
             .ok_or(Problem::UnknownNamespace)?;
+        if self.store.is_listing_accounts(&request.name.namespace) {
+            return Err(Problem::AccountsNotListed);
+        }
+        let services = self
+            .store
+            .account(&request.account())
+            .map(|account| account.services);
+
         let authority = self.signer.authority.load_full();
         let now = OffsetDateTime::now_utc();
-        let answer = request.answer(&namespace, &authority, &self.signer.options.accounts, now)?;
+        let answer = request.answer(
+            &namespace,
+            services.as_ref(),
+            &authority,
+            &self.signer.options.accounts,
+            now,
+        )?;
 
         // The ledger must cover a certificate before it is handed out.
         match &answer {

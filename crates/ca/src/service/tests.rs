@@ -1,3 +1,5 @@
+mod dns_names;
+
 use tonic::Code;
 
 use super::*;

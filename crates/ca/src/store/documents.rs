@@ -14,7 +14,10 @@ use portcullis_store::objects::Ingress;
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
-use super::{Account, IngressHosts, Namespace, RawConfigMap, RawSecret, SecretBytes};
+use super::{
+    Account, IngressHosts, Namespace, RawConfigMap, RawSecret, SecretBytes, ServiceAccount,
+};
+use crate::requested_services::RequestedServices;
 
 pub fn encode_secret(secret: &RawSecret) -> Zeroizing<String> {
     let mut metadata = metadata(&secret.name, &secret.labels, &secret.annotations);
@@ -54,21 +57,22 @@ pub fn encode_config_map(map: &RawConfigMap) -> Zeroizing<String> {
     )
 }
 
-pub fn account(document: &Element<'_>) -> Result<Account, String> {
+pub fn account(document: &Element<'_>) -> Result<ServiceAccount, String> {
     let uid = document
         .text_at(["metadata", "uid"])
         .unwrap_or_default()
         .to_owned();
-    Ok(Account {
+    Ok(ServiceAccount {
         name: name(document)?,
         uid,
+        services: RequestedServices::of(document),
     })
 }
 
 /// The objects of a set of manifests that concern the CA.
 #[derive(Default)]
 pub struct Documents {
-    pub accounts: BTreeSet<Account>,
+    pub accounts: BTreeSet<ServiceAccount>,
     pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
     /// Secrets in the manifests, which the CA must not issue.

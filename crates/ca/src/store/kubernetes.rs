@@ -26,8 +26,8 @@ use self::kinds::WatchedKind;
 use self::mirror::{Mirror, follow, list};
 use self::scope::Scoped;
 use super::{
-    Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
-    ResourceVersion, StoreError, documents,
+    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
+    ResourceVersion, ServiceAccount, StoreError, documents,
 };
 use crate::store::trust_bundle::ClusterTrustBundle;
 use crate::{accounts, distribution, hosts, plugged_in, roots};
@@ -67,7 +67,7 @@ struct Watched {
 
 struct Mirrors {
     changes: watch::Sender<u64>,
-    accounts: Option<Scoped<Account>>,
+    accounts: Option<Scoped<ServiceAccount>>,
     secrets: Option<Scoped<RawSecret>>,
     /// `None` with `listed_namespaces`: reading Namespaces requires a ClusterRole.
     namespaces: Option<Scoped<Namespace>>,

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use portcullis_base::names::object::ObjectName;
 
 use super::{
-    Account, Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
-    ResourceVersion, StoreError,
+    Accounts, CaStore, ChangeToken, IngressHosts, Namespace, RawConfigMap, RawSecret,
+    ResourceVersion, ServiceAccount, StoreError,
 };
 use crate::hosts;
 use crate::store::trust_bundle::ClusterTrustBundle;
@@ -17,7 +17,7 @@ use crate::store::trust_bundle::ClusterTrustBundle;
 pub struct Contents {
     pub secrets: BTreeMap<ObjectName, RawSecret>,
     pub config_maps: BTreeMap<ObjectName, RawConfigMap>,
-    pub accounts: Vec<Account>,
+    pub accounts: Vec<ServiceAccount>,
     pub namespaces: Vec<Namespace>,
     pub ingresses: Vec<IngressHosts>,
     pub cluster_trust_bundles: BTreeMap<String, ClusterTrustBundle>,

@@ -11,7 +11,9 @@ use portcullis_ca::certificate::ParsedCertificate;
 use portcullis_ca::key::{KeyAlgorithm, PrivateKey};
 use portcullis_ca::proto::IstioCertificateRequest;
 use portcullis_ca::proto::istio_certificate_service_client::IstioCertificateServiceClient;
+use portcullis_ca::requested_services::SERVICES_ANNOTATION;
 use portcullis_ca::{client, csr};
+use portcullis_tls::spiffe::SpiffeId;
 use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use rustls_pki_types::CertificateDer;
@@ -63,12 +65,15 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     let key = PrivateKey::generate(args.key)?;
     let request = request(&args, &key)?;
 
+    let identity = identity(&args)?;
+    let previous_names = identity.as_ref().map(dns_names).unwrap_or_default();
+
     let anchors = roots.iter().map(ParsedCertificate::der);
     let sender = client::connect(
         &args.address,
         args.server_name.as_deref(),
         anchors,
-        identity(&args)?,
+        identity,
     )
     .await?;
     let origin = format!("https://{}", args.address).parse()?;
@@ -104,7 +109,46 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
         root_cert: root_cert.clone(),
     };
     write_bundle(bundle, args.out.as_deref(), output)?;
+
+    // The certificate of another workload is no renewal.
+    if args.impersonate.is_none() {
+        warn_about_lost_names(&previous_names, &leaf);
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+fn dns_names((chain, _): &Identity) -> Vec<String> {
+    let leaf = chain.first().cloned().map(ParsedCertificate::from_der);
+    match leaf {
+        Some(Ok(leaf)) => leaf.dns_names,
+        _ => Vec::new(),
+    }
+}
+
+/// The service does not copy names from the previous certificate, or a withdrawn name would renew
+/// itself forever. This is no error, because the workload still needs its identity renewed.
+fn warn_about_lost_names(previous: &[String], renewed: &ParsedCertificate) {
+    let Some(Ok(id)) = renewed.uris.first().map(|uri| SpiffeId::parse(uri)) else {
+        return;
+    };
+    let account = format!("{}.{}", id.service_account(), id.namespace());
+
+    let lost = previous
+        .iter()
+        .filter(|name| !renewed.dns_names.contains(name));
+    let (names, entries): (Vec<_>, Vec<_>) = lost
+        .map(|name| (name.as_str(), format!("{account}:{name}")))
+        .unzip();
+    if !names.is_empty() {
+        errln!(
+            "warning: the new certificate no longer covers {}, so clients that verify such a name \
+             will reject it. If that is not intended, list the Service in the account's \
+             {SERVICES_ANNOTATION} annotation, or run `ca serve` with --custom-dns-names {}, and \
+             renew again.",
+            names.join(", "),
+            entries.join(",")
+        );
+    }
 }
 
 /// The gRPC request for a certificate of `key`, with the caller's token if there is one.

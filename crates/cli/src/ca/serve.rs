@@ -376,7 +376,8 @@ fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Ins
     Ok(InstanceOptions {
         // A quarter of the file descriptors is left for everything else.
         max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
-        controller: controller_options(context, args, accounts),
+        controller: controller_options(context, args, accounts.clone()),
+        accounts,
         source: args.citadel.ca_source(context)?,
         namespaces: args.citadel.namespaces(),
         pod_certificates,
@@ -435,6 +436,7 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
         lifetime,
         grace,
         dns_names: dns_names.unwrap_or_default(),
+        ca_hosts: host_identities(context, args),
         prune_dns_names: args.prune_dns_names,
         enable_by_default: citadel.enable_namespaces_by_default || !citadel.namespaces().is_empty(),
         pkcs1: !citadel.pkcs8_keys,

@@ -37,12 +37,22 @@ async fn the_certificate_has_the_names_of_the_account_and_none_of_the_stub() {
         dns_names,
         ..AccountOptions::default()
     };
-    let answer = request(json!({})).answer(&namespace("shop", &[]), &authority, &options, NOW);
+    let services = RequestedServices::parse("api");
+    let answer = request(json!({})).answer(
+        &namespace("shop", &[]),
+        Some(&services),
+        &authority,
+        &options,
+        NOW,
+    );
     let Ok(Answer::Issued { chain, leaf, .. }) = answer else {
         panic!("{answer:?}")
     };
     assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
-    assert_eq!(leaf.dns_names, ["web.shop.svc"]);
+    assert_eq!(
+        leaf.dns_names,
+        ["web.shop.svc", "api.shop.svc", "api.shop.svc.cluster.local"]
+    );
     assert!(!leaf.permissions.is_ca);
     openssl_verify(&chain, &authority.roots().to_pem(), NOW).unwrap();
 }
@@ -69,7 +79,7 @@ async fn lifetime_and_refresh_stay_within_the_rules_of_the_api_server() {
                 ..AccountOptions::default()
             };
             let request = request(json!({ "maxExpirationSeconds": requested * 3600 }));
-            let answer = request.answer(&shop, &authority, &options, NOW + HOUR / 7);
+            let answer = request.answer(&shop, None, &authority, &options, NOW + HOUR / 7);
             let Ok(Answer::Issued {
                 leaf, refresh_at, ..
             }) = answer
@@ -92,7 +102,13 @@ async fn a_ca_in_its_last_hour_leaves_the_request_open() {
         AccountOptions::default(),
     );
     let answer = |left: Duration| {
-        request(json!({})).answer(&shop, &authority, &options, authority.expires_at() - left)
+        request(json!({})).answer(
+            &shop,
+            None,
+            &authority,
+            &options,
+            authority.expires_at() - left,
+        )
     };
     assert!(matches!(answer(HOUR), Ok(Answer::Issued { .. })));
     assert!(matches!(answer(HOUR / 2), Err(SignError::Expiring(_))));
@@ -107,7 +123,7 @@ async fn each_denial_has_a_reason() {
             ..AccountOptions::default()
         };
         request(spec)
-            .answer(&namespace("shop", labels), &authority, &options, NOW)
+            .answer(&namespace("shop", labels), None, &authority, &options, NOW)
             .unwrap()
             .reason()
     };
@@ -156,7 +172,7 @@ proptest! {
     fn no_requested_lifetime_exceeds_the_configured_one(seconds in any::<i64>()) {
         let authority = tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(authority());
         let (request, options) = (request(json!({ "maxExpirationSeconds": seconds })), AccountOptions::default());
-        let answer = request.answer(&namespace("shop", &[]), &authority, &options, NOW);
+        let answer = request.answer(&namespace("shop", &[]), None, &authority, &options, NOW);
         let Ok(Answer::Issued { leaf, .. }) = answer else { panic!("{answer:?}") };
         prop_assert!(leaf.not_after - leaf.not_before <= options.lifetime);
     }

@@ -4,7 +4,7 @@ use portcullis_kube::{ApiObject, Collection};
 use portcullis_store::objects::{Ingress, Metadata, Pod};
 
 use super::super::{
-    Account, IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, documents,
+    IngressHosts, Namespace, RawConfigMap, RawSecret, ResourceVersion, ServiceAccount, documents,
 };
 use crate::hosts;
 
@@ -23,7 +23,7 @@ impl<T> WatchedKind<T> {
     }
 }
 
-pub fn accounts() -> WatchedKind<Account> {
+pub fn accounts() -> WatchedKind<ServiceAccount> {
     WatchedKind::new(core("serviceaccounts"), |object| {
         documents::account(&object.document).ok()
     })

@@ -19,7 +19,7 @@ use crate::pod_certificates::SignerName;
 use crate::pod_certificates::ledger::{self, Ledger};
 use crate::pod_certificates::request::Request;
 use crate::store::trust_bundle::ClusterTrustBundle;
-use crate::store::{CaStore, Namespace, RawConfigMap, StoreError};
+use crate::store::{CaStore, Namespace, RawConfigMap, ServiceAccount, StoreError};
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
@@ -30,6 +30,7 @@ pub struct SignerStore {
     requests: Scoped<Arc<Request>>,
     /// `None` if the CA is limited to some namespaces, whose labels do not apply.
     namespaces: Option<Arc<Mirror<Namespace>>>,
+    accounts: Scoped<ServiceAccount>,
     bundle: Arc<Mirror<ClusterTrustBundle>>,
     ledger: Arc<Mirror<RawConfigMap>>,
     watches: Watches,
@@ -78,6 +79,7 @@ impl SignerStore {
             ledger_name,
             requests: watches.within(scope, open_requests),
             namespaces: scope.is_empty().then(|| watches.start(kinds::namespaces())),
+            accounts: watches.within(scope, kinds::accounts()),
             bundle: watches.start(bundle),
             ledger: watches.start(ledger),
             watches,
@@ -108,6 +110,18 @@ impl SignerStore {
             Some(mirror) => mirror.get(&ObjectName::new("", name)),
             None => Some(Namespace::named(name)),
         }
+    }
+
+    /// Whether the first list of these accounts is still to come. Without the permission it never
+    /// comes, and pods must not wait for it.
+    pub fn is_listing_accounts(&self, namespace: &str) -> bool {
+        self.accounts
+            .of(namespace)
+            .is_some_and(|mirror| !mirror.is_listed() && mirror.refusal().is_none())
+    }
+
+    pub fn account(&self, name: &ObjectName) -> Option<ServiceAccount> {
+        self.accounts.of(&name.namespace)?.get(name)
     }
 
     /// `None` until both are listed.

@@ -277,7 +277,8 @@ fn instance_options(shared: &Shared) -> anyhow::Result<InstanceOptions> {
     let node_accounts = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
-        controller: controller_options(settings, accounts)?,
+        controller: controller_options(settings, accounts.clone())?,
+        accounts,
         source: settings
             .ca_dir
             .clone()
@@ -322,6 +323,7 @@ fn account_options(settings: &Settings) -> anyhow::Result<AccountOptions> {
     Ok(AccountOptions {
         enable_by_default: settings.ca_enable_namespaces_by_default && !requires_opt_in,
         dns_names: dns_names.with_webhooks(&settings.ca_storage_namespace),
+        ca_hosts: settings.ca_host_identities.clone(),
         prune_dns_names: settings.ca_prune_dns_names,
         trust_domain,
         storage_namespace: settings.ca_storage_namespace.clone(),

@@ -1,0 +1,105 @@
+//! DNS names of ServiceAccounts, as a client that verifies the host name sees them.
+
+use std::fs;
+use std::process::Command;
+
+use portcullis::testing::eventually;
+
+use super::{Service, State};
+
+const WEB: &str = "shop/istio.web";
+
+fn annotate(state: &State, services: &str) {
+    let account = format!(
+        "kind: ServiceAccount\nmetadata:\n  name: web\n  namespace: shop\n  annotations:\n    \
+         ca.portcullis.dev/services: '{services}'\n"
+    );
+    fs::write(state.path("next"), account).unwrap();
+    fs::rename(state.path("next"), state.path("manifests/web.yaml")).unwrap();
+}
+
+/// Copies the Secret to the folder `web`, as the kubelet does.
+fn mount(state: &State) {
+    fs::create_dir_all(state.path("web")).unwrap();
+    for file in ["cert-chain.pem", "key.pem", "root-cert.pem"] {
+        fs::write(state.path("web").join(file), state.data(WEB, file)).unwrap();
+    }
+}
+
+/// Whether OpenSSL accepts the certificate in the folder `web` from a server with this name.
+fn covers(state: &State, host: &str) -> bool {
+    let output = Command::new("openssl")
+        .args(["verify", "-x509_strict", "-purpose", "sslserver"])
+        .args(["-verify_hostname", host])
+        .args(["-CAfile", "root-cert.pem", "cert-chain.pem"])
+        .current_dir(state.path("web"))
+        .output();
+    output.unwrap().status.success()
+}
+
+/// Renews the certificate in the folder `web`, and returns the warnings.
+fn renew(state: &State, service: &Service) -> String {
+    let command = format!(
+        "csr --address {} --client-cert web/cert-chain.pem --client-key web/key.pem --out web",
+        service.address
+    );
+    let output = state.run(&Vec::from_iter(command.split(' ')));
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{warnings}");
+    warnings
+}
+
+#[test]
+fn an_account_has_the_names_of_its_services_until_it_withdraws_them() {
+    let state = State::with_web();
+    let service = Service::start(&state, &["--manifests", "manifests"]);
+    mount(&state);
+    assert!(!covers(&state, "web.shop.svc"));
+
+    annotate(&state, "web");
+    eventually("the names", || !state.leaf(WEB).dns_names.is_empty());
+    mount(&state);
+    assert!(covers(&state, "web.shop.svc") && covers(&state, "web.shop.svc.cluster.local"));
+    assert!(!covers(&state, "web.shop") && !covers(&state, "web"));
+
+    // The service reads the accounts independently of the Secrets.
+    eventually("a renewal with the names", || {
+        renew(&state, &service);
+        covers(&state, "web.shop.svc")
+    });
+
+    annotate(&state, "");
+    eventually("no names", || state.leaf(WEB).dns_names.is_empty());
+    eventually("a renewal without the names", || {
+        renew(&state, &service).contains("no longer covers web.shop.svc,")
+    });
+    assert!(!covers(&state, "web.shop.svc"));
+}
+
+#[test]
+fn a_renewal_reports_a_lost_name_with_the_flag_that_keeps_it() {
+    let state = State::new();
+    state.json(&["init"]);
+    let id = "spiffe://cluster.local/ns/default/sa/web";
+    state.json(&["issue", "--spiffe", id, "--dns", "web.test", "--out", "web"]);
+
+    let service = Service::start(&state, &[]);
+    let warnings = renew(&state, &service);
+    assert!(
+        warnings.contains("--custom-dns-names web.default:web.test,"),
+        "{warnings}"
+    );
+    assert!(!covers(&state, "web.test"));
+    drop(service);
+
+    let flags = [
+        "--server-only",
+        "--custom-dns-names",
+        "web.default:web.test",
+    ];
+    let service = Service::start(&state, &flags);
+    for _ in 0..2 {
+        assert_eq!(renew(&state, &service), "");
+        assert!(covers(&state, "web.test"));
+    }
+}
