@@ -15,7 +15,7 @@ use portcullis_base::names::object::ObjectName;
 pub use self::history::{Causes, History};
 pub(crate) use self::names::AccountNames;
 pub use self::plan::{managed, plan};
-pub(super) use self::reconcile::{CheckedAccounts, Progress, SecretWriter, reconcile_changed};
+pub(super) use self::reconcile::{AccountRuns, Progress, SecretWriter, reconcile_changed};
 pub use self::reconcile::{ReconcileSummary, SecretError, reconcile_all};
 use super::identity::CustomDnsNames;
 use super::key::KeyAlgorithm;

@@ -10,6 +10,22 @@ use time::OffsetDateTime;
 
 use super::renewal::RenewalAction;
 use super::store::{RawSecret, ResourceVersion};
+use super::write_backoff::WriteBackoff;
+
+/// What one reconciliation of Secrets leaves for the next.
+pub(crate) struct EarlierRuns<T> {
+    pub checked: CheckedSecrets<T>,
+    pub backoff: WriteBackoff,
+}
+
+impl<T> Default for EarlierRuns<T> {
+    fn default() -> Self {
+        Self {
+            checked: CheckedSecrets::default(),
+            backoff: WriteBackoff::default(),
+        }
+    }
+}
 
 /// Valid for one authority and one set of options. `T` is what else a plan depends on.
 pub(crate) struct CheckedSecrets<T>(Mutex<HashMap<ObjectName, Checked<T>>>);

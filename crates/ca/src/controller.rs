@@ -12,16 +12,17 @@ use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 
-use super::accounts::{self, AccountOptions, CheckedAccounts, History, ReconcileSummary};
+use super::accounts::{self, AccountOptions, AccountRuns, History, ReconcileSummary};
 use super::authority::{Authority, TrustWarning};
 use super::clock::{ClockProblem, GuardedClock, Reading};
 use super::distribution::{self, DistributionSummary, Role, RootConfigMaps};
-use super::hosts::{self, CheckedHosts, HostOptions};
+use super::hosts::{self, HostOptions, HostRuns};
 use super::metrics::Metrics;
 use super::ownership::Claims;
 use super::roots::RootOptions;
 use super::signing_ca::{CaSource, SigningCa, SigningCaError};
 use super::store::{CaStore, ChangeToken, StoreError};
+use super::write_backoff::WriteBackoff;
 
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
 const EXPIRY_WARNING_INTERVAL: time::Duration = time::Duration::hours(1);
@@ -62,11 +63,13 @@ pub struct Controller<S> {
     reported_errors: BTreeSet<String>,
 }
 
-/// The Secrets that are in order under the current authority.
+/// The Secrets that are in order, and the writes that were refused, under the current authority.
+/// New roots are therefore written without a pause.
 #[derive(Default)]
 struct Checked {
-    accounts: CheckedAccounts,
-    hosts: CheckedHosts,
+    accounts: AccountRuns,
+    hosts: HostRuns,
+    maps: WriteBackoff,
 }
 
 /// The state in which a reconciliation found nothing to do.
@@ -258,7 +261,7 @@ impl<S: CaStore> Controller<S> {
         }
 
         let mut errors = BTreeSet::new();
-        let maps = self.distribute(&authority, &mut errors).await;
+        let maps = self.distribute(&authority, now, &mut errors).await;
         let (maps_are_current, claims) = match log_store_error("ConfigMaps", maps) {
             Some(maps) => (maps.written == 0 && maps.failed.is_empty(), maps.claims),
             None => (false, Claims::default()),
@@ -376,13 +379,21 @@ impl<S: CaStore> Controller<S> {
     async fn distribute(
         &self,
         authority: &Authority,
+        now: OffsetDateTime,
         errors: &mut BTreeSet<String>,
     ) -> Result<DistributionSummary, StoreError> {
         let namespace = &self.options.root.storage_namespace;
         let role = Role::Service(self.options.accounts.as_ref());
-        let done =
-            distribution::distribute(&self.store, authority, namespace, &self.options.maps, role)
-                .await?;
+        let backoff = Some((&self.checked.maps, now));
+        let done = distribution::distribute_with_backoff(
+            &self.store,
+            authority,
+            namespace,
+            &self.options.maps,
+            role,
+            backoff,
+        )
+        .await?;
 
         if done.replaced > 0 {
             tracing::warn!(

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::names::object::ObjectName;
+use time::OffsetDateTime;
 
 use super::accounts::{self, AccountOptions};
 use super::authority::Authority;
@@ -16,6 +17,7 @@ use super::history;
 use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
 use super::roots::RootMaterial;
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
+use super::write_backoff::WriteBackoff;
 
 /// Every namespace gets this ConfigMap, with the roots as PEM.
 pub const ROOT_MAP: &str = "istio-ca-root-cert";
@@ -100,7 +102,7 @@ pub struct DistributionSummary {
     pub written: usize,
     /// How many of the written ConfigMaps had no key in common with the new roots.
     pub replaced: usize,
-    /// Failed writes, which the next run retries.
+    /// Failed writes, including those that wait for their retry.
     pub failed: Vec<(ObjectName, StoreError)>,
     /// ConfigMaps that were left unchanged, because another CA writes them.
     pub contested: Vec<(ObjectName, OtherWriter)>,
@@ -110,7 +112,13 @@ pub struct DistributionSummary {
 impl DistributionSummary {
     /// Carries out and records the step for one ConfigMap. Returns who has the ConfigMap
     /// afterwards.
-    async fn apply<S: CaStore>(&mut self, store: &S, name: &ObjectName, step: Step) -> Claim {
+    async fn apply<S: CaStore>(
+        &mut self,
+        store: &S,
+        backoff: Option<(&WriteBackoff, OffsetDateTime)>,
+        name: &ObjectName,
+        step: Step,
+    ) -> Claim {
         match step {
             Step::Keep => {}
             Step::Leave { claim, report } => {
@@ -119,7 +127,7 @@ impl DistributionSummary {
                 }
                 return claim;
             }
-            Step::Write { map, replaces } => match store.write_config_map(&map).await {
+            Step::Write { map, replaces } => match write(store, backoff, &map).await {
                 Ok(()) => {
                     self.written += 1;
                     self.replaced += usize::from(replaces);
@@ -136,6 +144,21 @@ impl DistributionSummary {
     }
 }
 
+async fn write<S: CaStore>(
+    store: &S,
+    backoff: Option<(&WriteBackoff, OffsetDateTime)>,
+    map: &RawConfigMap,
+) -> Result<(), StoreError> {
+    let Some((backoff, now)) = backoff else {
+        return store.write_config_map(map).await;
+    };
+
+    backoff.check(&map.name, map.version.as_ref())?;
+    let written = store.write_config_map(map).await;
+    backoff.record(&map.name, map.version.as_ref(), &written, now);
+    written
+}
+
 /// Updates all ConfigMaps, unless they have a later edition than `authority`. Namespaces that are
 /// deleted meanwhile are not an error.
 pub async fn distribute<S: CaStore>(
@@ -144,6 +167,18 @@ pub async fn distribute<S: CaStore>(
     storage_namespace: &str,
     maps: &RootConfigMaps,
     role: Role<'_>,
+) -> Result<DistributionSummary, StoreError> {
+    distribute_with_backoff(store, authority, storage_namespace, maps, role, None).await
+}
+
+/// Like [`distribute`]. With a backoff and the current time, refused writes wait for their retry.
+pub(crate) async fn distribute_with_backoff<S: CaStore>(
+    store: &S,
+    authority: &Authority,
+    storage_namespace: &str,
+    maps: &RootConfigMaps,
+    role: Role<'_>,
+    backoff: Option<(&WriteBackoff, OffsetDateTime)>,
 ) -> Result<DistributionSummary, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
@@ -185,11 +220,17 @@ pub async fn distribute<S: CaStore>(
         .iter()
         .map(|namespace| (namespace.name().to_owned(), Claim::Open))
         .collect();
+    if let Some((backoff, now)) = backoff {
+        backoff.start_run(now);
+    }
+
     let mut done = DistributionSummary::default();
     for name in names {
         let namespace = by_name.get(&*name.namespace).copied();
         let step = planner.plan(&name, namespace);
-        let claim = done.apply(store, &name, step).await;
+        // The CA reads what it has published from its own namespace, so these writes never wait.
+        let backoff = backoff.filter(|_| *name.namespace != *storage_namespace);
+        let claim = done.apply(store, backoff, &name, step).await;
         // Only the ConfigMap with the roots claims a namespace.
         if *name.name == *ROOT_MAP {
             claims.insert(name.namespace.to_string(), claim);

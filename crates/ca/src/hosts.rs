@@ -16,7 +16,7 @@ use time::OffsetDateTime;
 
 use super::accounts::{Progress, ReconcileSummary, SecretError, SecretWriter};
 use super::authority::Authority;
-use super::checked::CheckedSecrets;
+use super::checked::EarlierRuns;
 use super::csr::PublicKey;
 use super::identity::is_dns_name;
 use super::key::{KeyAlgorithm, PrivateKey};
@@ -230,7 +230,7 @@ pub fn plan(
 }
 
 /// The plan for a Secret also depends on the requested hosts.
-pub(crate) type CheckedHosts = CheckedSecrets<Option<BTreeSet<String>>>;
+pub(crate) type HostRuns = EarlierRuns<Option<BTreeSet<String>>>;
 
 /// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by
 /// Ingress.
@@ -240,15 +240,15 @@ pub async fn reconcile<S: CaStore>(
     options: &HostOptions,
     now: OffsetDateTime,
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
-    reconcile_changed(store, authority, options, &CheckedHosts::default(), now).await
+    reconcile_changed(store, authority, options, &HostRuns::default(), now).await
 }
 
-/// Like [`reconcile`], without verifying the Secrets again that are `checked`.
+/// Like [`reconcile`], without repeating the checks and refused writes of `earlier` runs.
 pub(crate) async fn reconcile_changed<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &HostOptions,
-    checked: &CheckedHosts,
+    earlier: &HostRuns,
     now: OffsetDateTime,
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let ingresses = store.ingresses().await?;
@@ -269,10 +269,13 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
         .map(|secret| (secret.name.clone(), secret))
         .collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
+    let EarlierRuns { checked, backoff } = earlier;
     checked.retain(|name| ours.contains_key(name));
+    backoff.start_run(now);
 
     let writer = SecretWriter::new(
         store,
+        backoff,
         &options.storage_namespace,
         authority,
         options.key,

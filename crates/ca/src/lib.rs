@@ -58,3 +58,4 @@ mod simulation;
 mod source_limit;
 pub mod store;
 pub mod webhook;
+mod write_backoff;

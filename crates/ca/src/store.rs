@@ -45,6 +45,20 @@ pub enum StoreError {
     Malformed { object: String, reason: String },
 }
 
+impl StoreError {
+    /// Whether an immediate retry of a write would fail too. The other errors are races, which the
+    /// next read resolves.
+    pub(crate) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Forbidden(_) | Self::Unavailable(_) | Self::Malformed { .. } => true,
+            Self::AlreadyExists(_)
+            | Self::Conflict(_)
+            | Self::NamespaceTerminating(_)
+            | Self::NamespaceNotFound(_) => false,
+        }
+    }
+}
+
 /// Changes with every object of the store that the CA reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeToken(pub String);

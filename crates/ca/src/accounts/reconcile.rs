@@ -19,7 +19,7 @@ use super::{
     SECRET_TYPE, account_name, managed, plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
-use crate::checked::CheckedSecrets;
+use crate::checked::EarlierRuns;
 use crate::csr::PublicKey;
 use crate::key::{KeyError, PrivateKey};
 use crate::ownership::{Claim, Claims, OtherWriter, Ownership};
@@ -61,7 +61,7 @@ pub struct ReconcileSummary {
     /// Writes beyond the share of their namespace, or that conflicted with another writer or with
     /// the deletion of a namespace; the next run retries them.
     pub deferred: usize,
-    /// Failures by the name of the account or Secret; the next run retries them.
+    /// Failures by the name of the account or Secret, including writes that wait for their retry.
     pub failed: Vec<(ObjectName, SecretError)>,
     /// Problems that keep no Secret from being written.
     pub warnings: BTreeSet<String>,
@@ -71,7 +71,7 @@ pub struct ReconcileSummary {
 }
 
 /// The plan for a Secret also depends on its account and its namespace.
-pub(crate) type CheckedAccounts = CheckedSecrets<(Option<ServiceAccount>, Option<Arc<Namespace>>)>;
+pub(crate) type AccountRuns = EarlierRuns<(Option<ServiceAccount>, Option<Arc<Namespace>>)>;
 
 /// Creates, renews and deletes the Secrets of all accounts.
 pub async fn reconcile_all<S: CaStore>(
@@ -81,18 +81,18 @@ pub async fn reconcile_all<S: CaStore>(
     claims: &Claims,
     now: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
-    let checked = CheckedAccounts::default();
-    reconcile_changed(store, authority, options, claims, &checked, now, now).await
+    let earlier = AccountRuns::default();
+    reconcile_changed(store, authority, options, claims, &earlier, now, now).await
 }
 
-/// Like [`reconcile_all`], without verifying the Secrets again that are `checked`. `proven` is a
-/// time that has come even if the clock is ahead.
+/// Like [`reconcile_all`], without repeating the checks and refused writes of `earlier` runs.
+/// `proven` is a time that has come even if the clock is ahead.
 pub(crate) async fn reconcile_changed<S: CaStore>(
     store: &S,
     authority: &Authority,
     options: &AccountOptions,
     claims: &Claims,
-    checked: &CheckedAccounts,
+    earlier: &AccountRuns,
     now: OffsetDateTime,
     proven: OffsetDateTime,
 ) -> Result<ReconcileSummary, StoreError> {
@@ -105,7 +105,9 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
     let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| {
         secret.name.clone()
     });
+    let EarlierRuns { checked, backoff } = earlier;
     checked.retain(|name| secrets.contains_key(name));
+    backoff.start_run(now);
 
     // Accounts are also found by their Secrets, which outlive a deleted account.
     let names: BTreeSet<ObjectName> = accounts
@@ -116,6 +118,7 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
 
     let writer = SecretWriter::new(
         store,
+        backoff,
         &options.storage_namespace,
         authority,
         options.key,

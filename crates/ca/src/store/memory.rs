@@ -1,6 +1,6 @@
 //! In-memory store for tests, with configurable errors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use portcullis_base::names::object::ObjectName;
@@ -25,6 +25,10 @@ pub struct Contents {
     pub fail_reads: Option<StoreError>,
     /// Returned by all writes, if set.
     pub fail_writes: Option<StoreError>,
+    /// Objects whose writes are forbidden.
+    pub refused: BTreeSet<ObjectName>,
+    /// The writes that `refused` has stopped.
+    pub refusals: Vec<ObjectName>,
     /// This many of the next writes lose against another writer.
     pub conflicts: usize,
     /// Successful writes.
@@ -61,6 +65,10 @@ impl MemoryStore {
         let mut contents = self.contents();
         if let Some(error) = contents.fail_writes.clone() {
             return Err(error);
+        }
+        if contents.refused.contains(name) {
+            contents.refusals.push(name.clone());
+            return Err(StoreError::Forbidden("exceeded quota".to_owned()));
         }
         if contents.conflicts > 0 {
             contents.conflicts -= 1;

@@ -16,14 +16,16 @@ use crate::key::{KeyAlgorithm, KeyGenerator, PrivateKey};
 use crate::ownership::{Ownership, Writer};
 use crate::renewal::RenewalAction;
 use crate::store::{CaStore, Namespace, RawSecret, StoreError};
+use crate::write_backoff::WriteBackoff;
 
-/// Only successful writes count: they cause the next reconciliation, and failures must not block a
-/// namespace.
+/// Refused writes count too. They cannot use up the share in every run, because the backoff retries
+/// fewer than this.
 const WRITES_PER_NAMESPACE: usize = 128;
 
 /// Writes the Secrets of one reconciliation, up to a share for each namespace.
 pub struct SecretWriter<'a, S> {
     store: &'a S,
+    backoff: &'a WriteBackoff,
     authority: &'a Authority,
     writer: Writer<'a>,
     keys: KeyGenerator,
@@ -31,13 +33,14 @@ pub struct SecretWriter<'a, S> {
     roots: &'static str,
     /// Whether a Secret that already exists is managed by the CA.
     is_managed: fn(&RawSecret) -> bool,
-    /// Successful writes by namespace.
+    /// Successful and refused writes by namespace.
     counts: Mutex<HashMap<Arc<str>, usize>>,
 }
 
 impl<'a, S: CaStore> SecretWriter<'a, S> {
     pub fn new(
         store: &'a S,
+        backoff: &'a WriteBackoff,
         storage_namespace: &'a str,
         authority: &'a Authority,
         algorithm: KeyAlgorithm,
@@ -46,6 +49,7 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
     ) -> Self {
         Self {
             store,
+            backoff,
             authority,
             writer: Writer::new(storage_namespace, authority),
             keys: KeyGenerator::new(algorithm),
@@ -72,7 +76,7 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
 
     /// Carries out `action` on the Secret `name`, and calls `issue` with a new key if that needs a
     /// new certificate. The write is deferred if the namespace has used its share, or another
-    /// writer was faster.
+    /// writer was faster. During the backoff after a refusal, it fails without an attempt.
     pub async fn apply(
         &self,
         name: &ObjectName,
@@ -81,7 +85,7 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         issue: impl FnOnce(PrivateKey) -> Result<RawSecret, SecretError>,
         now: OffsetDateTime,
     ) -> Result<ReconcileOutcome, SecretError> {
-        let written = match (action, existing) {
+        match (action, existing) {
             (RenewalAction::Keep { .. }, _) | (RenewalAction::Delete, None) => {
                 return Ok(ReconcileOutcome::Done);
             }
@@ -89,10 +93,19 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
             (RenewalAction::Contested(other), _) => {
                 return Err(SecretError::Contested(other.clone()));
             }
-            _ if self.has_used_share(&name.namespace) => return Ok(ReconcileOutcome::Deferred),
+            _ => {}
+        }
+
+        let version = existing.and_then(|secret| secret.version.as_ref());
+        self.backoff.check(name, version)?;
+        if self.has_used_share(&name.namespace) {
+            return Ok(ReconcileOutcome::Deferred);
+        }
+
+        let written = match (action, existing) {
             (RenewalAction::Delete, Some(existing)) => self.store.delete_secret(existing).await,
             (RenewalAction::UpdateRoots, Some(existing)) => self.write(existing.clone()).await,
-            (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => {
+            _ => {
                 // No key is generated for a signer that cannot certify it.
                 self.authority.can_issue(now)?;
                 let key = self.keys.generate().await?;
@@ -100,11 +113,13 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
             }
         };
 
+        self.backoff.record(name, version, &written, now);
+        if written.as_ref().err().is_none_or(StoreError::is_refusal) {
+            *self.counts().entry(name.namespace.clone()).or_default() += 1;
+        }
+
         match written {
-            Ok(()) => {
-                *self.counts().entry(name.namespace.clone()).or_default() += 1;
-                Ok(ReconcileOutcome::Done)
-            }
+            Ok(()) => Ok(ReconcileOutcome::Done),
             // The CA lists only its own kind of Secret, so a user's Secret first shows up here.
             Err(StoreError::AlreadyExists(name)) => match self.store.secret(&name).await? {
                 Some(other) if !(self.is_managed)(&other) => Err(SecretError::Unmanaged(name)),
