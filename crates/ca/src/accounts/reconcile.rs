@@ -9,7 +9,8 @@ use std::sync::Arc;
 use futures_util::stream::{self, StreamExt};
 use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::ObjectName;
-use portcullis_tls::spiffe::SpiffeError;
+use portcullis_base::pem;
+use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use time::OffsetDateTime;
 
 use super::history::SecretState;
@@ -195,6 +196,12 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
             done.accounts.insert(account.reference(), state);
             done.warnings.extend(ignored_services(account, options));
         }
+        if action == RenewalAction::Issue(IssueReason::NamesChanged)
+            && let Some(secret) = secrets.get(&secret_name(&name))
+        {
+            done.warnings
+                .extend(changed_trust_domain(secret, authority, options, now));
+        }
         done.add(name, action, outcome);
         progress.advance().await;
     }
@@ -229,6 +236,28 @@ fn ignored_services(account: &ServiceAccount, options: &AccountOptions) -> Vec<S
     let describe =
         |error| format!("ServiceAccount {name}: annotation {SERVICES_ANNOTATION}: {error}");
     names.errors().iter().map(describe).collect()
+}
+
+/// A warning if this CA issued `secret` for another trust domain. It is the same for all Secrets,
+/// so it is logged once.
+fn changed_trust_domain(
+    secret: &RawSecret,
+    authority: &Authority,
+    options: &AccountOptions,
+    now: OffsetDateTime,
+) -> Option<String> {
+    let chain = pem::certificates(secret.bytes(CERT_CHAIN)).ok()?;
+    let leaf = authority.verify_client(&chain, now).ok()?;
+    let id = SpiffeId::parse(leaf.uris.first()?).ok()?;
+
+    let (before, after) = (id.trust_domain(), options.trust_domain.as_str());
+    (before != after).then(|| {
+        format!(
+            "the trust domain in the Secrets of accounts changes from {before} to {after}, so \
+             peers and policies that expect {before} will reject these workloads; if that is not \
+             intended, restart with --trust-domain {before} (in the gateway: ca-trust-domain)"
+        )
+    })
 }
 
 /// Issues a certificate for `key`, and returns the account's Secret with both.

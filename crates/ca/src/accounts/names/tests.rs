@@ -228,3 +228,31 @@ async fn name_constraints_cost_only_the_forbidden_names() {
     assert_eq!(openssl_verify(&shop.chain(), &pem, NOW), Ok(()));
     assert!(shop.reconcile(NOW).await.is_unchanged());
 }
+
+#[tokio::test]
+async fn a_change_of_the_trust_domain_is_reported_once() {
+    let mut shop = Shop::new(authority().await);
+    shop.store.contents().accounts.push(account("bank", "db"));
+    shop.options.trust_domain = "mesh.example".to_owned();
+    shop.reconcile(NOW).await;
+
+    shop.annotate("web");
+    let done = shop.reconcile(NOW).await;
+    assert_eq!(
+        (done.refreshed, done.warnings.len()),
+        (1, 0),
+        "other DNS names"
+    );
+
+    shop.options = AccountOptions::default();
+    let done = shop.reconcile(NOW).await;
+    assert_eq!((done.refreshed, done.warnings.len()), (2, 1));
+    let warning = done.warnings.first().unwrap();
+    assert!(
+        warning.contains("from mesh.example to cluster.local"),
+        "{warning}"
+    );
+    assert!(warning.contains("--trust-domain mesh.example"), "{warning}");
+
+    assert!(shop.reconcile(NOW).await.warnings.is_empty());
+}
