@@ -529,3 +529,74 @@ fn secrets_get_custom_names_and_the_root_causes_no_problem() {
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert!(!diagnostics.contains("istio-ca-secret"), "{diagnostics}");
 }
+
+/// Without the label, another issuer wrote the Secret. Without the old root, the CA started over.
+#[test]
+fn other_root_changes_are_reported() {
+    for (is_labeled, has_old_root) in [(true, false), (false, true)] {
+        let (old, new) = (Authority::new("old"), Authority::new("new"));
+        let manifest = |issuer: &Authority, roots: String| {
+            let labels = if is_labeled {
+                "portcullis.dev/issued-by: workload-ca"
+            } else {
+                ""
+            };
+            let secret = secret("a-tls", &issuer.leaf(&["a.example"]).issue());
+            let metadata = format!("metadata: {{labels: {{{labels}}}, ");
+            secret.replace("metadata: {", &metadata) + &format!("  ca.crt: {roots:?}\n")
+        };
+        let backend = Backend::echo();
+        let ingress = Ingress::new("a", "a.example")
+            .path("Prefix", "/", "web")
+            .tls("a-tls");
+        let gateway = Setup::new()
+            .service("web", &[backend.address()])
+            .ingress(&ingress)
+            .start();
+        let serves = |issuer: &Authority| {
+            let root = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&root, issuer.pem()).unwrap();
+            Strict::new(root.path())
+                .get(gateway.https, "a.example")
+                .is_ok()
+        };
+
+        gateway.write("secret.yaml", &manifest(&old, old.pem()));
+        eventually("the old certificate", || serves(&old));
+        let kept = if has_old_root {
+            old.pem()
+        } else {
+            String::new()
+        };
+        gateway.write("secret.yaml", &manifest(&new, kept + &new.pem()));
+        eventually("the new certificate", || serves(&new));
+
+        eventually("the warning", || {
+            gateway.reasons().contains(&"RootChanged".to_owned())
+        });
+    }
+}
+
+#[test]
+fn a_key_replacement_of_the_ca_is_no_root_change() {
+    let state = State::new();
+    let id = "spiffe://cluster.local/ns/default/sa/web";
+    let identity = state.issue(id, "web");
+    let workload = Workload::start(&identity);
+    let gateway = host(workload.address, &state, free_port()).start();
+    let old_root = Strict::new(&identity.join("root-cert.pem"));
+    eventually("the host is served", || {
+        old_root.get(gateway.https, "a.example").is_ok()
+    });
+
+    state.run(&["rotate-key"]);
+    state.run(&["rotate-key", "--force"]);
+    let both_roots = Strict::new(&state.issue(id, "next").join("root-cert.pem"));
+    eventually("a certificate of the new key", || {
+        old_root.get(gateway.https, "a.example").is_err()
+            && both_roots.get(gateway.https, "a.example").is_ok()
+    });
+
+    let reasons = gateway.reasons();
+    assert!(!reasons.contains(&"RootChanged".to_owned()), "{reasons:?}");
+}

@@ -26,7 +26,7 @@ use super::store::{CaStore, IngressHosts, Namespace, RawSecret, StoreError};
 
 pub const SECRET_TYPE: &str = "kubernetes.io/tls";
 /// Marks the Secrets that the CA manages.
-pub const LABEL: (&str, &str) = ("portcullis.dev/issued-by", "workload-ca");
+pub const LABEL: (&str, &str) = portcullis_store::objects::Secret::WORKLOAD_CA_LABEL;
 
 pub(super) const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";

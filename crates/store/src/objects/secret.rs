@@ -228,6 +228,17 @@ impl Secret {
         self.origin != SecretOrigin::Object
     }
 
+    /// The workload CA sets this label on the Secrets that it issues for hosts.
+    pub const WORKLOAD_CA_LABEL: (&str, &str) = ("portcullis.dev/issued-by", "workload-ca");
+
+    pub fn is_from_workload_ca(&self) -> bool {
+        let (key, value) = Self::WORKLOAD_CA_LABEL;
+        self.metadata
+            .labels
+            .get(key)
+            .is_some_and(|label| label == value)
+    }
+
     /// The name of the Certificate from which cert-manager writes this Secret.
     pub fn cert_manager_certificate(&self) -> Option<&str> {
         let name = self.metadata.annotations.get(CERTIFICATE_NAME)?;

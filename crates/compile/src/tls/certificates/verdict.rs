@@ -98,6 +98,11 @@ impl RenewalGate<'_> {
                 Verdict::Hold(flaw)
             }
             Some(_) if self.is_for_cdn(next) => Verdict::Serve,
+            Some(Flaw::OtherRoot | Flaw::UnknownIssuer)
+                if self.is_workload_ca_rotation(previous, secret, next) =>
+            {
+                Verdict::Serve
+            }
             Some(flaw) => Verdict::Warn(flaw),
         }
     }

@@ -61,6 +61,22 @@ impl RenewalGate<'_> {
         (!self.is_for_cdn(next)).then_some(flaw)
     }
 
+    /// Whether the workload CA has moved to another of its published roots, which it distributes
+    /// before it signs with them. A CA that has started over no longer has the previous root.
+    pub(super) fn is_workload_ca_rotation(
+        &self,
+        previous: &KeyPair,
+        secret: &ObjectName,
+        next: &KeyPair,
+    ) -> bool {
+        let is_within_ca = |pair| self.against_ca(secret, pair) == Some(Ok(()));
+        self.store
+            .secret(secret)
+            .is_some_and(|secret| secret.is_from_workload_ca())
+            && is_within_ca(previous)
+            && is_within_ca(next)
+    }
+
     /// Whether clients that trust its root accept the chain.
     pub(super) fn verifies(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
         self.is_public(pair) || self.defect(secret, pair).is_none()
