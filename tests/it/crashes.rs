@@ -178,6 +178,7 @@ fn leave_refusals(folder: &Path, names: &[&str]) {
     Directory {
         roots: vec![folder.join("manifests")],
         pem_namespace: "default".into(),
+        ca_reads_accounts: false,
     }
     .read();
     let admitted = |name: &&str| {

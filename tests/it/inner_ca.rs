@@ -578,6 +578,21 @@ fn other_root_changes_are_reported() {
 }
 
 #[test]
+fn accounts_are_reported_as_unread_only_if_the_ca_does_not_read_them() {
+    let account = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: web}\n";
+    for reads_accounts in [true, false] {
+        let state = State::new();
+        let gateway = state
+            .setup(free_port())
+            .setting(&format!("ca-accounts: {reads_accounts}"))
+            .manifest(account)
+            .start();
+        let is_reported = gateway.reasons().contains(&"UnknownKind".to_owned());
+        assert_eq!(is_reported, !reads_accounts);
+    }
+}
+
+#[test]
 fn a_key_replacement_of_the_ca_is_no_root_change() {
     let state = State::new();
     let id = "spiffe://cluster.local/ns/default/sa/web";

@@ -31,6 +31,7 @@ pub(super) fn read(paths: Vec<PathBuf>, settings: &Settings) -> Batch {
     Directory {
         roots: paths,
         pem_namespace: settings.pem_namespace.clone(),
+        ca_reads_accounts: settings.ca && settings.ca_accounts,
     }
     .read()
 }

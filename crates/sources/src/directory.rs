@@ -53,12 +53,15 @@ pub struct Directory {
     /// The namespace of the Secrets that PEM pairs stand for. Without one, the folders are
     /// [`mounted`]: pairs are named by their path, and manifests are not read.
     pub pem_namespace: String,
+    /// Whether the workload CA reads the ServiceAccounts, so that they are not reported as unread.
+    pub ca_reads_accounts: bool,
 }
 
 impl Directory {
     /// Reads everything once, without watching.
     pub fn read(self) -> Batch {
         let mut tree = Tree::new(self.roots, &self.pem_namespace);
+        tree.ca_reads_accounts = self.ca_reads_accounts;
         tree.scan(Instant::now());
         tree.take_batch().unwrap_or_default()
     }
@@ -102,6 +105,7 @@ impl Directory {
         // Events carry absolute paths.
         let roots = self.roots.iter().map(|root| absolute(root)).collect();
         let mut tree = Tree::new(roots, &self.pem_namespace);
+        tree.ca_reads_accounts = self.ca_reads_accounts;
 
         // The first scan sends its objects in pieces, as it reads them.
         let outlet = batches.clone();

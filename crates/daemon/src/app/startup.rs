@@ -257,6 +257,7 @@ impl Control {
         let source = Directory {
             roots,
             pem_namespace: self.settings.pem_namespace.clone(),
+            ca_reads_accounts: self.settings.ca && self.settings.ca_accounts,
         };
 
         let last_good = self.handover.successor_state.manifests();

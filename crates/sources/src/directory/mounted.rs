@@ -23,6 +23,7 @@ pub async fn run_with(
     let folders = Directory {
         roots,
         pem_namespace: String::new(),
+        ca_reads_accounts: false,
     };
     let (sender, of_folders) = mpsc::channel(1);
     let (listed, is_listed) = oneshot::channel();

@@ -52,6 +52,7 @@ impl Fixture {
         let source = Directory {
             roots: vec![folder.path().join(root)],
             pem_namespace: "pem".into(),
+            ca_reads_accounts: false,
         };
         tokio::spawn(source.run(Vec::new(), None, sender));
         let mut fixture = Self {

@@ -122,6 +122,7 @@ enum Check {
 pub struct Tree {
     roots: Arc<Roots>,
     namespace: Arc<str>,
+    pub ca_reads_accounts: bool,
     hasher: ahash::RandomState,
     folders: Folders,
     unpaired: UnpairedFiles,

@@ -306,6 +306,7 @@ async fn the_backlog_is_written_after_the_start() {
     let source = super::super::Directory {
         roots: vec![fixture.path("root")],
         pem_namespace: "pem".into(),
+        ca_reads_accounts: false,
     };
     let (sender, _batches) = tokio::sync::mpsc::channel(8);
     tokio::spawn(source.run(Vec::new(), Some(fixture.path("cache")), sender));

@@ -124,6 +124,7 @@ fn a_root_that_is_also_linked_from_another_is_read_once() {
     let batch = Directory {
         roots: vec![at("one"), at("two")],
         pem_namespace: "pem".into(),
+        ca_reads_accounts: false,
     }
     .read();
     assert!(batch.diagnostics.is_empty());

@@ -17,6 +17,7 @@ pub fn read(prepare: impl FnOnce(&Path)) -> (Vec<Event>, Vec<Diagnostic>) {
     let source = Directory {
         roots: vec![folder.path().into()],
         pem_namespace: "pem".into(),
+        ca_reads_accounts: false,
     };
     let mut batch = source.read();
     batch
@@ -194,6 +195,7 @@ fn a_missing_root_is_reported() {
     let source = Directory {
         roots: vec!["/nonexistent/manifests".into()],
         pem_namespace: "pem".into(),
+        ca_reads_accounts: false,
     };
     let batch = source.read();
     assert!(batch.synced);

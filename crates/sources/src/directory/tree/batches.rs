@@ -194,7 +194,8 @@ impl Tree {
         }
 
         for unknown in &known.findings().unknown {
-            if self.unknown.first(unknown) != Some(place) {
+            let is_read_by_ca = self.ca_reads_accounts && unknown.kind == "ServiceAccount";
+            if is_read_by_ca || self.unknown.first(unknown) != Some(place) {
                 continue;
             }
             let kind = quoted(&unknown.kind);

@@ -169,6 +169,7 @@ impl Gateway {
         let directory = Directory {
             roots: self.settings.manifests.clone(),
             pem_namespace: "default".into(),
+            ca_reads_accounts: false,
         };
         for event in directory.read().events {
             self.config.store.apply(event);
