@@ -238,6 +238,15 @@ impl<S: CaStore> Commands<'_, S> {
             }
         }
 
+        // Files that this command cannot see may have a key under the root, which would sign at once.
+        match self.signer().await {
+            Ok(signer) if signer.problems.contains(&SignerProblem::PluggedInMissing) => {
+                return Err(CommandError::NotMade(SignerProblem::PluggedInMissing));
+            }
+            Err(error) if self.read().await?.offers.is_empty() => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+
         self.change(|list, state| {
             let mut warnings = Vec::new();
             for root in roots.iter() {

@@ -206,6 +206,14 @@ async fn a_partial_update_changes_nothing_and_a_restart_needs_the_copy() {
         );
         assert_eq!(ca.authority().signer(), first.signer());
 
+        let without_files = crate::fixtures::commands(&store, &options, NOW);
+        assert!(
+            without_files
+                .trust(&two_levels().root_bundle())
+                .await
+                .is_err()
+        );
+
         match SigningCa::load(&store, &source, &options, || NOW).await {
             Ok(restarted) => {
                 assert!(copies_key_from_files && restarted.authority().signer() == first.signer())
