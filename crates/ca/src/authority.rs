@@ -517,12 +517,11 @@ impl Authority {
             .map_or(&self.roots, |renewing| &renewing.roots)
     }
 
-    /// Ignores formatting and the order of the roots.
+    /// Ignores formatting, the order of the roots and the revision of their list.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.signer == other.signer
             && self.chain == other.chain
             && self.revocations == other.revocations
-            && self.list_revision == other.list_revision
             && self.inherited_lists == other.inherited_lists
             && self.roots.same_as(&other.roots)
             && self.renewing_roots().same_as(other.renewing_roots())

@@ -364,11 +364,13 @@ impl<S: CaStore> Controller<S> {
             );
         }
 
-        tracing::info!(
-            serial = next.signer().serial,
-            roots = next.roots().len(),
-            "the CA certificate, its roots or its lists were replaced"
-        );
+        if !next.is_same_as(&previous) {
+            tracing::info!(
+                serial = next.signer().serial,
+                roots = next.roots().len(),
+                "the CA certificate, its roots or its lists were replaced"
+            );
+        }
         self.authority.store(Arc::clone(next));
         self.checked = Checked::default();
     }

@@ -243,7 +243,8 @@ impl SigningCa {
         };
 
         // Another authority would renew the certificates of this process.
-        if next.authority.is_same_as(self.authority()) {
+        let has_same_list = next.authority.list_revision() == self.authority().list_revision();
+        if has_same_list && next.authority.is_same_as(self.authority()) {
             next.authority = Arc::clone(self.authority());
         }
         if next.ignored != self.signer.ignored {

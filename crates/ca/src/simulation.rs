@@ -39,8 +39,8 @@ use crate::store::StoreError;
 use crate::store::memory::MemoryStore;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-const STEP: Duration = DAY.saturating_mul(3);
-const STEPS: u32 = 4 * 365 / 3;
+const STEP: Duration = DAY.saturating_mul(6);
+const STEPS: u32 = 4 * 365 / 6;
 
 fn options() -> ControllerOptions {
     ControllerOptions {
@@ -199,7 +199,7 @@ async fn step(
 
     if accidents.repair(world)? {
         operator.apply(world);
-    } else if world.rng.u8(..6) == 0 {
+    } else if world.rng.u8(..4) == 0 {
         accidents.strike(world).await;
     } else {
         accidents.back_up(world);

@@ -66,6 +66,7 @@ fn until_whole(gateway: &Gateway, root: &str) {
         entry(folder, OF_ACCOUNT, "root-cert.pem"),
         entry(folder, ROOT, "root-cert.pem")
     );
+    entry(folder, COPY, "secret.json");
     entry(folder, OF_HOST, "tls.key");
     eventually("the host verifies", || verified(gateway, root, "a.example"));
 }

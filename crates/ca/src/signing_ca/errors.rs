@@ -61,7 +61,7 @@ impl From<StoreError> for SigningCaError {
 pub enum SignerProblem {
     #[error(transparent)]
     Refused(Refusal),
-    #[error("{0}; or delete it so that the CA writes it back")]
+    #[error("{0}. If it has no key that you need, delete it so that the CA writes it back")]
     OwnSecretRefused(Refusal),
     #[error(
         "no key of the signing root can be used, so a key of the root {0} stands in: restore the \
