@@ -10,7 +10,7 @@ use portcullis::ca::identity::WorkloadNames;
 use portcullis::ca::key::{KeyAlgorithm, PrivateKey};
 use portcullis::ca::ownership::Claims;
 use portcullis::ca::roots::{RootOptions, load_or_create};
-use portcullis::ca::store::Account;
+use portcullis::ca::store::ServiceAccount;
 use portcullis::ca::store::directory::DirectoryStore;
 use portcullis::ca::store::memory::MemoryStore;
 use portcullis::store::objects::ObjectName;
@@ -54,9 +54,10 @@ fn sign(criterion: &mut Criterion) {
 fn accounts(criterion: &mut Criterion) {
     let store = MemoryStore::default();
     store.contents().accounts = (0..10_000)
-        .map(|number| Account {
+        .map(|number| ServiceAccount {
             name: ObjectName::new(format!("shop{}", number / 100), format!("a{number}")),
             uid: String::new(),
+            services: Default::default(),
         })
         .collect();
     let runtime = tokio::runtime::Builder::new_current_thread()

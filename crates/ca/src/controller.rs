@@ -51,7 +51,10 @@ pub struct Controller<S> {
     authority: Arc<ArcSwap<Authority>>,
     metrics: Metrics,
     /// Whether this replica is the leader; `None` without leader election.
-    is_leader: Option<watch::Receiver<bool>>,
+    election: Option<watch::Receiver<bool>>,
+    /// The result of the election at the start of a reconciliation, so that no replica publishes
+    /// roots without having stored their list.
+    is_leader: bool,
     /// The state of the store before the last reconciliation.
     last_token: Option<ChangeToken>,
     steady_state: Option<SteadyState>,
@@ -105,7 +108,8 @@ impl<S: CaStore> Controller<S> {
             checked: Checked::default(),
             authority: Arc::new(ArcSwap::new(authority)),
             metrics,
-            is_leader: None,
+            election: None,
+            is_leader: true,
             last_token: None,
             steady_state: None,
             last_expiry_warning: None,
@@ -115,7 +119,7 @@ impl<S: CaStore> Controller<S> {
     }
 
     pub fn set_leadership(&mut self, is_leader: watch::Receiver<bool>) {
-        self.is_leader = Some(is_leader);
+        self.election = Some(is_leader);
     }
 
     /// Replaced on rotation and reload.
@@ -148,6 +152,10 @@ impl<S: CaStore> Controller<S> {
     /// Reads the change token first, so that changes during a reconciliation cause another one.
     /// Without changes and due renewals, no object is read.
     pub async fn reconcile(&mut self, now: OffsetDateTime) {
+        self.is_leader = self
+            .election
+            .as_ref()
+            .is_none_or(|election| *election.borrow());
         let token = self.store.change_token().await;
         let has_changed = !token
             .as_ref()
@@ -158,7 +166,7 @@ impl<S: CaStore> Controller<S> {
 
         let authority = self.authority.load_full();
         self.metrics.set_expiry(&authority, now);
-        self.metrics.is_leader.set(self.is_leader().into());
+        self.metrics.is_leader.set(self.is_leader.into());
         self.warn_before_expiry(&authority, now);
 
         // At such a time, no certificate verifies and no revocation list has started.
@@ -184,7 +192,7 @@ impl<S: CaStore> Controller<S> {
         let Self {
             store,
             last_token,
-            is_leader,
+            election,
             ..
         } = self;
         let store_changed = async {
@@ -194,8 +202,8 @@ impl<S: CaStore> Controller<S> {
             }
         };
         let leader_changed = async {
-            let alive = match is_leader {
-                Some(is_leader) => is_leader.changed().await.is_ok(),
+            let alive = match election {
+                Some(election) => election.changed().await.is_ok(),
                 None => false,
             };
             // Without an election, or after its end, the leadership never changes.
@@ -210,12 +218,6 @@ impl<S: CaStore> Controller<S> {
         }
     }
 
-    fn is_leader(&self) -> bool {
-        self.is_leader
-            .as_ref()
-            .is_none_or(|is_leader| *is_leader.borrow())
-    }
-
     /// Whether nothing has changed or become due since a reconciliation found nothing to do.
     fn is_steady(
         &self,
@@ -226,7 +228,7 @@ impl<S: CaStore> Controller<S> {
         self.steady_state.as_ref().is_some_and(|steady| {
             steady.token == *token
                 && Arc::ptr_eq(&steady.authority, authority)
-                && steady.is_leader == self.is_leader()
+                && steady.is_leader == self.is_leader
                 && steady.since <= now
                 && steady.until.is_none_or(|until| now < until)
         })
@@ -243,7 +245,7 @@ impl<S: CaStore> Controller<S> {
         self.steady_state = None;
         self.last_token = Some(token.clone());
 
-        let is_leader = self.is_leader();
+        let is_leader = self.is_leader;
         let next_change = self.signing_ca.next_change(now);
         if !is_leader {
             // The leader changes the Secrets meanwhile, which would make this record stale.
@@ -324,7 +326,7 @@ impl<S: CaStore> Controller<S> {
     }
 
     async fn update_authority(&mut self, now: OffsetDateTime) {
-        let is_leader = self.is_leader();
+        let is_leader = self.is_leader;
         let proven = self.clock.proven(now);
         let error = self
             .signing_ca

@@ -31,7 +31,7 @@ use crate::authority::Authority;
 use crate::bundle::RootBundle;
 use crate::controller::{Controller, ControllerOptions};
 use crate::distribution::{self, ROOT_MAP, RootConfigMaps};
-use crate::fixtures::{NOW, account, namespace};
+use crate::fixtures::{HOUR, NOW, account, namespace};
 use crate::metrics::Metrics;
 use crate::roots::RootOptions;
 use crate::signing_ca::CaSource;
@@ -99,7 +99,8 @@ impl World {
 
             if self.rng.u8(..40) == 0 {
                 self.store.contents().fail_writes = Some(StoreError::Unavailable("full".into()));
-                replica.reconcile(self.now).await;
+                // By the next attempt, the CA has stopped backing off.
+                replica.reconcile(self.now - HOUR).await;
                 self.store.contents().fail_writes = None;
             }
             replica.reconcile(self.now).await;

@@ -136,8 +136,8 @@ pub fn on_newest_kubernetes() -> Plan {
 pub fn thorough() -> Plan {
     let all_slips =
         Plan::of("cargo test --test it properties::slips").env("PORTCULLIS_ROUNDS", "3");
-    Plan::of("cargo test --tests -- any_two_workloads history tests::properties")
-        .env("CA_SEEDS", "6")
+    Plan::of("cargo test --tests -- the_promises_hold history tests::properties")
+        .env("CA_SEEDS", "16")
         .env("PROPTEST_CASES", "256")
         .then(all_slips)
 }

@@ -108,7 +108,7 @@ pub enum NoSigner {
     KeyLost {
         subject: String,
         fingerprint: RootFingerprint,
-        refusal: Option<Refusal>,
+        refusal: Option<Box<Refusal>>,
     },
 }
 
@@ -129,7 +129,7 @@ impl NoSigner {
             return Self::KeyLost {
                 subject: root.subject_text.clone(),
                 fingerprint: root.fingerprint(),
-                refusal,
+                refusal: refusal.map(Box::new),
             };
         }
 
@@ -147,13 +147,11 @@ impl NoSigner {
 
     /// Whether a key would work at another time, which may be the fault of the clock.
     pub fn is_about_time(&self) -> bool {
-        match self {
-            Self::Unusable(Refusal::Fault(fault))
-            | Self::KeyLost {
-                refusal: Some(Refusal::Fault(fault)),
-                ..
-            } => fault.is_about_time(),
-            _ => false,
-        }
+        let refusal = match self {
+            Self::Unusable(refusal) => Some(refusal),
+            Self::KeyLost { refusal, .. } => refusal.as_deref(),
+            Self::NoRootYet | Self::UnknownRoots(_) => None,
+        };
+        matches!(refusal, Some(Refusal::Fault(fault)) if fault.is_about_time())
     }
 }
