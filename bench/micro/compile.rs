@@ -192,6 +192,7 @@ fn service(number: usize) -> Object {
     };
     Object::Service(Service {
         external: Vec::new(),
+        is_node_local: false,
         metadata: metadata(number),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),
@@ -211,6 +212,7 @@ fn slice_of(service: usize, number: usize, addresses: impl Iterator<Item = [u8; 
         terminating: false,
         zones: Vec::new(),
         pod: None,
+        targets_pod: false,
     };
     Object::EndpointSlice(EndpointSlice {
         metadata: metadata(number),

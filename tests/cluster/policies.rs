@@ -312,7 +312,7 @@ fn writes_conditions_of_policies() {
         "inert",
         "{ action: DENY, rules: [{ to: [{ operation: { methods: [GET] } }] }] }",
     );
-    policies.expect_condition("plain", "True Accepted 1 attached to ztunnel");
+    policies.expect_condition("plain", "True Accepted 1 only the gateway");
     let http = |attributes: &str| {
         format!(
             "True UnsupportedValue 1 ztunnel does not support HTTP attributes (found: {attributes}). In ambient \
@@ -330,7 +330,7 @@ fn writes_conditions_of_policies() {
         "allow",
         "{ rules: [{ to: [{ operation: { ports: [\"80\"] } }] }] }",
     );
-    policies.expect_condition("allow", "True Accepted 2 attached to ztunnel");
+    policies.expect_condition("allow", "True Accepted 2 only the gateway");
     let managers = "metadata/managedFields/subresource=status/manager";
     assert_eq!(
         policies
@@ -345,7 +345,7 @@ fn writes_conditions_of_policies() {
 fn keeps_conditions_of_other_controllers() {
     let policies = Policies::start("controllers");
     policies.apply("theirs", "{ rules: [{}] }");
-    policies.expect_condition("theirs", "True Accepted 1 attached to ztunnel");
+    policies.expect_condition("theirs", "True Accepted 1 only the gateway");
     let theirs = r#"{"status":{"conditions":[{"type":"ZtunnelAccepted","status":"True","reason":"Accepted","message":"theirs"}]}}"#;
     policies.plane.kubectl(&[
         "-n",
@@ -361,6 +361,6 @@ fn keeps_conditions_of_other_controllers() {
     ]);
     // When this condition is written, the other one has been checked again.
     policies.apply("ours", "{ rules: [{}] }");
-    policies.expect_condition("ours", "True Accepted 1 attached to ztunnel");
+    policies.expect_condition("ours", "True Accepted 1 only the gateway");
     assert_eq!(policies.condition("theirs"), "True Accepted theirs");
 }

@@ -29,14 +29,16 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("compile", &["store"]),
     ("sources", &["store", "kube"]),
     ("issuers", &["store", "kube"]),
-    ("ca", &["store", "kube"]),
+    ("xds", &["base"]),
+    ("ca", &["store", "kube", "xds"]),
+    ("ambient", &["ca", "compile", "sources"]),
     ("controller", &["compile", "kube"]),
     ("admin", &["compile", "proxy"]),
     (
         "daemon",
         &["admin", "ca", "controller", "issuers", "sources"],
     ),
-    ("cli", &["daemon"]),
+    ("cli", &["ambient", "daemon"]),
     ("portcullis", &["cli"]),
 ];
 

@@ -81,6 +81,9 @@ pub struct InstanceOptions {
     pub audiences: Vec<String>,
     /// (namespace, name) of accounts that may request certificates for the workloads on their node.
     pub trusted: BTreeSet<(String, String)>,
+    /// Serves ztunnel on the port of the CSR service. The CA then watches no pods, and gets them
+    /// through its [`PodSink`].
+    pub xds: Option<portcullis_xds::Server>,
     /// The `clusterid` of the CA's own cluster.
     pub cluster: String,
     /// The account of the gateway, and the identity that the CA keeps up to date.
@@ -180,7 +183,7 @@ impl Instance {
             namespaces: options.namespaces.clone(),
             accounts: options.controller.accounts.is_some(),
             hosts: options.controller.hosts.is_some(),
-            pods: !options.trusted.is_empty(),
+            pods: watches_pods(&options),
         });
         let issuers = Issuers::load(
             options.issuers.clone(),
@@ -206,7 +209,7 @@ impl Instance {
             now,
         )
         .with_account_options(options.accounts.clone());
-        // No impersonation succeeds until `follow_pods` has listed the pods.
+        // No impersonation succeeds until the pods have been listed.
         service.set_impersonation(Impersonation {
             trusted: options.trusted.clone(),
             clusters: BTreeMap::new(),
@@ -225,6 +228,10 @@ impl Instance {
             issuers,
             metrics,
         })
+    }
+
+    pub fn pod_sink(&self) -> PodSink {
+        PodSink::new(&self.options, &self.service)
     }
 
     /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problems
@@ -325,11 +332,14 @@ impl Instance {
 
         if let Some(socket) = listeners.csr {
             let tls = self.server_certificate.tls();
-            let server = Arc::clone(&self.service).into_server();
+            let services = listener::Services {
+                certificates: Arc::clone(&self.service),
+                xds: self.options.xds.clone(),
+            };
             let max_connections = self.options.max_connections;
             let stop = stop.clone();
             threads.serve("ca-service", socket, move |socket| {
-                listener::serve(socket, tls, server, max_connections, stop)
+                listener::serve(socket, tls, services, max_connections, stop)
             })?;
         }
 
@@ -379,13 +389,9 @@ fn spawn_authn_updates(
     }
 
     if let AnyStore::Kubernetes(store) = store
-        && !options.trusted.is_empty()
+        && watches_pods(options)
     {
-        tasks.spawn(follow_pods(
-            store.clone(),
-            options.clone(),
-            Arc::clone(service),
-        ));
+        tasks.spawn(follow_pods(store.clone(), PodSink::new(options, service)));
     }
 
     if !options.issuers.is_empty() {
@@ -652,27 +658,45 @@ async fn follow_accounts(
     }
 }
 
-/// Keeps the pods up to date by which the service authorizes node agents.
-async fn follow_pods(
-    store: KubernetesStore,
-    options: InstanceOptions,
+/// Gives the CSR service the pods by which it authorizes node agents.
+pub struct PodSink {
     service: Arc<CertificateService>,
-) {
+    trusted: BTreeSet<(String, String)>,
+    cluster: String,
+}
+
+impl PodSink {
+    fn new(options: &InstanceOptions, service: &Arc<CertificateService>) -> Self {
+        Self {
+            service: Arc::clone(service),
+            trusted: options.trusted.clone(),
+            cluster: options.cluster.clone(),
+        }
+    }
+
+    pub fn set(&self, pods: Pods) {
+        let pods = Arc::new(pods);
+        // Callers name the CA's own cluster by its ID or by an empty one.
+        let clusters = [String::new(), self.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
+        self.service.set_impersonation(Impersonation {
+            trusted: self.trusted.clone(),
+            clusters: clusters.into(),
+        });
+    }
+}
+
+fn watches_pods(options: &InstanceOptions) -> bool {
+    !options.trusted.is_empty() && options.xds.is_none()
+}
+
+async fn follow_pods(store: KubernetesStore, sink: PodSink) {
     let Some(mut changes) = store.pod_changes() else {
         return;
     };
     loop {
         changes.mark_unchanged();
         if let Some(pods) = store.pods() {
-            let pods = Arc::new(Pods::new(pods));
-            // Callers name the CA's own cluster by its ID or by an empty one.
-            let clusters =
-                [String::new(), options.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
-            let trusted = options.trusted.clone();
-            service.set_impersonation(Impersonation {
-                trusted,
-                clusters: clusters.into(),
-            });
+            sink.set(Pods::new(pods));
         }
 
         if changes.changed().await.is_err() {

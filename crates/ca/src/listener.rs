@@ -1,4 +1,4 @@
-//! HTTP/2 listener of the CSR service, with optional client certificates.
+//! HTTP/2 listener of the CSR service and of xDS, with optional client certificates.
 //!
 //! When the server certificate or the trusted roots change, existing connections get a GOAWAY and
 //! clients reconnect. Clients may connect without credentials, so idle connections are closed and
@@ -9,7 +9,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::{Request, Response};
 use hyper::body::Incoming;
+use hyper::service::Service as _;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use portcullis_net::control_port::{ControlPort, Stop, stopped};
@@ -18,8 +20,9 @@ use portcullis_tls::services::{ServiceTls, peer_chain};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
+use tonic::Status;
+use tonic::body::Body;
 
-use super::proto::istio_certificate_service_server::IstioCertificateServiceServer;
 use super::service::{CertificateService, PeerAddress, PeerChain};
 use super::source_limit::SourceLimit;
 
@@ -40,13 +43,70 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_CONCURRENT_CALLS: u32 = 128;
 const MAX_HEADER_BYTES: u32 = 32 * 1024;
+/// For each stream. After a rollout, all nodes get their large first response at the same time.
+const MAX_UNSENT_BYTES: usize = 32 * 1024;
+
+/// What the port serves.
+#[derive(Clone)]
+pub struct Services {
+    pub certificates: Arc<CertificateService>,
+    pub xds: Option<portcullis_xds::Server>,
+}
+
+impl Services {
+    /// `call` counts until the response, or until the end of a stream. Streams end when `closing`
+    /// becomes true.
+    async fn answer(
+        self,
+        request: Request<Incoming>,
+        call: CallGuard,
+        closing: Stop,
+    ) -> Response<Body> {
+        if !portcullis_xds::Server::is_for_xds(request.uri().path()) {
+            let service = TowerToHyperService::new(self.certificates.into_server());
+            let Ok(response) = service.call(request).await;
+            return response;
+        }
+
+        match self.open_stream(request, call, closing).await {
+            Ok(response) => response,
+            Err(refusal) => {
+                tracing::warn!(reason = refusal.message(), "xDS client refused");
+                refusal.into_http()
+            }
+        }
+    }
+
+    async fn open_stream(
+        self,
+        request: Request<Incoming>,
+        call: CallGuard,
+        mut closing: Stop,
+    ) -> Result<Response<Body>, Status> {
+        let Some(server) = self.xds else {
+            return Err(Status::unimplemented(
+                "this CA serves no xDS: start it with --xds (mesh.ztunnel.enabled in the chart)",
+            ));
+        };
+        portcullis_xds::Server::check_method(request.uri().path())?;
+
+        let (head, body) = request.into_parts();
+        let head = tonic::Request::from_http(Request::from_parts(head, ()));
+        let node = self.certificates.admit_node(&head).await?;
+        server.call(node.into(), Body::new(body), async move {
+            let _call = call;
+            // An error means that the connection has ended.
+            let _ = closing.wait_for(|closing| *closing).await;
+        })
+    }
+}
 
 /// Serves the CSR service, with limits on all connections and on those of each client address.
 /// Returns when the port has drained.
 pub async fn serve(
     listener: TcpListener,
     tls: watch::Receiver<ServiceTls>,
-    service: IstioCertificateServiceServer<CertificateService>,
+    services: Services,
     max_connections: usize,
     stop: Stop,
 ) {
@@ -80,12 +140,12 @@ pub async fn serve(
             .ok()
             .and_then(|address| admit(address.ip()));
         let tls = tls.clone();
-        let service = service.clone();
+        let services = services.clone();
         async move {
             let Some((peer, _permit)) = admitted else {
                 return;
             };
-            if let Err(error) = serve_connection(stream, peer, tls, service, stop).await {
+            if let Err(error) = serve_connection(stream, peer, tls, services, stop).await {
                 tracing::debug!(%error, "connection to the CSR service failed");
             }
         }
@@ -98,7 +158,7 @@ async fn serve_connection(
     stream: TcpStream,
     address: PeerAddress,
     mut tls: watch::Receiver<ServiceTls>,
-    service: IstioCertificateServiceServer<CertificateService>,
+    services: Services,
     mut stop: Stop,
 ) -> io::Result<()> {
     let _ = stream.set_nodelay(true);
@@ -110,26 +170,26 @@ async fn serve_connection(
     let mut calls_for_idle = calls.subscribe();
     let mut calls_for_drain = calls.subscribe();
 
-    // Each call learns who the peer is, and counts as in flight until it has a response.
-    let inner = TowerToHyperService::new(service);
-    let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
+    let (close_streams, closing) = watch::channel(false);
+
+    // Each call learns who the peer is.
+    let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(address);
         if let Some(peer) = peer.clone() {
             request.extensions_mut().insert(peer);
         }
         let call = CallGuard::start(calls.clone());
-        let answer = timeout(CALL_TIMEOUT, hyper::service::Service::call(&inner, request));
-        async move {
-            let answer = answer.await;
-            drop(call);
-            answer.map_err(io::Error::from)?.map_err(io::Error::other)
-        }
+        timeout(
+            CALL_TIMEOUT,
+            services.clone().answer(request, call, closing.clone()),
+        )
     });
 
     let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .max_concurrent_streams(MAX_CONCURRENT_CALLS)
+        .max_send_buf_size(MAX_UNSENT_BYTES)
         .max_header_list_size(MAX_HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
@@ -145,8 +205,9 @@ async fn serve_connection(
         () = draining => {}
     }
 
-    // The client gets a GOAWAY, and its open calls can finish.
+    // The client gets a GOAWAY, and its open calls can finish. A stream would never finish.
     connection.as_mut().graceful_shutdown();
+    close_streams.send_replace(true);
     timeout(CALL_TIMEOUT, connection)
         .await?
         .map_err(io::Error::other)

@@ -5,6 +5,7 @@
 //! tokens or keys.
 
 mod limits;
+mod nodes;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -114,8 +115,12 @@ impl CertificateService {
         let now = (self.clock)();
 
         let caller = self.authenticate(&request, now).await?;
+        let impersonation = self.impersonation.load_full();
+        let node = impersonation
+            .node_of_agent(&caller, cluster_of(&request))
+            .ok();
         self.limiter
-            .check_rate(&caller.id, now)
+            .check_rate(&caller.id, node, now)
             .map_err(|RateExceeded| CallError::RateLimited(caller.id.clone()))?;
         let id = self.subject(&caller, &request)?;
 
@@ -164,9 +169,9 @@ impl CertificateService {
     }
 
     /// Identifies the caller by its client certificate or bearer token.
-    async fn authenticate(
+    async fn authenticate<T>(
         &self,
-        request: &Request<IstioCertificateRequest>,
+        request: &Request<T>,
         now: OffsetDateTime,
     ) -> Result<Caller, CallError> {
         let peer = request.extensions().get::<PeerChain>();
@@ -175,7 +180,7 @@ impl CertificateService {
         let credentials = Credentials {
             certificate: certificate.as_ref().map(Result::as_ref),
             token: header(request, "authorization").and_then(bearer),
-            cluster: header(request, "clusterid").unwrap_or_default(),
+            cluster: cluster_of(request),
             source: request.extensions().get::<PeerAddress>().map(|peer| peer.0),
         };
 
@@ -229,9 +234,8 @@ impl CertificateService {
             return Ok(caller.id.clone());
         };
 
-        let cluster = header(request, "clusterid").unwrap_or_default();
         let impersonation = self.impersonation.load();
-        match impersonation.authorize(caller, requested, cluster) {
+        match impersonation.authorize(caller, requested, cluster_of(request)) {
             Ok(id) => Ok(id),
             Err(error) => {
                 self.metrics.authentication_failures.inc();
@@ -304,7 +308,12 @@ impl From<CallError> for Status {
     }
 }
 
-fn header<'a>(request: &'a Request<IstioCertificateRequest>, name: &str) -> Option<&'a str> {
+/// Empty for the CA's own cluster.
+fn cluster_of<T>(request: &Request<T>) -> &str {
+    header(request, "clusterid").unwrap_or_default()
+}
+
+fn header<'a, T>(request: &'a Request<T>, name: &str) -> Option<&'a str> {
     request
         .metadata()
         .get(name)

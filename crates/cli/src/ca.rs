@@ -15,6 +15,7 @@ mod serve;
 mod trust;
 mod unsupported;
 mod verify;
+mod xds;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -203,6 +203,11 @@ impl Compiled {
         self.mesh.workloads.policies()
     }
 
+    /// How many nodes have acknowledged each policy.
+    pub fn acknowledgements(&self) -> &Arc<mesh::node_reports::Acknowledgements> {
+        &self.mesh.acknowledgements
+    }
+
     /// Results about the objects of the Gateway API.
     pub fn gateway_assessments(&self) -> &Arc<gateways::assessments::Assessments> {
         &self.mesh.waypoints.assessments.merged

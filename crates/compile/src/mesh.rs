@@ -6,9 +6,10 @@
 mod affected_backends;
 pub(crate) mod closed_hosts;
 pub(crate) mod mesh_services;
+pub mod node_reports;
 pub mod policies;
 mod port_modes;
 pub(crate) mod state;
 pub(crate) mod trust;
-pub(crate) mod waypoints;
+pub mod waypoints;
 pub(crate) mod workloads;

@@ -21,6 +21,8 @@ pub enum Subject {
     DefaultCertificate,
     /// All policies together, because one can override another.
     Policies,
+    /// What the replicas of the CA report about ztunnel.
+    Nodes,
     /// Public hosts that the policies close.
     ClosedHosts,
     /// Entries of `portLevelMtls` that name the port of a Service.

@@ -201,6 +201,7 @@ impl Scope {
                 | Subject::RouteDefaults
                 | Subject::DefaultCertificate
                 | Subject::Policies
+                | Subject::Nodes
                 | Subject::ClosedHosts
                 | Subject::PortModes
                 | Subject::Waypoints

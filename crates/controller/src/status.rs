@@ -40,8 +40,7 @@ use ingresses::LoadBalancer;
 use kube::Client;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, Reason};
 use portcullis_base::pod::PodIdentity;
-use portcullis_compile::mesh::policies::Policies;
-use portcullis_compile::routing::gateways::assessments::Assessments;
+use portcullis_compile::Compiled;
 use portcullis_kube::lease::Election;
 use portcullis_kube::{Api, ObjectStatus};
 use portcullis_settings::Settings;
@@ -192,13 +191,15 @@ impl Outbox {
         store: &Store,
         settings: &Arc<Settings>,
         changes: &Changes,
-        policies: &Arc<Policies>,
-        gateways: &Arc<Assessments>,
+        compiled: &Compiled,
     ) {
         self.wanted.send_if_modified(|wanted| {
-            let mut changed = wanted.set_gateway_assessments(gateways);
+            let mut changed = wanted.set_gateway_assessments(compiled.gateway_assessments());
+            changed |= wanted
+                .assessments
+                .set_acknowledgements(compiled.acknowledgements());
             changed |= wanted.set_missing_ticket_secret(ticket_secret::to_create(store, settings));
-            changed |= wanted.compiled(store, settings, changes, policies);
+            changed |= wanted.compiled(store, settings, changes, compiled.policies());
             changed
         });
     }

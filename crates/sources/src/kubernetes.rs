@@ -14,6 +14,7 @@ mod cluster_issuer;
 mod config_map;
 mod decoder;
 mod feed;
+pub mod for_nodes;
 mod foreign_objects;
 mod foreign_policies;
 mod grants;

@@ -42,6 +42,8 @@ pub struct Changes {
     pub namespaces: HashSet<Arc<str>>,
     /// A ConfigMap with root certificates changed.
     pub trust: bool,
+    /// A ConfigMap with reports about nodes changed.
+    pub node_reports: bool,
     /// The listeners of all Gateways must be checked again.
     pub gateways: bool,
     /// ListenerSets whose listeners must be checked again.
@@ -81,6 +83,7 @@ impl Changes {
             && self.pods.is_empty()
             && self.services.is_empty()
             && !self.trust
+            && !self.node_reports
             && !self.gateways
             && self.listener_sets.is_empty()
             && self.gateway_objects.is_empty()

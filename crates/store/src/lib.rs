@@ -78,6 +78,8 @@ use crate::routes::{Reference, RouteSet};
 pub const ROOT_CERTIFICATES: &str = "root-cert.pem";
 /// ConfigMap key with the revocation lists.
 pub const REVOCATION_LISTS: &str = "ca-crl.pem";
+/// The end of the ConfigMap keys in which replicas of the CA report their nodes.
+pub const NODE_REPORT_SUFFIX: &str = ".nodes.json";
 
 /// A change that a source reports to the store.
 #[derive(Debug)]
@@ -422,6 +424,10 @@ impl Store {
         self.listing_pods
             .iter()
             .filter_map(|name| self.pods.get(name))
+    }
+
+    pub fn pod(&self, name: &ObjectName) -> Option<&Arc<Pod>> {
+        self.pods.get(name)
     }
 
     /// Pods with this address, sorted by name. There are several if they use their node's address.

@@ -17,7 +17,7 @@ use super::objects::{
 };
 use super::references::{clusters_of, service_of};
 use super::table::{IndexUpdate, Table};
-use super::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
+use super::{NODE_REPORT_SUFFIX, REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
 use crate::annotations::misplaced;
 use crate::routes::references::Use;
 use crate::routes::streams::{self, StreamService, StreamServices};
@@ -181,6 +181,8 @@ impl Store {
             }
 
             self.changes.trust |= is_about_trust(&map);
+            self.changes.node_reports |=
+                map.data.keys().any(|key| key.ends_with(NODE_REPORT_SUFFIX));
             self.changes.all_hosts |= self.header_maps.iter().flatten().any(|used| used == name);
             self.touch_references(Kind::ConfigMap, name);
         }

@@ -17,6 +17,7 @@ pub use portcullis_store::fuzz::{annotation, plain_yaml, setting_snippets};
 pub use portcullis_telemetry::fuzz::{otlp_reply, traceparent};
 pub use portcullis_tls::fuzz::{certificate_path, client_hello, spiffe_id};
 pub use portcullis_tokens::fuzz::{claim_rules, token};
+pub use portcullis_xds::fuzz::xds_requests;
 
 #[cfg(test)]
 mod tests {
@@ -77,6 +78,7 @@ mod tests {
                 token,
                 spiffe_id,
                 root_bundle,
+                xds_requests,
                 root_list,
             ];
             targets.iter().for_each(|target| target(&bytes));

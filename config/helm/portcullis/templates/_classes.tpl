@@ -39,14 +39,14 @@ a class that exists keeps its value. Otherwise the class .usualClass gets .usual
 
 {{- define "portcullis.waypointController" -}}
 {{- include "portcullis.gatewayClassController" (dict "root" . "setting" "waypoint-controller"
-  "class" (printf "%s-waypoint" (include "portcullis.fullname" .)) "isCreated" (.Values.mesh).enabled
+  "class" (printf "%s-waypoint" (include "portcullis.fullname" .)) "isCreated" (not (not (include "portcullis.hasMesh" .)))
   "usualClass" "portcullis-waypoint") -}}
 {{- end -}}
 
 {{- /* The classes of other releases that this one serves too, because they have one of its controller names. */ -}}
 {{- define "portcullis.sharedClasses" -}}
 {{- $own := list (include "portcullis.ingressController" .) (include "portcullis.gatewayController" .) }}
-{{- if (.Values.mesh).enabled }}{{ $own = append $own (include "portcullis.waypointController" .) }}{{ end }}
+{{- if include "portcullis.hasMesh" . }}{{ $own = append $own (include "portcullis.waypointController" .) }}{{ end }}
 {{- $release := printf "%s/%s" .Release.Namespace .Release.Name }}
 {{- /* An installation that creates no RBAC rules may lack the permission to list classes. */}}
 {{- range $kind, $api := dict "IngressClass" "networking.k8s.io/v1" "GatewayClass" "gateway.networking.k8s.io/v1" }}

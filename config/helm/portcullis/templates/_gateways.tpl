@@ -21,6 +21,6 @@
 {{- with .Values.controller.gatewayClassResource -}}
 {{- if and .enabled (not (include "portcullis.hasOnlyRoles" $)) }}{{ $names = list .name }}{{ end -}}
 {{- end -}}
-{{- if (.Values.mesh).enabled }}{{ $names = append $names (printf "%s-waypoint" (include "portcullis.fullname" .)) }}{{ end -}}
+{{- if include "portcullis.hasMesh" . }}{{ $names = append $names (printf "%s-waypoint" (include "portcullis.fullname" .)) }}{{ end -}}
 {{- join "," $names -}}
 {{- end -}}

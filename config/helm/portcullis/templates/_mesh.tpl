@@ -1,11 +1,21 @@
 {{- /* The mode of the CA, or nothing. After `helm upgrade --reuse-values`, `ca` and `mesh` can be missing. */ -}}
 {{- define "portcullis.caMode" -}}
-{{- if (.Values.ca).enabled }}{{ .Values.ca.mode }}{{ end -}}
+{{- if or (.Values.ca).enabled (include "portcullis.servesZtunnel" .) }}{{ .Values.ca.mode }}{{ end -}}
+{{- end -}}
+
+{{- /* ztunnel gets its configuration from the CA. The gateway's mesh ports make it the waypoint, and the writer of the
+policies' status. So this value turns both on. */ -}}
+{{- define "portcullis.servesZtunnel" -}}
+{{- if ((.Values.mesh).ztunnel).enabled }}true{{ end -}}
+{{- end -}}
+
+{{- define "portcullis.hasMesh" -}}
+{{- if or (.Values.mesh).enabled (include "portcullis.servesZtunnel" .) }}true{{ end -}}
 {{- end -}}
 
 {{- /* The name under which the CA signs pod certificates, or nothing. */ -}}
 {{- define "portcullis.caSignerName" -}}
-{{- if and (.Values.ca).enabled ((.Values.ca).podCertificates).enabled -}}
+{{- if and (include "portcullis.caMode" .) ((.Values.ca).podCertificates).enabled -}}
 {{- default "portcullis.dev/workload" .Values.ca.podCertificates.signerName -}}
 {{- end -}}
 {{- end -}}
@@ -54,7 +64,7 @@ The folder with the pod certificate of the gateway, or nothing. A pod does not s
 so pods that contain the signer cannot have one.
 */ -}}
 {{- define "portcullis.meshIdentityPath" -}}
-{{- if and (.Values.mesh).enabled ((.Values.ca).podCertificates).enabled }}
+{{- if and (include "portcullis.hasMesh" .) ((.Values.ca).podCertificates).enabled }}
 {{- if and (not .Values.mesh.certificate) (ne (include "portcullis.caMode" .) "Gateway") }}/var/run/portcullis/mesh{{ end }}
 {{- end -}}
 {{- end -}}
@@ -88,7 +98,7 @@ ca-pod-certificate-signer: {{ include "portcullis.caSignerName" . | quote }}
 ca-bundle-port: 8061
 {{- end }}
 {{- end }}
-{{- if (.Values.mesh).enabled }}
+{{- if include "portcullis.hasMesh" . }}
 {{- $issued := printf "%s/istio.%s" (include "portcullis.namespace" .) (include "portcullis.serviceAccountName" .) }}
 {{- $volume := include "portcullis.meshIdentityPath" . }}
 mesh-port: 15443
@@ -98,6 +108,9 @@ waypoint-service: {{ include "portcullis.namespace" . }}/{{ include "portcullis.
 mesh-trust-bundle: {{ default (printf "%s/istio-ca-root-cert" (include "portcullis.namespace" .)) $volume }}
 mesh-trust-domain: {{ quote .Values.mesh.trustDomain }}
 mesh-root-namespace: {{ quote .Values.mesh.rootNamespace }}
+{{- if include "portcullis.servesZtunnel" . }}
+xds-report: {{ .Values.ca.namespace }}/portcullis-xds
+{{- end }}
 {{- end }}
 {{- end -}}
 
@@ -118,7 +131,7 @@ ca: 8060
 ca-bundle: 8061
 {{- end }}
 {{- end }}
-{{- if (.Values.mesh).enabled }}
+{{- if include "portcullis.hasMesh" . }}
 mesh: 15443
 hbone: 15008
 {{- end }}

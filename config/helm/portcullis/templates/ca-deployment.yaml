@@ -61,6 +61,13 @@ spec:
         {{- with .Values.ca.trustedNodeAccounts }}
         - --trusted-node-accounts={{ join "," . }}
         {{- end }}
+        {{- if include "portcullis.servesZtunnel" . }}
+        - --xds
+        - --cluster-domain={{ $ca.clusterDomain }}
+        - --mesh-root-namespace={{ .Values.mesh.rootNamespace }}
+        - --waypoint-service={{ include "portcullis.namespace" . }}/{{ include "portcullis.fullname" . }}-mesh
+        - --waypoint-controller={{ include "portcullis.waypointController" . }}
+        {{- end }}
         {{- with $ca.listenedNamespaces }}
         - --listened-namespaces={{ join "," . }}
         {{- end }}

@@ -87,6 +87,24 @@ metadata:
   name: {{ $name }}-node-agents
   labels: {{- include "portcullis.caLabels" $ | nindent 4 }}
 rules: {{- get $rules "ClusterRole/portcullis-ca-node-agents" | toYaml | nindent 0 }}
+{{- if include "portcullis.servesZtunnel" . }}
+- apiGroups: [""]
+  resources: [services]
+  verbs: [list, watch]
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [list, watch]
+- apiGroups: [security.istio.io]
+  resources: [peerauthentications, authorizationpolicies]
+  verbs: [list, watch]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [gateways, gatewayclasses]
+  verbs: [list, watch]
+# Only to report that they have no effect.
+- apiGroups: [networking.istio.io]
+  resources: [serviceentries, workloadentries]
+  verbs: [list, watch]
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -1,6 +1,9 @@
 {{- if include "portcullis.caMode" . }}
 {{- $ca := .Values.ca }}
 {{- $name := printf "%s-ca" (include "portcullis.fullname" .) }}
+{{- if and (include "portcullis.servesZtunnel" .) (or (eq $ca.mode "Gateway") $ca.listenedNamespaces (not $ca.trustedNodeAccounts)) }}
+{{- fail "mesh.ztunnel.enabled requires ca.mode=Deployment and ca.trustedNodeAccounts, and no ca.listenedNamespaces" }}
+{{- end }}
 {{- if eq $ca.mode "Gateway" }}
 {{- if or $ca.listenedNamespaces $ca.extraArgs .Values.controller.scope.enabled }}
 {{- fail "ca.listenedNamespaces, ca.extraArgs and controller.scope.enabled require ca.mode=Deployment" }}

@@ -45,7 +45,7 @@ spec:
   template:
     metadata:
       {{- /* Otherwise ztunnel could take over port 15008 of the pod. */}}
-      {{- $mesh := ternary (dict "istio.io/dataplane-mode" "none") dict (not (not (.Values.mesh).enabled)) }}
+      {{- $mesh := ternary (dict "istio.io/dataplane-mode" "none") dict (not (not (include "portcullis.hasMesh" .))) }}
       {{- $selector := include "portcullis.selectorLabels" . | fromYaml }}
       labels: {{- include "portcullis.merged" (list .Values.commonLabels $controller.labels $mesh $controller.podLabels $selector) | nindent 8 }}
       {{- /* A volume on disk would keep the cluster autoscaler from removing the node. */}}

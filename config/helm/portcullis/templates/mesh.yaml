@@ -1,4 +1,4 @@
-{{- if (.Values.mesh).enabled }}
+{{- if include "portcullis.hasMesh" . }}
 {{- if .Values.controller.scope.enabled }}
 {{- fail "mesh.enabled requires permissions in all namespaces: set controller.scope.enabled to false" }}
 {{- end }}

@@ -456,8 +456,13 @@ topics! {
         LastGoodStays: "A policy is invalid; its last valid version stays in use.", "Correct its errors.";
         LeftOut: "A compiled policy with an invalid scope or selector is ignored.", "Correct that field.";
         NameTaken: "The name of a policy is already used by another.", "Rename it.";
+        NodeLagging: "A ztunnel is not connected or does not answer, so it may enforce older policies.",
+            "Read its log; see [ztunnel](ztunnel.md#if-it-fails).";
+        NodeRejected: "A ztunnel has rejected a resource.", "Check its release; see [ztunnel](ztunnel.md#if-it-fails).";
         NoIdentity: "The certificate of the gateway has no SPIFFE ID.", "Use one of the workload CA.";
         NoRules: "A `DENY` policy has no rules, and so no effect.", "Add a rule, or remove it.";
+        NotSentToNodes: "Sidecars, ServiceEntries and WorkloadEntries have no effect without istiod.",
+            "Remove them, or keep istiod.";
         NotTransportPolicy: "The policy applies only at a waypoint.", "To cover direct connections, use a selector.";
         Outranked: "An older PeerAuthentication applies to the same workloads.", "Merge them.";
         PodCertificatesUnavailable: "Pod certificates cannot be signed.",
@@ -475,6 +480,8 @@ topics! {
         TrustBundleNotFound: "The mesh has no root certificates.", "Provide them; see [mesh](mesh.md).";
         UnknownKey: "The key of a condition is not known.", "Correct it; see [policies](policy.md).";
         WaypointNotAllowed: "The waypoint does not allow this namespace.", "Add it to `allowedRoutes`.";
+        WaypointUnavailable: "A Service names a waypoint that the gateway does not provide, so ztunnel closes it.",
+            "Correct the Gateway or the label; see [waypoint](waypoint.md).";
         WorkloadCaDown: "The workload CA is not running.", "Remove the cause in the message; see [CA](ca.md).";
         WorkloadCaLeaseUnavailable: "The leader election of the workload CA fails.", "Check the RBAC rules for Leases.";
         WorkloadCaRootUnavailable: "The workload CA has no usable root.",

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::objects::Pod;
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
@@ -15,12 +16,12 @@ use super::Caller;
 /// The metadata key of the request that contains the requested identity.
 pub const METADATA_KEY: &str = "ImpersonatedIdentity";
 
-/// The pods of one cluster, indexed to authorize node agents.
+/// The pods of one cluster, indexed to authorize node agents. Copies share structure.
 #[derive(Clone, Debug, Default)]
 pub struct Pods {
-    by_name: BTreeMap<ObjectName, Pod>,
-    /// Where the pods run that have not failed.
-    running: BTreeSet<AccountOnNode>,
+    by_name: OrdMap<ObjectName, Arc<Pod>>,
+    /// The number of pods that have not failed.
+    running: OrdMap<AccountOnNode, usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,20 +31,40 @@ struct AccountOnNode {
     account: String,
 }
 
+impl AccountOnNode {
+    fn of(pod: &Pod) -> Option<Self> {
+        (!pod.failed && !pod.node.is_empty()).then(|| Self {
+            node: pod.node.to_string(),
+            namespace: pod.metadata.name.namespace.to_string(),
+            account: pod.service_account.clone(),
+        })
+    }
+}
+
 impl Pods {
     pub fn new(pods: impl IntoIterator<Item = Pod>) -> Self {
         let mut index = Self::default();
         for pod in pods {
-            if !pod.failed && !pod.node.is_empty() {
-                index.running.insert(AccountOnNode {
-                    node: pod.node.to_string(),
-                    namespace: pod.metadata.name.namespace.to_string(),
-                    account: pod.service_account.clone(),
-                });
-            }
-            index.by_name.insert(pod.metadata.name.clone(), pod);
+            index.set(&pod.metadata.name.clone(), Some(pod.into()));
         }
         index
+    }
+
+    /// Adds, replaces or removes a pod.
+    pub fn set(&mut self, name: &ObjectName, pod: Option<Arc<Pod>>) {
+        if let Some(old) = self.by_name.remove(name)
+            && let Some(account) = AccountOnNode::of(&old)
+            && let Some(count @ 2..) = self.running.remove(&account)
+        {
+            self.running.insert(account, count - 1);
+        }
+
+        if let Some(pod) = pod {
+            if let Some(account) = AccountOnNode::of(&pod) {
+                *self.running.entry(account).or_default() += 1;
+            }
+            self.by_name.insert(name.clone(), pod);
+        }
     }
 }
 
@@ -104,13 +125,16 @@ impl Impersonation {
             .collect()
     }
 
-    /// Returns the requested identity if `caller` may impersonate it.
-    pub fn authorize(
+    /// The node of `caller`, if it is a node agent.
+    pub fn node_of_agent(
         &self,
         caller: &Caller,
-        requested: &str,
         cluster: &str,
-    ) -> Result<SpiffeId, ImpersonationError> {
+    ) -> Result<&str, ImpersonationError> {
+        node_of(caller, self.pods_for_agent(caller, cluster)?)
+    }
+
+    fn pods_for_agent(&self, caller: &Caller, cluster: &str) -> Result<&Pods, ImpersonationError> {
         use ImpersonationError as E;
 
         if self.trusted.is_empty() {
@@ -129,7 +153,19 @@ impl Impersonation {
         if !self.trusted.contains(&account) {
             return Err(E::NotTrusted(caller.id.clone()));
         }
+        Ok(pods)
+    }
 
+    /// Returns the requested identity if `caller` may impersonate it.
+    pub fn authorize(
+        &self,
+        caller: &Caller,
+        requested: &str,
+        cluster: &str,
+    ) -> Result<SpiffeId, ImpersonationError> {
+        use ImpersonationError as E;
+
+        let pods = self.pods_for_agent(caller, cluster)?;
         let requested = SpiffeId::parse(requested)?;
         if requested.trust_domain() != caller.id.trust_domain() {
             return Err(E::TrustDomain(requested.trust_domain().to_owned()));
@@ -142,7 +178,7 @@ impl Impersonation {
             namespace: requested.namespace().to_owned(),
             account: requested.service_account().to_owned(),
         };
-        if pods.running.contains(&workload) {
+        if pods.running.contains_key(&workload) {
             Ok(requested)
         } else {
             Err(E::NotOnNode {

@@ -72,7 +72,10 @@ impl Running {
         tokio::spawn(listener::serve(
             listener,
             server_certificate.tls(),
-            Arc::new(service).into_server(),
+            listener::Services {
+                certificates: Arc::new(service),
+                xds: None,
+            },
             usize::MAX,
             stopped,
         ));

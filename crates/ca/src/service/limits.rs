@@ -42,7 +42,7 @@ pub struct RateExceeded;
 pub struct CallLimiter {
     limits: SigningLimits,
     slots: FairSlots<String>,
-    callers: Mutex<BTreeMap<SpiffeId, Bucket>>,
+    callers: Mutex<BTreeMap<(SpiffeId, Option<String>), Bucket>>,
 }
 
 struct Bucket {
@@ -79,10 +79,17 @@ impl CallLimiter {
         slot
     }
 
-    /// Counts a call of `caller`.
-    pub fn check_rate(&self, caller: &SpiffeId, now: OffsetDateTime) -> Result<(), RateExceeded> {
+    /// Counts a call of `caller`. All node agents have the same identity, so each `node` counts
+    /// separately.
+    pub fn check_rate(
+        &self,
+        caller: &SpiffeId,
+        node: Option<&str>,
+        now: OffsetDateTime,
+    ) -> Result<(), RateExceeded> {
+        let caller = (caller.clone(), node.map(str::to_owned));
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
-        if callers.len() >= MAX_CALLERS && !callers.contains_key(caller) {
+        if callers.len() >= MAX_CALLERS && !callers.contains_key(&caller) {
             // A full bucket is the same as none, so removing it loses nothing.
             callers.retain(|_, bucket| {
                 bucket.fill(&self.limits, now);
@@ -94,7 +101,7 @@ impl CallLimiter {
             tokens: self.limits.burst,
             updated: now,
         };
-        let bucket = callers.entry(caller.clone()).or_insert_with(full);
+        let bucket = callers.entry(caller).or_insert_with(full);
         bucket.fill(&self.limits, now);
         if bucket.tokens >= 1.0 {
             bucket.tokens -= 1.0;

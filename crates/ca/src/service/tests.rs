@@ -257,17 +257,21 @@ async fn each_caller_has_its_own_rate_limit() {
         [Code::Ok, Code::Ok, Code::ResourceExhausted]
     );
     let other = SpiffeId::new("cluster.local", "shop", "db").unwrap();
-    assert_eq!(service.limiter.check_rate(&other, NOW), Ok(()));
+    assert_eq!(service.limiter.check_rate(&other, None, NOW), Ok(()));
     assert_eq!(
-        service
-            .limiter
-            .check_rate(web().id(), NOW + time::Duration::seconds(1)),
+        service.limiter.check_rate(web().id(), Some("node-2"), NOW),
         Ok(())
     );
     assert_eq!(
         service
             .limiter
-            .check_rate(web().id(), NOW + time::Duration::seconds(1)),
+            .check_rate(web().id(), None, NOW + time::Duration::seconds(1)),
+        Ok(())
+    );
+    assert_eq!(
+        service
+            .limiter
+            .check_rate(web().id(), None, NOW + time::Duration::seconds(1)),
         Err(RateExceeded)
     );
 }

@@ -66,7 +66,7 @@ fn answer(
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/readyz") if !is_ready => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "no signing certificate yet; the log has the reason\n".to_owned(),
+            "no signing certificate yet, or with --xds no complete list of objects; the log has the reason\n".to_owned(),
         ),
         (&Method::GET | &Method::HEAD, "/healthz" | "/readyz") => {
             (StatusCode::OK, "ok\n".to_owned())

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use portcullis_ambient::ControlPlane;
 use portcullis_base::pod::PodIdentity;
 use portcullis_ca::accounts::AccountOptions;
 use portcullis_ca::authn::impersonation::Impersonation;
@@ -34,6 +35,7 @@ use tokio::sync::{Notify, watch};
 
 use super::citadel::CitadelArgs;
 use super::unsupported::UnsupportedFlags;
+use super::xds::XdsArgs;
 use super::{Context, Switch as _, duration, metrics_server, read_roots};
 
 const DEFAULT_GRPC_ADDRESS: &str = "127.0.0.1:8060";
@@ -135,6 +137,8 @@ pub struct CaServeArgs {
     #[arg(long, value_name = "FORMAT", env = "PORTCULLIS_LOG_FORMAT", default_value_t = LogFormat::Text)]
     log_format: LogFormat,
     #[command(flatten)]
+    xds: XdsArgs,
+    #[command(flatten)]
     citadel: CitadelArgs,
     #[command(flatten)]
     pub unsupported: UnsupportedFlags,
@@ -169,11 +173,19 @@ fn stop_on_termination() -> anyhow::Result<watch::Receiver<bool>> {
 pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
     let _logging = Logging::start(&log_settings(&args))?;
     args.unsupported.log();
-    let setup = instance_options(&context, &args)?;
+    let mut setup = instance_options(&context, &args)?;
     let metrics = Metrics::default();
     let mut registry = Registry::default();
     metrics.register(&mut registry);
     let stopped = stop_on_termination()?;
+
+    let control_plane = args.xds.control_plane(&setup, &mut registry);
+    setup.xds = control_plane.as_ref().map(ControlPlane::server);
+    let api = match &context.store {
+        AnyStore::Kubernetes(store) => Some(store.api().clone()),
+        _ => None,
+    };
+    let namespace = context.root.storage_namespace.clone();
 
     // The start reports problems while it waits. It yields `None` if a signal comes first.
     let waits = Notify::new();
@@ -194,7 +206,9 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         started = &mut starting => Some(started?),
         () = waits.notified() => None,
     };
-    let is_ready = Arc::new(AtomicBool::new(at_once.is_some()));
+    let is_ready = Arc::new(AtomicBool::new(
+        at_once.is_some() && control_plane.is_none(),
+    ));
     let admin = admin_listener(&args)?;
     let mut admin_task = None;
     if let Some(listener) = admin {
@@ -208,9 +222,31 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
         None => starting.await?,
     };
     if let Some((instance, listeners)) = started {
-        is_ready.store(true, Ordering::Relaxed);
+        let mut feed = None;
+        if let (Some(control_plane), Some(api)) = (control_plane, api) {
+            // A rollout must not replace a replica with one that has nothing to send yet.
+            let first_table = control_plane.first_table();
+            tokio::spawn(async move {
+                first_table.await;
+                is_ready.store(true, Ordering::Relaxed);
+            });
+            feed =
+                Some(control_plane.spawn(api, &namespace, instance.pod_sink(), stopped.clone())?);
+        } else {
+            is_ready.store(true, Ordering::Relaxed);
+        }
+
         print_addresses(&listeners)?;
-        instance.run(listeners, stopped, log).await?;
+        let feed = async move {
+            match feed {
+                Some(feed) => feed.await,
+                None => Ok(()),
+            }
+        };
+        let ca = async { anyhow::Ok(instance.run(listeners, stopped, log).await?) };
+        tokio::try_join!(ca, async {
+            feed.await.context("the xDS server has failed")
+        })?;
     }
 
     if let Some(task) = admin_task {
@@ -347,6 +383,22 @@ fn check_combinations(context: &Context, args: &CaServeArgs) -> anyhow::Result<(
         !args.server_only || has_grpc || args.pod_certificate_signer.is_some(),
         "--server-only requires a --grpc-port other than 0"
     );
+
+    if args.xds.xds {
+        anyhow::ensure!(
+            matches!(context.store, AnyStore::Kubernetes(_)),
+            "--xds requires --source kubernetes"
+        );
+        anyhow::ensure!(has_grpc, "--xds requires a --grpc-port other than 0");
+        anyhow::ensure!(
+            !args.trusted_node_accounts.trim().is_empty(),
+            "--xds serves only node agents: add --trusted-node-accounts istio-system/ztunnel"
+        );
+        anyhow::ensure!(
+            args.citadel.namespaces().is_empty(),
+            "--xds needs the pods and policies of all namespaces: remove --listened-namespaces"
+        );
+    }
     Ok(())
 }
 
@@ -398,6 +450,7 @@ fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Ins
         trusted: Impersonation::parse_trusted(&args.trusted_node_accounts)
             .map_err(anyhow::Error::msg)?,
         cluster: args.cluster_id.clone(),
+        xds: None,
         own: None,
         pod: PodIdentity::from_environment(),
         resync: args.resync,

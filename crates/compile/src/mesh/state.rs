@@ -11,6 +11,7 @@ use portcullis_tls::hbone::HboneTls;
 use portcullis_tls::policy::TlsPolicy;
 
 use super::closed_hosts::ClosedBackends;
+use super::node_reports::{self, Acknowledgements};
 use super::port_modes::MistakenPorts;
 use super::waypoints::{self, WaypointState};
 use super::workloads::{self, WorkloadTable};
@@ -27,6 +28,7 @@ pub(crate) struct MeshState {
     pub waypoints: WaypointState,
     /// The last usable mesh certificate of the gateway.
     pub own_certificate: Option<Arc<KeyPair>>,
+    pub acknowledgements: Arc<Acknowledgements>,
     closed_backends: ClosedBackends,
     mistaken_ports: MistakenPorts,
 }
@@ -43,6 +45,7 @@ impl MeshState {
             workloads: WorkloadTable::new(settings),
             waypoints: WaypointState::default(),
             own_certificate: None,
+            acknowledgements: Arc::default(),
             closed_backends: ClosedBackends::default(),
             mistaken_ports: MistakenPorts::default(),
         }
@@ -65,6 +68,13 @@ impl MeshState {
         for address in &input.changes.services {
             workloads::compile_service_address(store, workloads, *address);
         }
+
+        node_reports::compile(
+            input,
+            self.workloads.policies(),
+            &mut self.acknowledgements,
+            out,
+        );
     }
 
     /// Compiles the roots and the gateway's own certificate. The previous ones stay in use if the

@@ -2,6 +2,7 @@
 //!
 //! All waypoints share the HBONE port. The destination of a tunnel determines the policies.
 
+pub mod for_nodes;
 mod status;
 mod tokens;
 mod unenforced;

@@ -567,6 +567,8 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "PeerAuthentication.refused",
         "marks the other fields as unreadable",
     ),
+    ("Service.is_node_local", "is only sent to ztunnel"),
+    ("SliceEndpoint.targets_pod", "is only sent to ztunnel"),
     (
         "AuthorizationPolicy.refused",
         "marks the other fields as unreadable",
@@ -590,11 +592,11 @@ fn fields() -> BTreeSet<&'static str> {
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
         Secret { metadata, kind, origin, file, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
-        Service { metadata, kind, addresses, external, ports }
+        Service { metadata, kind, addresses, external, ports, is_node_local }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
-        SliceEndpoint { addresses, ready, serving, terminating, zones, pod }
+        SliceEndpoint { addresses, ready, serving, terminating, zones, pod, targets_pod }
         Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }

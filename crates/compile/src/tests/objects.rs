@@ -125,6 +125,7 @@ pub fn class(name: &str, controller: &str, default: bool) -> Object {
 pub fn service(name: &str) -> Service {
     Service {
         external: Vec::new(),
+        is_node_local: false,
         metadata: metadata(name),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),
@@ -171,5 +172,6 @@ pub fn endpoint(address: &str, ready: bool, serving: bool, terminating: bool) ->
         terminating,
         zones: Vec::new(),
         pod: None,
+        targets_pod: false,
     }
 }

@@ -230,6 +230,7 @@ fn service() -> impl Strategy<Value = Service> {
     (pick(&["s", "t"]), kind, address, vec(port, 0..3)).prop_map(|(name, kind, address, ports)| {
         Service {
             external: Vec::new(),
+            is_node_local: false,
             metadata: metadata(&name),
             kind,
             addresses: address.into_iter().collect(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 use portcullis_base::diagnostics::Reason;
+use portcullis_compile::mesh::node_reports::Acknowledgements;
 use portcullis_compile::mesh::policies::Policies;
 use portcullis_store::objects::ObjectName;
 use serde_json::{Value, json};
@@ -43,6 +44,7 @@ pub(super) struct PolicyAssessments {
     policies: Option<Arc<Policies>>,
     /// Invalid policies whose last valid version stays in use.
     outdated: OrdSet<ObjectName>,
+    acknowledgements: Arc<Acknowledgements>,
 }
 
 impl PolicyAssessments {
@@ -63,16 +65,43 @@ impl PolicyAssessments {
         true
     }
 
+    /// Returns whether they have changed.
+    pub fn set_acknowledgements(&mut self, acknowledgements: &Arc<Acknowledgements>) -> bool {
+        let has_changed = !Arc::ptr_eq(&self.acknowledgements, acknowledgements);
+        self.acknowledgements = acknowledgements.clone();
+        has_changed
+    }
+
+    /// Says what enforces a policy.
+    fn enforcement(&self, policy: &ObjectName) -> String {
+        let Acknowledgements { nodes, by_policy } = &*self.acknowledgements;
+        match by_policy.get(policy) {
+            Some(count) if *nodes > 0 => format!("acknowledged by {count} of {nodes} nodes"),
+            _ => "only the gateway is known to apply it: no node has acknowledged it".to_owned(),
+        }
+    }
+
     /// Returns `None` before the first compile. A policy without a result loses its condition.
     pub fn wanted(&self, policy: &Record<PolicyStatus>) -> Option<Cow<'static, PolicyStatus>> {
         let Some(acceptance) = self.policies.as_ref()?.acceptances.get(&policy.name) else {
             return Some(Cow::Owned(PolicyStatus(None)));
         };
 
+        let message = match acceptance.reason {
+            None => self.enforcement(&policy.name),
+            Some(_) if acceptance.accepted => {
+                format!(
+                    "{} Enforcement: {}.",
+                    acceptance.message,
+                    self.enforcement(&policy.name)
+                )
+            }
+            Some(_) => acceptance.message.clone(),
+        };
         let mut condition = StatusCondition {
             holds: Some(acceptance.accepted),
             reason: acceptance.reason.map_or("Accepted", Reason::as_str).into(),
-            message: acceptance.message.as_str().into(),
+            message: message.into(),
             observed_generation: policy.generation,
             since: None,
         };

@@ -244,15 +244,8 @@ impl Control {
         }
 
         if let Some(Cluster { outbox, .. }) = &self.cluster {
-            let policies = self.config.compiled.policies();
-            let gateways = self.config.compiled.gateway_assessments();
-            outbox.compiled(
-                &self.config.store,
-                &self.settings,
-                &changes,
-                policies,
-                gateways,
-            );
+            let config = &self.config;
+            outbox.compiled(&config.store, &self.settings, &changes, &config.compiled);
         }
     }
 

@@ -44,6 +44,10 @@ super::generate::topic! {
     /// Aliases of the trust domain.
     mesh_trust_domain_aliases: Vec<String> = Vec::new(),
         Dynamic, None, "old.example";
+    /// ConfigMap (namespace/name) in which `ca serve --xds` reports what each ztunnel has
+    /// acknowledged. The status of policies then counts the nodes.
+    xds_report: Option<ObjectName> = None,
+        Dynamic, None, "istio-system/portcullis-xds";
     /// Handling of the header `x-forwarded-client-cert`: `sanitize-set` replaces it with the client
     /// certificate.
     forward_client_cert: ForwardClientCert = ForwardClientCert::SanitizeSet,

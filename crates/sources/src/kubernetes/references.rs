@@ -284,6 +284,7 @@ pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     add(Kind::ConfigMap, settings.configmap.as_ref());
     add(Kind::ConfigMap, settings.tcp_services_configmap.as_ref());
     add(Kind::ConfigMap, settings.udp_services_configmap.as_ref());
+    add(Kind::ConfigMap, settings.xds_report.as_ref());
     add(Kind::ConfigMap, settings.add_headers.as_ref());
     add(Kind::ConfigMap, settings.proxy_set_headers.as_ref());
     add(

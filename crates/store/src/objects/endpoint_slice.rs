@@ -39,6 +39,8 @@ pub struct SliceEndpoint {
     pub zones: Vec<String>,
     /// `targetRef.name`, which is equal in the slices of both families.
     pub pod: Option<String>,
+    /// `targetRef.kind` is `Pod`. It can also be a Node.
+    pub targets_pod: bool,
 }
 
 impl Decode for EndpointSlice {
@@ -128,6 +130,7 @@ impl SliceEndpoint {
 
         Some(Self {
             pod: optional_text(&item.member("targetRef"), "name", diagnostics),
+            targets_pod: item.element().text_at(["targetRef", "kind"]) == Some("Pod"),
             zones,
             addresses,
             ready,

@@ -21,6 +21,8 @@ pub struct Service {
     /// `spec.externalIPs`, and the addresses of its load balancer.
     pub external: Vec<IpAddr>,
     pub ports: Vec<ServicePort>,
+    /// `internalTrafficPolicy: Local`: pods reach only the endpoints on their own node.
+    pub is_node_local: bool,
 }
 
 /// Whether a Service has endpoints or stands for a name.
@@ -61,6 +63,7 @@ impl Decode for Service {
                 addresses: Vec::new(),
                 external: Vec::new(),
                 ports: Vec::new(),
+                is_node_local: false,
             });
         };
 
@@ -84,6 +87,7 @@ impl Decode for Service {
             addresses,
             external,
             ports,
+            is_node_local: spec.element().get_str("internalTrafficPolicy") == Some("Local"),
         })
     }
 }

@@ -208,7 +208,7 @@ pub struct Acceptance {
     pub accepted: bool,
     /// `None` if nothing is wrong.
     pub reason: Option<Reason>,
-    /// Same texts as istiod, because tools search for them.
+    /// What is wrong, in the words of istiod, because tools search for them.
     pub message: String,
     /// The field that the diagnostic points to.
     field: &'static str,
@@ -250,7 +250,7 @@ impl Acceptance {
             return Self {
                 accepted: true,
                 reason: None,
-                message: "attached to ztunnel".into(),
+                message: String::new(),
                 field: "",
             };
         }

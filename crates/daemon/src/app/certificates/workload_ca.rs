@@ -276,6 +276,7 @@ fn instance_options(shared: &Shared) -> anyhow::Result<InstanceOptions> {
 
     let node_accounts = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
+        xds: None,
         max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
         controller: controller_options(settings, accounts.clone())?,
         accounts,

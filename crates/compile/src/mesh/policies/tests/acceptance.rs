@@ -56,7 +56,7 @@ fn the_status_describes_which_parts_are_enforced() {
                 acceptance.reason,
                 acceptance.message.as_str()
             ),
-            (true, None, "attached to ztunnel")
+            (true, None, "")
         );
     }
     for (action, spec) in [

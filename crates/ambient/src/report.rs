@@ -1,0 +1,223 @@
+//! Tells the gateways what the nodes of this replica have acknowledged.
+//!
+//! Each replica writes one key of a ConfigMap. The gateway adds them up for the status of policies,
+//! and for its problems.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use http::Method;
+use portcullis_base::clock::{Timestamp, now};
+use portcullis_compile::mesh::node_reports::{Examples, NodeReport, ReportedNode, StoredReport};
+use portcullis_kube::{Api, ApiError, ApiObject, Collection};
+use portcullis_store::NODE_REPORT_SUFFIX;
+use portcullis_store::objects::{Element, ObjectName};
+use portcullis_xds::NodeState;
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+use crate::metrics::Metrics;
+use crate::resources::Facts;
+use crate::unsent_kinds::UnsentKind;
+
+/// A node lags if it leaves a response unanswered for this long.
+const MAX_LAG: Duration = Duration::from_secs(10);
+/// How long a node stays in the report after its stream has ended. ztunnel retries within this time,
+/// so the status of policies does not change while it moves to another replica.
+pub const RECONNECT_TIME: Duration = Duration::from_secs(20);
+/// The report of a replica that has crashed stops counting after this time.
+pub const LIFETIME: Duration = Duration::from_secs(180);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The nodes that are connected, or just were.
+#[derive(Default)]
+pub struct RecentNodes(BTreeMap<String, (ReportedNode, Instant)>);
+
+impl RecentNodes {
+    pub fn update(&mut self, streams: &[NodeState], metrics: &Metrics) {
+        // During an upgrade a node has two ztunnels. It is as far as the slower one.
+        let mut connected = BTreeMap::<String, ReportedNode>::new();
+        for stream in streams {
+            let node = connected
+                .entry(stream.node.to_string())
+                .or_insert(ReportedNode {
+                    policy_revision: stream.policy_revision,
+                    ..ReportedNode::default()
+                });
+            node.policy_revision = node.policy_revision.min(stream.policy_revision);
+            node.is_lagging |= stream
+                .waiting_since
+                .is_some_and(|since| since.elapsed() >= MAX_LAG);
+            if let Some(rejection) = &stream.rejection {
+                node.rejection = Some(rejection.to_string());
+            }
+        }
+
+        let count =
+            |holds: fn(&&ReportedNode) -> bool| connected.values().filter(holds).count() as i64;
+        metrics.streams.set(streams.len() as i64);
+        metrics.lagging.set(count(|node| node.is_lagging));
+        metrics
+            .rejecting
+            .set(count(|node| node.rejection.is_some()));
+
+        // The problems of a stream end with it.
+        self.0.retain(|_, (node, seen)| {
+            node.is_lagging = false;
+            node.rejection = None;
+            seen.elapsed() < RECONNECT_TIME
+        });
+        for (name, mut node) in connected {
+            // A new stream has acknowledged nothing yet, but the node keeps what it had.
+            if let Some((known, _)) = self.0.get(&name) {
+                node.policy_revision = node.policy_revision.or(known.policy_revision);
+            }
+            self.0.insert(name, (node, Instant::now()));
+        }
+    }
+
+    pub fn report(&self, facts: &Facts, unsent_kinds: &[UnsentKind]) -> NodeReport {
+        let examples = |names: &BTreeSet<ObjectName>| Examples::of(names.iter());
+        let mut unsent = BTreeMap::from([(
+            "pods with a sidecar".to_owned(),
+            examples(&facts.with_sidecar),
+        )]);
+        for kind in unsent_kinds {
+            unsent.insert(kind.plural.to_owned(), examples(&kind.names.borrow()));
+        }
+        unsent.retain(|_, examples| examples.count > 0);
+
+        let nodes = self
+            .0
+            .iter()
+            .map(|(name, (node, _))| (name.clone(), node.clone()));
+        NodeReport {
+            nodes: nodes.collect(),
+            expected_nodes: facts
+                .captured_pods
+                .keys()
+                .map(ToString::to_string)
+                .collect(),
+            policies: facts.policy_versions.clone(),
+            without_waypoint: examples(&facts.without_waypoint),
+            unsent,
+        }
+    }
+}
+
+/// Writes the key of this replica.
+pub struct ReportWriter {
+    api: Api,
+    config_map: ObjectName,
+    key: String,
+    written: Option<(NodeReport, Instant)>,
+    /// The keys of replicas that have gone, which the next write removes.
+    expired: Vec<String>,
+    is_failing: bool,
+}
+
+impl ReportWriter {
+    pub fn new(api: Api, config_map: ObjectName) -> Self {
+        Self {
+            api,
+            config_map,
+            key: format!("{:016x}{NODE_REPORT_SUFFIX}", fastrand::u64(..)),
+            written: None,
+            expired: Vec::new(),
+            is_failing: false,
+        }
+    }
+
+    /// Writes `report` if it has changed, or is due for renewal.
+    pub async fn update(&mut self, report: NodeReport) {
+        if let Some((written, time)) = &self.written
+            && *written == report
+            && time.elapsed() < RENEWAL_INTERVAL
+        {
+            return;
+        }
+        self.write(report, LIFETIME).await;
+    }
+
+    /// Lets the report expire once its nodes have had time to move to other replicas.
+    pub async fn finish(&mut self) {
+        if let Some((mut report, _)) = self.written.take() {
+            for node in report.nodes.values_mut() {
+                node.is_lagging = false;
+                node.rejection = None;
+            }
+            self.write(report, RECONNECT_TIME).await;
+        }
+    }
+
+    async fn write(&mut self, report: NodeReport, lifetime: Duration) {
+        let stored = StoredReport {
+            expires: now() + lifetime,
+            report,
+        };
+        let mut data: Map<_, _> = self
+            .expired
+            .drain(..)
+            .map(|key| (key, Value::Null))
+            .collect();
+        data.insert(self.key.clone(), stored.encode().into());
+
+        match self.store(data).await {
+            Ok(config_map) => {
+                self.expired = expired_keys(&config_map, now());
+                self.expired.retain(|key| *key != self.key);
+                self.written = Some((stored.report, Instant::now()));
+                self.is_failing = false;
+            }
+            Err(_) if self.is_failing => {}
+            Err(error) => {
+                self.is_failing = true;
+                tracing::warn!(config_map = %self.config_map, %error, "cannot report the nodes, so the status of policies does not count them");
+            }
+        }
+    }
+
+    /// Returns the whole ConfigMap.
+    async fn store(&self, mut data: Map<String, Value>) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+        let name = &self.config_map;
+        let collection = Collection::new(&["v1"], "configmaps").in_namespace(&name.namespace);
+
+        let path = collection.path_of(&name.name);
+        let patch = json!({ "data": data }).to_string().into();
+        let patched = self
+            .api
+            .write(Method::PATCH, &path, "application/merge-patch+json", patch)
+            .await;
+        if !matches!(patched, Err(ApiError::Refused { code: 404, .. })) {
+            return patched;
+        }
+
+        data.retain(|_, value| !value.is_null());
+        let new = json!({ "metadata": { "name": &*name.name }, "data": data })
+            .to_string()
+            .into();
+        self.api
+            .write(Method::POST, &collection.path(&[]), "application/json", new)
+            .await
+    }
+}
+
+fn expired_keys(config_map: &[u8], now: Timestamp) -> Vec<String> {
+    let Ok(object) = ApiObject::parse(config_map) else {
+        return Vec::new();
+    };
+    let Some(Element::Map(entries)) = object.document.get("data") else {
+        return Vec::new();
+    };
+
+    let mut expired = Vec::new();
+    for (key, value) in entries {
+        if let Element::String(text) = value
+            && StoredReport::decode(text).is_some_and(|stored| stored.expires < now)
+        {
+            expired.push(key.to_string());
+        }
+    }
+    expired
+}

@@ -1,0 +1,328 @@
+//! The table of resources for ztunnel, as a function of the store.
+//!
+//! An update encodes only what its changes affect. A resource that comes out the same keeps its
+//! place in the table, so no stream has to look at it.
+
+mod conversion;
+mod endpoints;
+mod policies;
+mod services;
+#[cfg(test)]
+mod tests;
+mod workloads;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_compile::mesh::node_reports::{PolicyVersion, policy_versions};
+use portcullis_compile::mesh::policies::Mesh;
+use portcullis_compile::mesh::waypoints::for_nodes::{NodeWaypoints, WaypointChoice};
+use portcullis_store::objects::{ObjectName, Pod, ServiceKind};
+use portcullis_store::{Changes, Store};
+use portcullis_xds::{Name, Resource, ResourceType, Resources, Table, names};
+use prost::Message;
+
+use self::endpoints::Endpoints;
+use self::policies::{AffectedPods, MeshPolicies, NodePolicy};
+use crate::messages::workload::{Address, Addressed};
+
+/// Istio's injector sets it on pods with a sidecar.
+const SIDECAR_LABEL: &str = "security.istio.io/tlsMode";
+
+/// What the objects of a cluster do not say.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The ID that ztunnel uses for this cluster.
+    pub cluster: String,
+    /// The DNS domain of Services.
+    pub cluster_domain: String,
+    pub mesh: Mesh,
+    /// The Service of the gateway's HBONE port. Without it, there are no waypoints.
+    pub waypoint_service: Option<ObjectName>,
+    pub waypoint_controller: String,
+}
+
+/// The table, and the indexes that keep its updates small.
+pub struct NodeResources {
+    options: Options,
+    table: Table,
+    policies: MeshPolicies,
+    waypoints: NodeWaypoints,
+    endpoints: Endpoints,
+    /// The pods that have a Workload, in the version that it was made from.
+    pods: BTreeMap<ObjectName, Arc<Pod>>,
+    /// Who had each address at its last change.
+    pods_by_address: HashMap<IpAddr, Vec<ObjectName>>,
+    pub facts: Facts,
+}
+
+/// What the report says about the table.
+#[derive(Default)]
+pub struct Facts {
+    /// The `Table::policy_revision` with which each current AuthorizationPolicy appeared.
+    pub policy_versions: BTreeMap<PolicyVersion, u64>,
+    /// For each node that needs a ztunnel, the number of its pods in the mesh.
+    pub captured_pods: BTreeMap<Box<str>, usize>,
+    pub without_waypoint: BTreeSet<ObjectName>,
+    pub with_sidecar: BTreeSet<ObjectName>,
+}
+
+impl NodeResources {
+    pub fn new(options: Options) -> Self {
+        Self {
+            table: Table {
+                cluster: options.cluster.as_str().into(),
+                ..Table::default()
+            },
+            policies: MeshPolicies::new(options.mesh.clone()),
+            waypoints: NodeWaypoints::new(
+                options.waypoint_service.clone(),
+                &options.waypoint_controller,
+            ),
+            endpoints: Endpoints::default(),
+            pods: BTreeMap::new(),
+            pods_by_address: HashMap::new(),
+            facts: Facts::default(),
+            options,
+        }
+    }
+
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    pub fn update(&mut self, store: &Store, changes: &Changes) {
+        let mut pods = BTreeSet::new();
+        if changes.policies {
+            for affected in self.policies.update(store, &mut self.table.policies) {
+                pods.extend(self.selected_pods(&affected));
+            }
+            self.update_policy_versions(store);
+        }
+
+        if changes.gateways {
+            self.waypoints.update(store);
+        }
+        let mut addresses = changes.pods.iter().copied().collect();
+        for service in affected_services(store, changes) {
+            self.update_service(store, service, &mut addresses);
+        }
+
+        for address in addresses {
+            self.update_address(store, address, &mut pods);
+        }
+        for pod in pods {
+            self.update_pod(store, &pod);
+        }
+    }
+
+    fn selected_pods(&self, affected: &AffectedPods) -> Vec<ObjectName> {
+        let namespace = affected.namespace.as_ref();
+        let first = ObjectName::new(namespace.cloned().unwrap_or_default(), "");
+        self.pods
+            .range(first..)
+            .take_while(|(name, _)| namespace.is_none_or(|only| *only == name.namespace))
+            .filter(|(_, pod)| affected.selects(pod))
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    fn update_policy_versions(&mut self, store: &Store) {
+        self.table.policy_revision += 1;
+        let known = std::mem::take(&mut self.facts.policy_versions);
+        for version in policy_versions(store, &self.policies.compiled).into_values() {
+            let since = known
+                .get(&version)
+                .copied()
+                .unwrap_or(self.table.policy_revision);
+            self.facts.policy_versions.insert(version, since);
+        }
+    }
+
+    /// Adds the addresses whose endpoints have changed to `addresses`.
+    fn update_service(
+        &mut self,
+        store: &Store,
+        name: &ObjectName,
+        addresses: &mut BTreeSet<IpAddr>,
+    ) {
+        // ztunnel passes unknown names on to the cluster's DNS, which resolves an ExternalName.
+        let service = store
+            .service(name)
+            .filter(|service| service.kind == ServiceKind::Cluster);
+        self.endpoints
+            .update(store, name, service.map(Arc::as_ref), addresses);
+        self.facts.without_waypoint.remove(name);
+
+        let mut message = None;
+        if let Some(service) = service {
+            let waypoint = self.waypoints.of_service(store, name);
+            if waypoint == WaypointChoice::Unavailable && !service.addresses.is_empty() {
+                self.facts.without_waypoint.insert(name.clone());
+            }
+            let endpoints = self.endpoints.addresses_of(name);
+            let service = services::message(&self.options, service, endpoints, &waypoint);
+            message = Some(Addressed::Service(service.into()));
+        }
+        self.set_address(services::name(&self.options, name), message);
+    }
+
+    /// Adds the pods that had the address, and those that have it now, to `pods`.
+    fn update_address(&mut self, store: &Store, address: IpAddr, pods: &mut BTreeSet<ObjectName>) {
+        pods.extend(self.pods_by_address.remove(&address).unwrap_or_default());
+
+        let owners = workloads::pods_at(store, &address).into_iter();
+        let owners: Vec<_> = owners.map(|pod| pod.metadata.name.clone()).collect();
+        pods.extend(owners.iter().cloned());
+        if !owners.is_empty() {
+            self.pods_by_address.insert(address, owners);
+        }
+
+        let external = workloads::external(&self.options, store, address, &self.endpoints);
+        let message = external.map(|workload| Addressed::Workload(workload.into()));
+        self.set_address(workloads::external_name(&self.options, address), message);
+    }
+
+    fn update_pod(&mut self, store: &Store, name: &ObjectName) {
+        let is_own = |address: &&IpAddr| {
+            let owners = self.pods_by_address.get(address);
+            owners.is_some_and(|owners| owners.contains(name))
+        };
+        let listed = store.pod(name).into_iter().flat_map(|pod| &pod.addresses);
+        let addresses: Vec<IpAddr> = listed.filter(is_own).copied().collect();
+        let pod = store.pod(name).filter(|_| !addresses.is_empty());
+
+        if let Some(before) = self.pods.remove(name) {
+            self.facts.forget(&before);
+            let stays = pod.is_some_and(|pod| pod.node == before.node && !pod.host_network);
+            if !stays {
+                self.remove_own_policies(&before);
+            }
+        }
+
+        let mut message = None;
+        if let Some(pod) = pod {
+            self.pods.insert(name.clone(), pod.clone());
+            self.facts.count(pod);
+            let references = self.put_own_policies(pod);
+            let workload =
+                workloads::of_pod(&self.options, pod, &addresses, &self.endpoints, &references);
+            message = Some(Addressed::Workload(workload.into()));
+        }
+        self.set_address(names::workload(&self.options.cluster, name), message);
+    }
+
+    /// Returns the references for the Workload. Pods outside the mesh get policies too, because
+    /// istio-cni marks a pod only after ztunnel has taken over its traffic.
+    fn put_own_policies(&mut self, pod: &Pod) -> Vec<ObjectName> {
+        if pod.host_network {
+            return Vec::new();
+        }
+
+        let name = &pod.metadata.name;
+        let node_policy = names::node_policy(&self.options.mesh.root_namespace, &pod.node);
+        let known = self.table.node_policies.get(&*pod.node);
+        let mut own = known.cloned().unwrap_or_default();
+        if own.is_empty() {
+            let NodePolicy { on_node, elsewhere } = NodePolicy::new(&node_policy);
+            put(&mut own, on_node);
+            put(&mut self.table.policies, elsewhere);
+        }
+
+        let joined = self.policies.of_pod(pod);
+        for resource in joined.resources(name) {
+            put(&mut own, resource);
+        }
+        self.table.node_policies.insert(Name::from(&*pod.node), own);
+
+        let fixed = [
+            names::allow_policy(name),
+            names::deny_policy(name),
+            node_policy,
+        ];
+        fixed
+            .into_iter()
+            .chain(joined.dry_runs.iter().cloned())
+            .collect()
+    }
+
+    fn remove_own_policies(&mut self, pod: &Pod) {
+        let Some(own) = self.table.node_policies.get_mut(&*pod.node) else {
+            return;
+        };
+        let name = &pod.metadata.name;
+        for policy in [names::allow_policy(name), names::deny_policy(name)] {
+            own.remove(policy.to_string().as_str());
+        }
+
+        // Only the policy of the node is left.
+        if own.len() == 1 {
+            let policy = names::node_policy(&self.options.mesh.root_namespace, &pod.node);
+            self.table.policies.remove(policy.to_string().as_str());
+            self.table.node_policies.remove(&*pod.node);
+        }
+    }
+
+    fn set_address(&mut self, name: String, message: Option<Addressed>) {
+        let addresses = &mut self.table.addresses;
+        if message.is_some() {
+            let fields = Address { kind: message }.encode_to_vec();
+            put(
+                addresses,
+                Resource::new(ResourceType::Address, name.into(), &fields),
+            );
+        } else if addresses.contains_key(name.as_str()) {
+            addresses.remove(name.as_str());
+        }
+    }
+}
+
+impl Facts {
+    fn count(&mut self, pod: &Pod) {
+        if workloads::is_captured(pod) {
+            *self.captured_pods.entry(pod.node.clone()).or_default() += 1;
+        }
+        if pod
+            .metadata
+            .labels
+            .get(SIDECAR_LABEL)
+            .is_some_and(|mode| mode == "istio")
+        {
+            self.with_sidecar.insert(pod.metadata.name.clone());
+        }
+    }
+
+    fn forget(&mut self, pod: &Pod) {
+        self.with_sidecar.remove(&pod.metadata.name);
+        if workloads::is_captured(pod)
+            && let Some(count) = self.captured_pods.get_mut(&pod.node)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.captured_pods.remove(&pod.node);
+            }
+        }
+    }
+}
+
+/// Gateways and the labels of namespaces decide the waypoints of Services.
+fn affected_services<'a>(store: &'a Store, changes: &'a Changes) -> BTreeSet<&'a ObjectName> {
+    let mut services: BTreeSet<_> = changes.mesh_services.iter().collect();
+    if changes.gateways || !changes.namespaces.is_empty() {
+        let is_affected =
+            |name: &&ObjectName| changes.gateways || changes.namespaces.contains(&name.namespace);
+        services.extend(store.services().filter(is_affected));
+    }
+    services
+}
+
+/// Any write copies a part of the map, which each stream then has to compare.
+fn put(resources: &mut Resources, resource: Resource) {
+    if resources
+        .get(&resource.name)
+        .is_none_or(|known| **known != resource)
+    {
+        resources.insert(resource.name.clone(), resource.into());
+    }
+}

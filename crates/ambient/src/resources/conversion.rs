@@ -1,0 +1,204 @@
+//! Compiled policies as ztunnel's messages.
+//!
+//! Both have the same structure, but ztunnel knows no trust domains. They become patterns for the
+//! start of the principal.
+
+use ipnet::IpNet;
+use portcullis_compile::mesh::policies::Mesh;
+use portcullis_snapshot::mesh::policies::{
+    Action, Authorization, Condition, Group, Match, Rule, Scope, StringMatch, Values,
+};
+
+use crate::messages::security::{self as wire, Pattern};
+use crate::messages::workload::octets;
+
+/// Stands for an empty list of principals, which would match everything.
+const NO_PRINCIPAL: &str = "(none)";
+
+pub fn authorization(mesh: &Mesh, policy: &Authorization) -> wire::Authorization {
+    let scope = match policy.scope {
+        Scope::Global => wire::Scope::Global,
+        Scope::Namespace => wire::Scope::Namespace,
+        Scope::WorkloadSelector => wire::Scope::WorkloadSelector,
+    };
+    let action = match policy.action {
+        Action::Allow => wire::Action::Allow,
+        Action::Deny => wire::Action::Deny,
+    };
+    wire::Authorization {
+        name: policy.name.name.to_string(),
+        namespace: policy.name.namespace.to_string(),
+        scope: scope.into(),
+        action: action.into(),
+        groups: groups(mesh, policy),
+        dry_run: policy.dry_run,
+    }
+}
+
+pub fn groups(mesh: &Mesh, policy: &Authorization) -> Vec<wire::Group> {
+    let groups = policy.groups.iter();
+    groups.flat_map(|group| split_group(mesh, group)).collect()
+}
+
+/// One group for each alternative of its rules. Only the rule for `from` can have several, so the
+/// number of groups does not multiply.
+fn split_group(mesh: &Mesh, group: &Group) -> Vec<wire::Group> {
+    let mut groups = vec![wire::Group::default()];
+    for rule in &group.rules {
+        let alternatives = alternatives(mesh, rule);
+        let mut extended = Vec::new();
+        for group in &groups {
+            for more in &alternatives {
+                let rules = [&group.rules[..], more].concat();
+                extended.push(wire::Group { rules });
+            }
+        }
+        groups = extended;
+    }
+    groups
+}
+
+/// The ways in which `rule` can match, each as rules that must all match.
+///
+/// A match that requires both a principal and a trust domain needs two lists of principals. It
+/// becomes two rules, and so cannot remain one of several matches.
+fn alternatives(mesh: &Mesh, rule: &Rule) -> Vec<Vec<wire::Rule>> {
+    let alone = |one| wire::Rule { matches: vec![one] };
+
+    let mut alternatives = Vec::new();
+    let mut simple = Vec::new();
+    for one in &rule.matches {
+        match convert_match(mesh, one) {
+            (converted, None) => simple.push(converted),
+            (converted, Some(domains)) => alternatives.push(vec![alone(converted), alone(domains)]),
+        }
+    }
+
+    if !simple.is_empty() || alternatives.is_empty() {
+        alternatives.push(vec![wire::Rule { matches: simple }]);
+    }
+    alternatives
+}
+
+/// Also returns a second match for the required trust domains, if the first has principals.
+fn convert_match(mesh: &Mesh, one: &Match) -> (wire::Match, Option<wire::Match>) {
+    let mut converted = wire::Match::default();
+    let mut domains = Vec::new();
+    for condition in &one.conditions {
+        match &condition.values {
+            Values::TrustDomains(names) if !condition.negated => {
+                domains = principals_in(mesh, names);
+            }
+            _ => add_condition(mesh, condition, &mut converted),
+        }
+    }
+
+    if converted.principals.is_empty() {
+        converted.principals = domains;
+        return (converted, None);
+    }
+    let second = (!domains.is_empty()).then(|| wire::Match {
+        principals: domains,
+        ..wire::Match::default()
+    });
+    (converted, second)
+}
+
+fn add_condition(mesh: &Mesh, condition: &Condition, to: &mut wire::Match) {
+    /// Appends to the list for the values, or to that for the negated ones.
+    fn add<T>(condition: &Condition, lists: [&mut Vec<T>; 2], values: impl IntoIterator<Item = T>) {
+        let [positive, negative] = lists;
+        let list = if condition.negated {
+            negative
+        } else {
+            positive
+        };
+        list.extend(values);
+    }
+
+    match &condition.values {
+        Values::SourceIps(networks) => {
+            let lists = [&mut to.source_ips, &mut to.not_source_ips];
+            add(condition, lists, networks.iter().map(network));
+        }
+        Values::DestinationIps(networks) => {
+            let lists = [&mut to.destination_ips, &mut to.not_destination_ips];
+            add(condition, lists, networks.iter().map(network));
+        }
+        Values::DestinationPorts(ports) => {
+            let lists = [&mut to.destination_ports, &mut to.not_destination_ports];
+            add(condition, lists, ports.iter().copied().map(u32::from));
+        }
+        Values::Namespaces(texts) => {
+            let lists = [&mut to.namespaces, &mut to.not_namespaces];
+            add(condition, lists, texts.iter().map(string_match));
+        }
+        Values::Principals(texts) => {
+            let lists = [&mut to.principals, &mut to.not_principals];
+            add(condition, lists, texts.iter().map(string_match));
+        }
+        Values::TrustDomains(names) => {
+            let lists = [&mut to.principals, &mut to.not_principals];
+            add(condition, lists, principals_in(mesh, names));
+        }
+        Values::ServiceAccounts(accounts) => {
+            let accounts = accounts.iter().map(|account| wire::ServiceAccount {
+                namespace: account.namespace.to_string(),
+                name: account.name.to_string(),
+            });
+            let lists = [&mut to.service_accounts, &mut to.not_service_accounts];
+            add(condition, lists, accounts);
+        }
+        // Only the policies of waypoints have these, and ztunnel does not get them.
+        Values::Request(_) => {}
+    }
+}
+
+/// Patterns for the principals of these trust domains. Never empty.
+fn principals_in(mesh: &Mesh, domains: &[StringMatch]) -> Vec<wire::StringMatch> {
+    let of_domain = |name: &str| Pattern::Prefix(format!("{name}/ns/"));
+    let known = || std::iter::once(&mesh.trust_domain).chain(&mesh.trust_domain_aliases);
+
+    let mut patterns = Vec::new();
+    for domain in domains {
+        match domain {
+            StringMatch::Exact(name) => patterns.push(of_domain(name)),
+            StringMatch::Presence => patterns.push(Pattern::Presence(())),
+            // No trust domain has a slash, but a principal could start like that.
+            StringMatch::Prefix(start) if start.contains('/') => {}
+            StringMatch::Prefix(start) => patterns.push(Pattern::Prefix(start.to_string())),
+            // No pattern can match the middle of a principal. ztunnel accepts no other domains.
+            StringMatch::Suffix(end) => {
+                let matching = known().filter(|name| name.ends_with(&**end));
+                patterns.extend(matching.map(|name| of_domain(name)));
+            }
+        }
+    }
+
+    if patterns.is_empty() {
+        patterns.push(Pattern::Exact(NO_PRINCIPAL.to_owned()));
+    }
+    patterns.into_iter().map(matching).collect()
+}
+
+fn string_match(text: &StringMatch) -> wire::StringMatch {
+    matching(match text {
+        StringMatch::Exact(text) => Pattern::Exact(text.to_string()),
+        StringMatch::Prefix(text) => Pattern::Prefix(text.to_string()),
+        StringMatch::Suffix(text) => Pattern::Suffix(text.to_string()),
+        StringMatch::Presence => Pattern::Presence(()),
+    })
+}
+
+fn matching(pattern: Pattern) -> wire::StringMatch {
+    wire::StringMatch {
+        pattern: Some(pattern),
+    }
+}
+
+fn network(network: &IpNet) -> wire::Network {
+    wire::Network {
+        address: octets(network.addr()),
+        length: network.prefix_len().into(),
+    }
+}

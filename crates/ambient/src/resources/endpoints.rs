@@ -1,0 +1,145 @@
+//! Which addresses are endpoints of which Services.
+//!
+//! ztunnel replaces kube-proxy for its pods, so this follows kube-proxy: only EndpointSlices count.
+//! A Workload lists a Service while it should get its connections, and needs no health of its own.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
+
+use portcullis_store::Store;
+use portcullis_store::objects::{EndpointSlice, ObjectName, PortProtocol, Service, SliceEndpoint};
+
+use crate::messages::workload::{Port, PortList};
+
+/// One address of one Service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// The name of the pod that the slice means, if it names one.
+    pub pod: Option<String>,
+    pub ports: PortList,
+}
+
+#[derive(Default)]
+pub struct Endpoints {
+    by_address: HashMap<IpAddr, BTreeMap<ObjectName, Endpoint>>,
+    by_service: HashMap<ObjectName, Vec<IpAddr>>,
+}
+
+impl Endpoints {
+    pub fn at(&self, address: &IpAddr) -> impl Iterator<Item = (&ObjectName, &Endpoint)> {
+        self.by_address.get(address).into_iter().flatten()
+    }
+
+    pub fn addresses_of(&self, service: &ObjectName) -> &[IpAddr] {
+        self.by_service.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    /// Reads the slices of a Service again, and adds the addresses that differ to `changed`.
+    pub fn update(
+        &mut self,
+        store: &Store,
+        name: &ObjectName,
+        service: Option<&Service>,
+        changed: &mut BTreeSet<IpAddr>,
+    ) {
+        let current = service
+            .map(|service| usable(store, service))
+            .unwrap_or_default();
+
+        for address in self.by_service.remove(name).unwrap_or_default() {
+            if !current.contains_key(&address) {
+                self.remove(address, name);
+                changed.insert(address);
+            }
+        }
+        if !current.is_empty() {
+            self.by_service
+                .insert(name.clone(), current.keys().copied().collect());
+        }
+
+        for (address, endpoint) in current {
+            let services = self.by_address.entry(address).or_default();
+            if services.get(name) != Some(&endpoint) {
+                services.insert(name.clone(), endpoint);
+                changed.insert(address);
+            }
+        }
+    }
+
+    fn remove(&mut self, address: IpAddr, service: &ObjectName) {
+        if let Some(services) = self.by_address.get_mut(&address) {
+            services.remove(service);
+            if services.is_empty() {
+                self.by_address.remove(&address);
+            }
+        }
+    }
+}
+
+/// The ready endpoints. If there are none, terminating ones that still serve are better than none.
+fn usable(store: &Store, service: &Service) -> BTreeMap<IpAddr, Endpoint> {
+    let ready = collect(store, service, |endpoint| endpoint.ready);
+    if !ready.is_empty() {
+        return ready;
+    }
+    collect(store, service, |endpoint| {
+        endpoint.serving && endpoint.terminating
+    })
+}
+
+fn collect(
+    store: &Store,
+    service: &Service,
+    is_usable: fn(&SliceEndpoint) -> bool,
+) -> BTreeMap<IpAddr, Endpoint> {
+    let mut found = BTreeMap::new();
+    for slice in store.endpoint_slices_of(&service.metadata.name) {
+        let ports = ports_of(service, slice);
+        for endpoint in slice
+            .endpoints
+            .iter()
+            .filter(|endpoint| is_usable(endpoint))
+        {
+            // Kubernetes defines no meaning for further addresses.
+            let Some(address) = endpoint.addresses.first() else {
+                continue;
+            };
+
+            // Slices with different ports can list the same address.
+            let known = found
+                .entry(address.to_canonical())
+                .or_insert_with(|| Endpoint {
+                    pod: endpoint.pod.clone().filter(|_| endpoint.targets_pod),
+                    ports: PortList::default(),
+                });
+            for port in &ports {
+                if !known.ports.ports.contains(port) {
+                    known.ports.ports.push(*port);
+                }
+            }
+        }
+    }
+    found
+}
+
+/// ztunnel handles only TCP, and a UDP port can have the same number.
+fn ports_of(service: &Service, slice: &EndpointSlice) -> Vec<Port> {
+    let targets: HashMap<_, _> = slice
+        .ports
+        .iter()
+        .filter(|port| port.protocol == PortProtocol::Tcp)
+        .filter_map(|port| Some((&port.name, port.port?)))
+        .collect();
+
+    let tcp = service
+        .ports
+        .iter()
+        .filter(|port| port.protocol == PortProtocol::Tcp);
+    tcp.filter_map(|port| {
+        Some(Port {
+            service_port: port.port.into(),
+            target_port: u32::from(*targets.get(&port.name)?),
+        })
+    })
+    .collect()
+}

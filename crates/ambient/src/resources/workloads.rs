@@ -1,0 +1,153 @@
+//! The messages for pods, and for endpoints that are no pods.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_store::Store;
+use portcullis_store::objects::{ObjectName, Pod};
+use portcullis_xds::names;
+
+use super::endpoints::{Endpoint, Endpoints};
+use super::{Options, services};
+use crate::messages::workload::{NetworkMode, TunnelProtocol, Workload, octets};
+
+const TUNNEL_LABEL: &str = "networking.istio.io/tunnel";
+const NAME_LABELS: [&str; 3] = [
+    "service.istio.io/canonical-name",
+    "app.kubernetes.io/name",
+    "app",
+];
+const REVISION_LABELS: [&str; 3] = [
+    "service.istio.io/canonical-revision",
+    "app.kubernetes.io/version",
+    "version",
+];
+
+/// The pods that have `address`. ztunnel would take whichever it got last, so among pods with a
+/// network of their own, only the newest counts.
+pub fn pods_at<'a>(store: &'a Store, address: &IpAddr) -> Vec<&'a Arc<Pod>> {
+    let (mut pods, separate): (Vec<_>, Vec<_>) =
+        store.pods_at(address).partition(|pod| pod.host_network);
+    pods.extend(separate.into_iter().max_by_key(|pod| pod.metadata.created));
+    pods
+}
+
+/// Whether the ztunnel of its node handles its traffic.
+pub fn is_captured(pod: &Pod) -> bool {
+    pod.hbone && !pod.host_network && !accepts_tunnels_itself(pod)
+}
+
+fn accepts_tunnels_itself(pod: &Pod) -> bool {
+    let protocols = pod.metadata.labels.get(TUNNEL_LABEL);
+    protocols.is_some_and(|list| list.split(',').any(|protocol| protocol.trim() == "http"))
+}
+
+/// An endpoint that names no pod means the pod with its address, unless that is a node's.
+fn is_meant(pod: &Pod, endpoint: &Endpoint) -> bool {
+    match &endpoint.pod {
+        Some(name) => **name == *pod.metadata.name.name,
+        None => !pod.host_network,
+    }
+}
+
+pub fn of_pod(
+    options: &Options,
+    pod: &Pod,
+    addresses: &[IpAddr],
+    endpoints: &Endpoints,
+    policies: &[ObjectName],
+) -> Workload {
+    let name = &pod.metadata.name;
+    let listed = addresses.iter().flat_map(|address| endpoints.at(address));
+    let services = listed
+        .filter(|(_, endpoint)| is_meant(pod, endpoint))
+        .map(|(service, endpoint)| (services::name(options, service), endpoint.ports.clone()));
+
+    let tunnel = if pod.hbone {
+        TunnelProtocol::Hbone
+    } else {
+        TunnelProtocol::None
+    };
+    let network = if pod.host_network {
+        NetworkMode::Host
+    } else {
+        NetworkMode::Standard
+    };
+    let label = |keys: [&str; 3]| {
+        keys.iter()
+            .find_map(|key| pod.metadata.labels.get(*key))
+            .cloned()
+    };
+    let owner = owner_name(pod);
+
+    Workload {
+        uid: names::workload(&options.cluster, name),
+        name: name.name.to_string(),
+        namespace: name.namespace.to_string(),
+        addresses: addresses.iter().copied().map(octets).collect(),
+        tunnel_protocol: tunnel.into(),
+        native_tunnel: accepts_tunnels_itself(pod),
+        trust_domain: options.mesh.trust_domain.clone(),
+        service_account: pod.service_account.clone(),
+        node: pod.node.to_string(),
+        canonical_name: label(NAME_LABELS).unwrap_or_else(|| owner.to_owned()),
+        canonical_revision: label(REVISION_LABELS).unwrap_or_else(|| "latest".to_owned()),
+        workload_name: owner.to_owned(),
+        authorization_policies: policies.iter().map(ToString::to_string).collect(),
+        cluster_id: options.cluster.clone(),
+        services: services.collect(),
+        network_mode: network.into(),
+    }
+}
+
+/// The name of the Deployment, StatefulSet, DaemonSet or Job, which labels ztunnel's metrics.
+fn owner_name(pod: &Pod) -> &str {
+    let name = &*pod.metadata.name.name;
+    let labels = &pod.metadata.labels;
+    let without_suffix = name.rsplit_once('-').map_or(name, |(start, _)| start);
+
+    if let Some(hash) = labels.get("pod-template-hash") {
+        let deployment = without_suffix.strip_suffix(hash.as_str());
+        deployment.map_or(without_suffix, |start| start.trim_end_matches('-'))
+    } else if labels.contains_key("controller-revision-hash") || labels.contains_key("job-name") {
+        without_suffix
+    } else {
+        name
+    }
+}
+
+pub fn external_name(options: &Options, address: IpAddr) -> String {
+    format!("{}//Endpoint/{address}", options.cluster)
+}
+
+/// The Workload for the endpoints at `address` that are no pods, such as that of the API server.
+pub fn external(
+    options: &Options,
+    store: &Store,
+    address: IpAddr,
+    endpoints: &Endpoints,
+) -> Option<Workload> {
+    if store.pods_at(&address).any(|pod| !pod.host_network) {
+        return None;
+    }
+
+    let listed: Vec<_> = endpoints
+        .at(&address)
+        .filter(|(_, endpoint)| endpoint.pod.is_none())
+        .collect();
+    let (first, _) = listed.first()?;
+    let services = listed
+        .iter()
+        .map(|(service, endpoint)| (services::name(options, service), endpoint.ports.clone()));
+
+    Some(Workload {
+        uid: external_name(options, address),
+        name: first.name.to_string(),
+        namespace: first.namespace.to_string(),
+        addresses: vec![octets(address)],
+        cluster_id: options.cluster.clone(),
+        services: services.collect(),
+        network_mode: NetworkMode::Host.into(),
+        ..Workload::default()
+    })
+}

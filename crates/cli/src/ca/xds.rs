@@ -1,0 +1,90 @@
+//! The flags of `ca serve` for its xDS server.
+
+use clap::Args;
+use portcullis_ambient::{ControlPlane, Metrics, Options};
+use portcullis_base::names::object::{ObjectName, is_label, is_subdomain};
+use portcullis_ca::instance::InstanceOptions;
+use portcullis_compile::mesh::policies::Mesh;
+use prometheus_client::registry::Registry;
+
+#[derive(Args)]
+pub struct XdsArgs {
+    /// Experimental: send pods, Services and policies to ztunnel, on the port of the CSR service.
+    #[arg(long)]
+    pub xds: bool,
+    /// With --xds: DNS domain of the cluster's Services.
+    #[arg(long, value_name = "DOMAIN", default_value = "cluster.local", requires = "xds", value_parser = domain)]
+    cluster_domain: String,
+    /// With --xds: namespace whose policies apply to the whole mesh.
+    #[arg(long, value_name = "NAMESPACE", default_value = "istio-system", requires = "xds", value_parser = namespace)]
+    mesh_root_namespace: String,
+    /// With --xds: alias of the trust domain in policies; may be repeated.
+    #[arg(
+        long = "trust-domain-alias",
+        value_name = "NAME",
+        requires = "xds",
+        value_delimiter = ','
+    )]
+    trust_domain_aliases: Vec<String>,
+    /// With --xds: the Service of the gateway's HBONE port. Default: Services that ask for a waypoint
+    /// are closed.
+    #[arg(long, value_name = "NAMESPACE/NAME", requires = "xds", value_parser = service)]
+    waypoint_service: Option<ObjectName>,
+    /// With --xds: controller name of the GatewayClasses of waypoints.
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "portcullis.dev/waypoint-controller",
+        requires = "xds"
+    )]
+    waypoint_controller: String,
+}
+
+impl XdsArgs {
+    /// `None` without `--xds`.
+    pub fn control_plane(
+        &self,
+        ca: &InstanceOptions,
+        registry: &mut Registry,
+    ) -> Option<ControlPlane> {
+        if !self.xds {
+            return None;
+        }
+
+        let options = Options {
+            cluster: ca.cluster.clone(),
+            cluster_domain: self.cluster_domain.clone(),
+            mesh: Mesh {
+                root_namespace: self.mesh_root_namespace.clone(),
+                trust_domain: ca.controller.root.trust_domain.clone(),
+                trust_domain_aliases: self.trust_domain_aliases.clone(),
+            },
+            waypoint_service: self.waypoint_service.clone(),
+            waypoint_controller: self.waypoint_controller.clone(),
+        };
+        let metrics = Metrics::default();
+        metrics.register(registry);
+        Some(ControlPlane::new(options, metrics))
+    }
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    is_subdomain(text)
+        .then(|| text.to_owned())
+        .ok_or("expected a DNS name in lower case, such as cluster.local")
+}
+
+fn namespace(text: &str) -> Result<String, &'static str> {
+    is_label(text)
+        .then(|| text.to_owned())
+        .ok_or("expected the name of a namespace")
+}
+
+fn service(text: &str) -> Result<ObjectName, &'static str> {
+    match text.split_once('/') {
+        Some((namespace, name)) if is_label(namespace) && is_label(name) => {
+            Ok(ObjectName::new(namespace, name))
+        }
+        _ => Err("expected NAMESPACE/NAME"),
+    }
+}

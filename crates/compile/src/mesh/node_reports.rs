@@ -1,0 +1,193 @@
+//! What the nodes have acknowledged, according to the replicas of the CA that serve them.
+//!
+//! Each replica knows only its own streams. The gateway adds up their reports for the status of
+//! policies, and turns rejections and lagging nodes into diagnostics.
+
+mod format;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use format::{
+    Examples, NodeReport, PolicyVersion, ReportedNode, StoredReport, policy_versions,
+};
+use portcullis_base::clock::Timestamp;
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, quoted};
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{NODE_REPORT_SUFFIX, Store};
+
+use super::policies::Policies;
+use crate::phase::{Input, Output};
+use crate::report::Subject;
+
+/// How many nodes have acknowledged the current content of each AuthorizationPolicy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acknowledgements {
+    /// The nodes that are connected, or have pods in the mesh.
+    pub nodes: usize,
+    pub by_policy: BTreeMap<ObjectName, usize>,
+}
+
+/// Reads the reports again if they or the policies have changed, or if one has expired.
+pub(crate) fn compile(
+    input: Input<'_>,
+    policies: &Policies,
+    acknowledgements: &mut Arc<Acknowledgements>,
+    out: &mut Output<'_>,
+) {
+    let is_due = out
+        .rechecks
+        .time_of(&Subject::Nodes)
+        .is_some_and(|time| time <= input.now);
+    if !(is_due || input.changes.node_reports || input.scope.policies || input.scope.new_settings) {
+        return;
+    }
+
+    let mut counted = Acknowledgements::default();
+    let mut found = Vec::new();
+    let mut next_expiry = None;
+    if let Some(name) = &input.settings.xds_report {
+        let stored = current_reports(input.store, name, input.now);
+        next_expiry = stored.iter().map(|stored| stored.expires).min();
+
+        let reports: Vec<_> = stored.into_iter().map(|stored| stored.report).collect();
+        counted = count(&reports, policy_versions(input.store, policies));
+        found = diagnose(&reports, name);
+    }
+
+    if **acknowledgements != counted {
+        *acknowledgements = Arc::new(counted);
+    }
+    out.report.set(Subject::Nodes, found);
+    out.rechecks.set(Subject::Nodes, next_expiry);
+}
+
+fn current_reports(store: &Store, name: &ObjectName, now: Timestamp) -> Vec<StoredReport> {
+    let entries = store.config_map(name).into_iter().flat_map(|map| &map.data);
+    entries
+        .filter(|(key, _)| key.ends_with(NODE_REPORT_SUFFIX))
+        .filter_map(|(_, text)| StoredReport::decode(text))
+        .filter(|stored| stored.expires > now)
+        .collect()
+}
+
+fn count(
+    reports: &[NodeReport],
+    versions: BTreeMap<ObjectName, PolicyVersion>,
+) -> Acknowledgements {
+    let connected = reports.iter().flat_map(|report| report.nodes.keys());
+    let expected = reports.iter().flat_map(|report| &report.expected_nodes);
+    let nodes: BTreeSet<_> = connected.chain(expected).collect();
+
+    // Most policies have the same revisions, so the nodes are counted once for all of them.
+    let mut counts = BTreeMap::new();
+    let mut by_policy = BTreeMap::new();
+    for (policy, version) in versions {
+        let revisions: Vec<_> = reports
+            .iter()
+            .map(|report| report.policies.get(&version).copied())
+            .collect();
+        let count = counts
+            .entry(revisions)
+            .or_insert_with_key(|revisions| nodes_with(reports, revisions));
+        by_policy.insert(policy, *count);
+    }
+
+    Acknowledgements {
+        nodes: nodes.len(),
+        by_policy,
+    }
+}
+
+/// Counts the nodes that have reached a revision, which is given for each report that knows the
+/// policy. A node that has just moved is in two reports.
+fn nodes_with(reports: &[NodeReport], revisions: &[Option<u64>]) -> usize {
+    let mut nodes = BTreeSet::new();
+    for (report, needed) in reports.iter().zip(revisions) {
+        for (name, node) in &report.nodes {
+            if needed.is_some() && node.policy_revision >= *needed {
+                nodes.insert(name);
+            }
+        }
+    }
+    nodes.len()
+}
+
+fn diagnose(reports: &[NodeReport], config_map: &ObjectName) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    if reports.is_empty() {
+        let message = "no replica of the CA reports its nodes, so changes of pods and policies may \
+                       not reach ztunnel: check that `ca serve --xds` runs, and read its log";
+        found.push(Finding::warning(Reason::NodeLagging, message));
+    }
+    found.extend(about_nodes(reports));
+
+    // All replicas see the same objects.
+    if let Some(report) = reports.first() {
+        found.extend(about_objects(report));
+    }
+
+    let object = ObjectRef::new(Kind::ConfigMap, config_map);
+    found
+        .into_iter()
+        .map(|finding| finding.at(object.clone(), ""))
+        .collect()
+}
+
+fn about_nodes(reports: &[NodeReport]) -> Vec<Finding> {
+    let mut rejecting = BTreeMap::new();
+    let mut lagging = BTreeSet::new();
+    let mut missing: BTreeSet<_> = reports
+        .iter()
+        .flat_map(|report| &report.expected_nodes)
+        .collect();
+    for (name, node) in reports.iter().flat_map(|report| &report.nodes) {
+        missing.remove(name);
+        if let Some(reason) = &node.rejection {
+            rejecting.insert(name, reason);
+        }
+        if node.is_lagging {
+            lagging.insert(name);
+        }
+    }
+
+    let mut found = Vec::new();
+    if let Some(reason) = rejecting.values().next() {
+        let message = format!(
+            "ztunnel on {} has rejected a resource, and keeps its previous version ({}): read its \
+             log, and check that its release is supported",
+            Examples::of(rejecting.keys()),
+            quoted(reason),
+        );
+        found.push(Finding::error(Reason::NodeRejected, message));
+    }
+    for (nodes, state) in [(lagging, "does not answer"), (missing, "is not connected")] {
+        if !nodes.is_empty() {
+            let message = format!(
+                "ztunnel on {} {state}, so it may enforce older policies: read its log, or restart it",
+                Examples::of(nodes.iter()),
+            );
+            found.push(Finding::error(Reason::NodeLagging, message));
+        }
+    }
+    found
+}
+
+fn about_objects(report: &NodeReport) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if report.without_waypoint.count > 0 {
+        let message = format!(
+            "pods in the mesh cannot reach these Services, because the gateway is not their \
+             waypoint: {}; correct or remove their label istio.io/use-waypoint",
+            report.without_waypoint,
+        );
+        found.push(Finding::error(Reason::WaypointUnavailable, message));
+    }
+    for (what, examples) in &report.unsent {
+        let message = format!("{what} are not supported without istiod: {examples}");
+        found.push(Finding::warning(Reason::NotSentToNodes, message));
+    }
+    found
+}

@@ -1,0 +1,86 @@
+//! What each connected node has acknowledged.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::time::Instant;
+
+use crate::table::Name;
+
+/// A node has two ztunnels during an upgrade, and each may have left a dead stream behind.
+pub const MAX_STREAMS_PER_NODE: usize = 8;
+
+/// The state of one stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeState {
+    pub node: Name,
+    /// The last `Table::policy_revision` of which the node has accepted all policies.
+    pub policy_revision: Option<u64>,
+    /// When the response was sent that the node has not answered yet.
+    pub waiting_since: Option<Instant>,
+    /// A resource that the node has rejected and that is still current, with the node's reason.
+    pub rejection: Option<Arc<str>>,
+}
+
+/// Clones share the state.
+#[derive(Clone, Debug, Default)]
+pub struct Nodes(Arc<Mutex<Streams>>);
+
+#[derive(Debug, Default)]
+struct Streams {
+    by_id: BTreeMap<u64, NodeState>,
+    next_id: u64,
+}
+
+impl Nodes {
+    /// `None` if the node has too many streams.
+    pub fn register(&self, node: Name) -> Option<Registration> {
+        let mut streams = self.lock();
+        let of_node = streams.by_id.values().filter(|state| state.node == node);
+        if of_node.count() >= MAX_STREAMS_PER_NODE {
+            return None;
+        }
+
+        let id = streams.next_id;
+        streams.next_id += 1;
+        let state = NodeState {
+            node,
+            policy_revision: None,
+            waiting_since: None,
+            rejection: None,
+        };
+        streams.by_id.insert(id, state);
+        Some(Registration {
+            nodes: self.clone(),
+            id,
+        })
+    }
+
+    pub fn all(&self) -> Vec<NodeState> {
+        self.lock().by_id.values().cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Streams> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Lists a stream until it is dropped.
+pub struct Registration {
+    nodes: Nodes,
+    id: u64,
+}
+
+impl Registration {
+    pub fn update(&self, change: impl FnOnce(&mut NodeState)) {
+        if let Some(state) = self.nodes.lock().by_id.get_mut(&self.id) {
+            change(state);
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.nodes.lock().by_id.remove(&self.id);
+    }
+}

@@ -1,0 +1,103 @@
+//! The gRPC method. The caller authenticates each node before it passes a call on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Response};
+use tokio::sync::watch;
+use tonic::body::Body;
+use tonic::{Code, Status};
+
+use crate::nodes::{MAX_STREAMS_PER_NODE, NodeState, Nodes};
+use crate::session::{Session, TableReceiver};
+use crate::subscription::only_ztunnel;
+use crate::table::{Name, Table};
+use crate::wire::{Outgoing, Requests, Responses};
+
+const PACKAGE: &str = "/envoy.service.";
+const METHOD: &str =
+    "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
+
+/// Streams end after a random time in this range, in seconds. The node then proves its identity
+/// again, and the nodes spread over new replicas.
+const LIFETIME: std::ops::Range<u64> = 25 * 60..35 * 60;
+
+/// Publishes tables to a [`Server`]. `None` ends all streams and refuses new ones, so that the nodes
+/// keep what they have, or try another replica.
+pub type Tables = watch::Sender<Option<Arc<Table>>>;
+
+/// Clones share the table and the list of nodes.
+#[derive(Clone, Debug)]
+pub struct Server {
+    tables: TableReceiver,
+    nodes: Nodes,
+}
+
+impl Server {
+    pub fn new(tables: &Tables) -> Self {
+        Self {
+            tables: tables.subscribe(),
+            nodes: Nodes::default(),
+        }
+    }
+
+    /// Whether `path` is a method of any xDS service.
+    pub fn is_for_xds(path: &str) -> bool {
+        path.starts_with(PACKAGE)
+    }
+
+    /// Refuses the methods that other proxies use.
+    pub fn check_method(path: &str) -> Result<(), Status> {
+        if path == METHOD {
+            Ok(())
+        } else {
+            Err(only_ztunnel())
+        }
+    }
+
+    /// The state of each open stream.
+    pub fn nodes(&self) -> Vec<NodeState> {
+        self.nodes.all()
+    }
+
+    /// Starts the stream of `node` in a new task. It ends with OK when `closing` completes, after
+    /// which ztunnel reconnects without a delay.
+    pub fn call(
+        &self,
+        node: Name,
+        requests: Body,
+        closing: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<Response<Body>, Status> {
+        let Some(registration) = self.nodes.register(node.clone()) else {
+            let message = format!("the node {node} already has {MAX_STREAMS_PER_NODE} streams");
+            return Err(Status::resource_exhausted(message));
+        };
+
+        let (responses, body) = Responses::channel();
+        let requests = Requests::new(requests);
+        let session = Session::new(node.clone(), requests, responses.clone(), registration);
+        let tables = self.tables.clone();
+        tokio::spawn(async move {
+            tracing::info!(%node, "ztunnel connected");
+            let status = tokio::select! {
+                Err(status) = session.run(tables) => status,
+                () = closing => Status::ok(""),
+                () = tokio::time::sleep(Duration::from_secs(fastrand::u64(LIFETIME))) => Status::ok(""),
+            };
+
+            if status.code() == Code::Ok {
+                tracing::info!(%node, "ztunnel disconnected");
+            } else {
+                tracing::warn!(%node, reason = status.message(), "xDS stream ended");
+            }
+            // This fails if the node has gone.
+            let _ = responses.send(Outgoing::End(status));
+        });
+
+        let mut response = Response::new(Body::new(body));
+        let grpc = HeaderValue::from_static("application/grpc");
+        response.headers_mut().insert(CONTENT_TYPE, grpc);
+        Ok(response)
+    }
+}

@@ -1,0 +1,251 @@
+//! The stream of one node: which responses it gets, and in which order.
+//!
+//! ztunnel applies each response atomically, and skips references to policies that it lacks. So all
+//! changes of policies are one response, and a node never holds a pod without its policies
+//! (`docs/adr/0111-fixed-references.md`).
+//!
+//! A session sends one response at a time, and waits for the answer. A slow node therefore gets the
+//! newest table next, not a queue of older ones.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::delta::Delta;
+use crate::names;
+use crate::nodes::Registration;
+use crate::subscription::{self, Missing};
+use crate::table::{Name, ResourceType, Table};
+use crate::wire::{Outgoing, Requests, Response};
+
+/// The most characters of a node's reason that are kept.
+const MAX_REASON_LENGTH: usize = 300;
+
+/// `None` while this replica does not know the complete, current state.
+pub type TableReceiver = tokio::sync::watch::Receiver<Option<Arc<Table>>>;
+
+pub struct Session {
+    node: Name,
+    requests: Requests,
+    responses: UnboundedSender<Outgoing>,
+    registration: Registration,
+    responses_sent: u64,
+    /// The resources whose current version the node has rejected, with its reason.
+    rejected: BTreeMap<(ResourceType, Name), Arc<str>>,
+    /// Workloads that were not sent, because the node has rejected their policies.
+    withheld: BTreeSet<String>,
+}
+
+/// Whether a response is sent even if nothing has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Round {
+    /// ztunnel becomes ready only after a response of each type.
+    First,
+    Later,
+}
+
+impl Session {
+    pub fn new(
+        node: Name,
+        requests: Requests,
+        responses: UnboundedSender<Outgoing>,
+        registration: Registration,
+    ) -> Self {
+        Self {
+            node,
+            requests,
+            responses,
+            registration,
+            responses_sent: 0,
+            rejected: BTreeMap::new(),
+            withheld: BTreeSet::new(),
+        }
+    }
+
+    /// Keeps the node up to date. The error is the status with which the stream ends.
+    pub async fn run(mut self, mut tables: TableReceiver) -> Result<Infallible, Status> {
+        let mut held = newest(&mut tables)?;
+        let missing = subscription::read(&mut self.requests, &held, &self.node).await?;
+        self.send_round(missing, &held, Round::First).await?;
+
+        loop {
+            tokio::select! {
+                changed = tables.changed() => changed.map_err(|_| Status::ok(""))?,
+                request = self.requests.next() => {
+                    subscription::subscribed_type(&request?)?;
+                    continue;
+                }
+            }
+
+            let wanted = newest(&mut tables)?;
+            let missing = Missing {
+                addresses: Delta::between(&held.addresses, &wanted.addresses),
+                policies: Delta::of_policies(&held, &wanted, &self.node),
+            };
+            held = wanted;
+            self.send_round(missing, &held, Round::Later).await?;
+        }
+    }
+
+    /// Brings the node to `table`. The stream can break after any response, so each of them leaves
+    /// a safe state.
+    async fn send_round(
+        &mut self,
+        missing: Missing,
+        table: &Table,
+        round: Round,
+    ) -> Result<(), Status> {
+        use ResourceType::{Address, Authorization};
+        let Missing {
+            mut addresses,
+            mut policies,
+        } = missing;
+
+        // A pod whose own policies come or go has left the node, has moved to it, or was configured
+        // by istiod. The new policies would not fit the Workload that the node holds.
+        let unprotected = held_without_policies(&addresses, &policies, table);
+        let removal = Delta::removing(
+            unprotected
+                .iter()
+                .map(|name| name.as_str().into())
+                .collect(),
+        );
+        self.send_changes(Address, removal).await?;
+
+        // Workloads still refer to the policies of vanished nodes, so those are removed last.
+        let vanished = policies
+            .removed
+            .extract_if(.., |name| names::is_node_policy(name));
+        let vanished = Delta::removing(vanished.collect());
+        if round == Round::First || !policies.is_empty() {
+            self.send(Authorization, policies).await?;
+        }
+
+        self.add_postponed(&mut addresses, unprotected, table);
+        self.withhold_unprotected(&mut addresses, table);
+        if round == Round::First || !addresses.is_empty() {
+            self.send(Address, addresses).await?;
+        }
+        self.send_changes(Authorization, vanished).await?;
+
+        if !self.rejected.keys().any(|(kind, _)| *kind == Authorization) {
+            let revision = Some(table.policy_revision);
+            self.registration
+                .update(|state| state.policy_revision = revision);
+        }
+        Ok(())
+    }
+
+    /// Adds the Workloads that the node lacks although they have not changed: those that were just
+    /// `removed`, and those that were withheld.
+    fn add_postponed(&mut self, addresses: &mut Delta, removed: BTreeSet<String>, table: &Table) {
+        addresses.removed.retain(|name| !removed.contains(&**name));
+
+        let mut postponed = removed;
+        postponed.append(&mut self.withheld);
+        for resource in addresses.resources() {
+            postponed.remove(&*resource.name);
+        }
+        let current = postponed
+            .iter()
+            .filter_map(|name| table.addresses.get(&**name));
+        addresses.added.extend(current.cloned());
+    }
+
+    /// A pod whose policies the node has rejected would be open. Without its Workload it is closed.
+    fn withhold_unprotected(&mut self, addresses: &mut Delta, table: &Table) {
+        let rejected = self.rejected.keys();
+        self.withheld = rejected
+            .filter(|(kind, _)| *kind == ResourceType::Authorization)
+            .filter_map(|(_, policy)| names::workload_behind(&table.cluster, policy))
+            .collect();
+        addresses.retain(|name| !self.withheld.contains(name));
+    }
+
+    async fn send_changes(&mut self, kind: ResourceType, delta: Delta) -> Result<(), Status> {
+        if delta.is_empty() {
+            return Ok(());
+        }
+        self.send(kind, delta).await
+    }
+
+    /// Sends one response, and records the node's answer.
+    async fn send(&mut self, kind: ResourceType, delta: Delta) -> Result<(), Status> {
+        self.responses_sent += 1;
+        let nonce = self.responses_sent.to_string();
+        let delta = Arc::new(delta);
+        let response = Response::new(kind, &nonce, delta.clone())?;
+        if self.responses.send(Outgoing::Response(response)).is_err() {
+            return Err(Status::ok(""));
+        }
+        self.registration
+            .update(|state| state.waiting_since = Some(Instant::now()));
+
+        let error = loop {
+            let request = self.requests.next().await?;
+            if subscription::subscribed_type(&request)? == kind && request.nonce == nonce {
+                break request.error;
+            }
+        };
+
+        if !self.rejected.is_empty() {
+            for name in delta.names() {
+                self.rejected.remove(&(kind, name.clone()));
+            }
+        }
+        if let Some(error) = error {
+            self.record_rejection(kind, &delta, &error.message);
+        }
+        self.registration.update(|state| {
+            state.waiting_since = None;
+            state.rejection = self.rejected.values().next().cloned();
+        });
+        Ok(())
+    }
+
+    /// ztunnel applies the rest of a response, and lists the rejected resources as
+    /// `NAME: reason; NAME: reason`. If a message names none, all count as rejected.
+    fn record_rejection(&mut self, kind: ResourceType, delta: &Delta, message: &str) {
+        let reason: String = message.chars().take(MAX_REASON_LENGTH).collect();
+        tracing::warn!(node = %self.node, reason, "ztunnel rejected a response");
+
+        let entries = message
+            .split("; ")
+            .filter_map(|entry| entry.split_once(": "));
+        let mentioned: HashSet<&str> = entries.map(|(name, _)| name).collect();
+        let names_any = delta.names().any(|name| mentioned.contains(&**name));
+
+        let reason = Arc::<str>::from(reason);
+        for name in delta.names() {
+            if !names_any || mentioned.contains(&**name) {
+                self.rejected.insert((kind, name.clone()), reason.clone());
+            }
+        }
+    }
+}
+
+fn newest(tables: &mut TableReceiver) -> Result<Arc<Table>, Status> {
+    tables.borrow_and_update().clone().ok_or_else(|| {
+        Status::unavailable(
+            "this replica does not know the current state of the cluster; its log has the reason",
+        )
+    })
+}
+
+/// The Workloads that the node holds, and whose own policies are being added or removed.
+fn held_without_policies(addresses: &Delta, policies: &Delta, table: &Table) -> BTreeSet<String> {
+    let added = policies.added.iter().map(|policy| &policy.name);
+    let mut workloads: BTreeSet<String> = added
+        .chain(&policies.removed)
+        .filter_map(|policy| names::workload_behind(&table.cluster, policy))
+        .collect();
+
+    for new in &addresses.added {
+        workloads.remove(&*new.name);
+    }
+    workloads
+}
