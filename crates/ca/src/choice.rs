@@ -148,7 +148,7 @@ pub(crate) fn state_of_new_root(
     if offers.iter().flatten().any(is_waiting) {
         return RootState::Next {
             since: now.into(),
-            is_routine: true,
+            is_routine: false,
         };
     }
     RootState::peer(origin)

@@ -49,8 +49,8 @@ pub enum CommandError {
     )]
     NoNextKey,
     #[error(
-        "the new key signs already, and the previous one was not found: restore it first, or finish \
-         the rotation"
+        "the new key signs already, and the previous one was not found: stop the CA and restore \
+         it first, or finish the rotation"
     )]
     NoPreviousKey,
     #[error("the change was not made, because no key could sign afterwards")]
@@ -234,7 +234,7 @@ impl<S: CaStore> Commands<'_, S> {
     pub async fn trust(&self, roots: &RootBundle) -> Result<Changed, CommandError> {
         for root in roots.iter() {
             if !root.permissions.is_ca || !root.is_valid_at(self.now) {
-                return Err(CommandError::NoRoot(root.subject_text.clone()));
+                return Err(CommandError::NoRoot(root.describe()));
             }
         }
 
@@ -405,6 +405,12 @@ fn add_root(root: &ParsedCertificate, list: &mut RootList, state: &CaState) -> O
     list.set(root, after);
 
     let name = root.describe();
+    if after.is_next() && before != Some(after) {
+        return Some(format!(
+            "{name} is the next root. Unless the current key has leaked, continue with `ca \
+             rotate-key --routine`: otherwise clients without a token cannot renew from phase 2 on"
+        ));
+    }
     match before? {
         RootState::Retired => Some(format!("{name} was retired, and is trusted again")),
         RootState::Previous { .. } => Some(format!(

@@ -65,7 +65,9 @@ impl RootState {
         match self {
             Self::Signing => true,
             Self::Previous { may_renew, .. } => may_renew,
-            Self::Next { .. } | Self::Peer { .. } | Self::Retired => false,
+            // It has signed already if phase 2 was cancelled.
+            Self::Next { is_routine, .. } => is_routine,
+            Self::Peer { .. } | Self::Retired => false,
         }
     }
 

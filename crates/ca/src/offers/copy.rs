@@ -1,16 +1,29 @@
-//! The CA's own copy of the key that signs.
+//! The CA's own copy of the key that signs, and of the list of roots.
 //!
-//! Operators, backup tools and cert-manager overwrite the other Secrets. Without this one, a
-//! running CA would then have the only copy of its key, and a restart would lose it.
+//! Operators, backup tools and cert-manager overwrite the other objects. Without this one, only a
+//! running CA would then know its key and its list, and a restart would lose them.
 
 use portcullis_base::names::object::ObjectName;
 
+use crate::root_list::{RootList, stored};
 use crate::store::{CaStore, RawSecret, ResourceVersion, StoreError, documents};
 
 /// In the storage namespace.
 pub const SECRET_NAME: &str = "portcullis-ca-signer";
 /// The manifest of a Secret `istio-ca-secret` or `cacerts`, which `kubectl apply` can restore.
 const MANIFEST: &str = "secret.json";
+/// The manifest before it, if that may still be needed. The CA never reads it.
+const REPLACED_MANIFEST: &str = "replaced-secret.json";
+const LIST: &str = "roots.json";
+
+/// What becomes of the key in the copy when it is overwritten.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReplacedKey {
+    /// The new content has the same key.
+    Same,
+    Keep,
+    Delete,
+}
 
 /// The Secret with the copy, as it was read.
 pub struct StoredCopy {
@@ -46,11 +59,45 @@ impl StoredCopy {
         self.content.as_ref()
     }
 
+    pub fn list(&self) -> Option<RootList> {
+        let secret = self.secret.as_ref().ok()?.as_ref()?;
+        stored::decode(str::from_utf8(secret.bytes(LIST)).ok()?)
+    }
+
+    /// Copies a `list` that is in its ConfigMap, unless the copy is as new.
+    pub async fn write_list<S: CaStore>(
+        &self,
+        store: &S,
+        list: &RootList,
+    ) -> Result<(), StoreError> {
+        let is_as_new = |copy: &Self| {
+            copy.list()
+                .is_some_and(|known| known.revision() >= list.revision())
+        };
+        if is_as_new(self) {
+            return Ok(());
+        }
+
+        // The key may have been written since this was read.
+        let current = Self::read(store, &self.name.namespace).await?;
+        if is_as_new(&current) {
+            return Ok(());
+        }
+        let mut secret = current
+            .secret?
+            .unwrap_or_else(|| RawSecret::new(current.name, "Opaque"));
+        secret
+            .data
+            .insert(LIST.to_owned(), stored::encode(list).as_str().into());
+        store.write_secret(&secret).await
+    }
+
     /// Makes this a copy of `original`, unless it is one.
     pub async fn write<S: CaStore>(
         &self,
         store: &S,
         original: &RawSecret,
+        replaced: ReplacedKey,
     ) -> Result<(), StoreError> {
         let manifest = documents::encode_secret(original);
         let mut secret = match self.secret.clone()? {
@@ -58,9 +105,17 @@ impl StoredCopy {
             Some(secret) => secret,
             None => RawSecret::new(self.name.clone(), "Opaque"),
         };
-        secret
+
+        let before = secret
             .data
             .insert(MANIFEST.to_owned(), manifest.as_str().into());
+        match (replaced, before) {
+            (ReplacedKey::Keep, Some(before)) => {
+                _ = secret.data.insert(REPLACED_MANIFEST.to_owned(), before)
+            }
+            (ReplacedKey::Delete, _) => _ = secret.data.remove(REPLACED_MANIFEST),
+            _ => {}
+        }
         store.write_secret(&secret).await
     }
 }

@@ -188,10 +188,11 @@ async fn a_partial_update_changes_nothing_and_a_restart_needs_the_copy() {
             .await
             .unwrap();
         assert_eq!(ca.update(&store, true, NOW, NOW).await, None);
-        assert_eq!(
-            store.contents().secrets.len(),
-            usize::from(copies_key_from_files)
-        );
+        let secrets: Vec<_> = store.contents().secrets.values().cloned().collect();
+        let has_key = secrets
+            .iter()
+            .any(|secret| secret.data.keys().any(|key| key != "roots.json"));
+        assert_eq!(has_key, copies_key_from_files);
 
         // A certificate without its key.
         fs::write(

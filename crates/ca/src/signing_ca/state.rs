@@ -95,7 +95,7 @@ impl CaState {
         choose_signer(list, &self.offers, &circumstances)
     }
 
-    /// Whether this process remembers a newer list than the store has.
+    /// Whether this process or the copy has a newer list than the ConfigMap.
     pub(super) fn has_store_lost_list(&self) -> bool {
         self.known_list.revision() > self.published.list().map_or(0, RootList::revision)
     }
@@ -114,7 +114,7 @@ impl CaState {
     }
 }
 
-/// The newest list that the store or this process has. Without one, it is built from what is
+/// The newest list that the ConfigMap, the copy or this process has. Without one, it is built from what is
 /// published.
 fn current_list(
     published: &Published,
@@ -125,7 +125,9 @@ fn current_list(
     let in_store = published.list();
 
     // A lower revision means that the ConfigMap was deleted, damaged or restored from a backup.
-    if let Some(remembered) = &memory.list {
+    let copied = places.copy.list();
+    let remembered = copied.iter().chain(&memory.list);
+    if let Some(remembered) = remembered.max_by_key(|list| list.revision()) {
         let stored_revision = in_store.map_or(0, RootList::revision);
         let has_nothing_to_go_by = in_store.is_none() && published.roots().is_empty();
         if remembered.revision() > stored_revision || has_nothing_to_go_by {

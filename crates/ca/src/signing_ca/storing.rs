@@ -3,8 +3,10 @@
 
 use super::state::{CaState, Memory};
 use super::{Actor, Signer, SignerProblem, SigningCaError};
-use crate::choice::Choice;
-use crate::offers::{Place, copy};
+use crate::certificate::ParsedCertificate;
+use crate::choice::{Choice, root_of};
+use crate::offers::Place;
+use crate::offers::copy::{self, ReplacedKey};
 use crate::plugged_in;
 use crate::root_list::{RootList, RootState, earlier_releases};
 use crate::roots::RootMaterial;
@@ -79,7 +81,10 @@ pub async fn store_choice<S: CaStore>(
         let may_copy = own.is_some() || state.copies_plugged_in;
         if (keeps_records && may_copy) || has_only_renewal {
             let copy = &state.places.copy;
-            match copy.write(store, &original).await {
+            match copy
+                .write(store, &original, replaced_key(&choice, state))
+                .await
+            {
                 Ok(()) => {}
                 Err(error) if has_only_renewal => return Err(error.into()),
                 Err(error) => problems.push(SignerProblem::CopyNotStored(
@@ -102,9 +107,14 @@ pub async fn store_choice<S: CaStore>(
         state.known_list.clone()
     };
     // A follower must not keep a newer list to itself, or it would miss later changes.
-    if keeps_records || state.has_store_lost_list() {
+    if keeps_records || (state.actor == Actor::Follower && state.has_store_lost_list()) {
         match state.store_list(store, &list).await {
             Ok(stored) => {
+                // A CA in files may have no permission for Secrets. Otherwise, the copy of the key
+                // has failed too, and that is reported.
+                if let Err(error) = state.places.copy.write_list(store, &stored).await {
+                    tracing::debug!(%error, "cannot copy the list of roots");
+                }
                 authority.set_list_revision(stored.revision());
                 remembered = stored.clone();
                 list = stored;
@@ -122,6 +132,28 @@ pub async fn store_choice<S: CaStore>(
         problems,
         ignored: key.ignored.clone(),
     })
+}
+
+/// A restore can bring back an earlier key, and the copy may be all that is left of the later one.
+/// So it is kept, unless the CA has given it up or its certificate ends before the new one.
+fn replaced_key(choice: &Choice<'_>, state: &CaState) -> ReplacedKey {
+    let signer = choice.key.authority.signer();
+    let copied = state.places.copy.content();
+    let copied = copied
+        .and_then(|secret| ParsedCertificate::first_from_pem(secret.bytes("ca-cert.pem")).ok());
+    let Some(copied) = copied.filter(|copied| !copied.has_key_of(signer)) else {
+        return ReplacedKey::Same;
+    };
+
+    let mut keys = state.offers.iter().flatten();
+    let key = keys.find(|key| key.authority.signer().has_key_of(&copied));
+    let root = key.and_then(|key| root_of(key, &choice.list, state.now));
+    let is_given_up = root.is_some_and(|root| root.state.is_previous() || !root.state.is_trusted());
+    if is_given_up || copied.not_after < signer.not_after {
+        ReplacedKey::Delete
+    } else {
+        ReplacedKey::Keep
+    }
 }
 
 /// The Secret as it should be while `own` signs, ready to replace the stored one.

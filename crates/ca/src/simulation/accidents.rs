@@ -6,13 +6,16 @@ use super::operator::put;
 use super::{DAY, World, options};
 use crate::certificate::ParsedCertificate;
 use crate::offers::copy;
+use crate::root_list::stored;
 use crate::roots::load_or_create;
-use crate::store::RawSecret;
 use crate::store::memory::MemoryStore;
+use crate::store::{RawConfigMap, RawSecret};
 
 /// Each must occur in the default seeds.
-pub const KINDS: [&str; 6] = [
-    "restores an earlier",
+pub const KINDS: [&str; 8] = [
+    "restores an earlier list",
+    "deletes the list",
+    "restores an earlier backup",
     "deletes the Secrets",
     "damages",
     "applies another cluster's",
@@ -26,6 +29,8 @@ const STORAGE: &str = "istio-system";
 pub struct Accidents {
     /// `istio-ca-secret` and `cacerts`, from all times.
     backups: Vec<Vec<RawSecret>>,
+    /// The ConfigMap with the list of roots, from all times.
+    lists: Vec<RawConfigMap>,
     /// Set until the operator has repaired the last accident.
     is_pending: bool,
     /// What the accident has put into `istio-ca-secret`, and the CA must not overwrite.
@@ -41,6 +46,11 @@ impl Accidents {
         if self.backups.last() != Some(&backup) {
             self.backups.push(backup);
         }
+
+        let list = world.store.contents().config_maps.get(&list_map()).cloned();
+        if list.as_ref() != self.lists.last() {
+            self.lists.extend(list);
+        }
     }
 
     pub async fn strike(&mut self, world: &mut World) {
@@ -50,7 +60,7 @@ impl Accidents {
             world.replicas = [None, None];
         }
 
-        match world.rng.u8(..8) {
+        match world.rng.u8(..9) {
             0 => {
                 world.note("deletes the Secrets of the CA");
                 for secret in operators_secrets(world) {
@@ -71,7 +81,26 @@ impl Accidents {
                 self.intrude(world, other.unwrap().material.secret);
             }
             3 => self.delete_copy(world),
+            4 => {
+                world.note("deletes the list");
+                world.store.contents().config_maps.remove(&list_map());
+            }
+            5 | 6 => {
+                self.restore_list(world);
+                self.restore(world);
+            }
             _ => self.restore(world),
+        }
+    }
+
+    fn restore_list(&self, world: &mut World) {
+        if let Some(map) = world.rng.choice(&self.lists) {
+            world.note("restores an earlier list");
+            world
+                .store
+                .contents()
+                .config_maps
+                .insert(list_map(), map.clone());
         }
     }
 
@@ -133,6 +162,10 @@ impl Accidents {
         }
         Ok(std::mem::take(&mut self.is_pending))
     }
+}
+
+fn list_map() -> ObjectName {
+    ObjectName::new(STORAGE, stored::MAP)
 }
 
 fn operators_secrets(world: &World) -> Vec<RawSecret> {

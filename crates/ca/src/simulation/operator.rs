@@ -88,6 +88,8 @@ pub struct Operator {
     /// The content of `root-cert.pem`.
     roots: Vec<ParsedCertificate>,
     partner: TestCa,
+    /// The numbers of the plans that are still to come.
+    plans: Vec<u8>,
     /// The keys of the roots that workloads are to trust.
     trusted: BTreeSet<PublicKeyInfo>,
     /// The one among them that was added last.
@@ -112,6 +114,7 @@ impl Operator {
             trusted: BTreeSet::new(),
             newest: Vec::new(),
             machine: None,
+            plans: Vec::new(),
             revoked: BTreeMap::new(),
             steps: VecDeque::new(),
             not_before: world.now + STEP,
@@ -193,14 +196,29 @@ impl Operator {
         Ok(())
     }
 
-    fn choose(&self, world: &mut World) -> Vec<Step> {
+    /// Each plan comes up once before any repeats. That of the move to a plugged-in CA is last,
+    /// because it ends the plans for a self-signed root.
+    fn draw_plan(&mut self, world: &mut World) -> u8 {
+        if self.plans.is_empty() {
+            self.plans = (0..10).collect();
+            world.rng.shuffle(&mut self.plans[1..]);
+        }
+        self.plans.pop().unwrap()
+    }
+
+    fn choose(&mut self, world: &mut World) -> Vec<Step> {
         let keeps_key = world.rng.bool();
         let by_command = self.signer.is_none() || world.rng.bool();
         let left = |ca: &TestCa| (ca.signer().not_after - world.now).whole_days();
 
-        match (&self.signer, world.rng.u8(..10)) {
-            (Some(_), _) if left(&self.root) < 330 => vec![Step::RenewRoot],
-            (Some(signer), _) if left(signer) < 230 => vec![Step::RenewSigner { keeps_key }],
+        match &self.signer {
+            Some(_) if left(&self.root) < 330 => return vec![Step::RenewRoot],
+            Some(signer) if left(signer) < 230 => return vec![Step::RenewSigner { keeps_key }],
+            _ => {}
+        }
+
+        let plan = self.draw_plan(world);
+        match (&self.signer, plan) {
             (_, 0) | (Some(_), 1) => vec![
                 Step::AddNewRoot { by_command },
                 Step::SignUnderNewRoot { keeps_key },
