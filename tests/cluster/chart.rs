@@ -317,6 +317,40 @@ fn kubectl_selects_the_gateway_before_extra_containers() {
 
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
+fn one_value_turns_on_all_that_ztunnel_needs() {
+    let helm = helm();
+    let parts = [
+        "- --xds",
+        "--waypoint-service=",
+        "PORTCULLIS_XDS_REPORT",
+        "PORTCULLIS_HBONE_PORT",
+        "resources: [serviceentries, workloadentries]",
+    ];
+    for is_enabled in [true, false] {
+        let manifests = rendered(
+            &helm,
+            &format!("{{mesh: {{ztunnel: {{enabled: {is_enabled}}}}}}}"),
+        );
+        assert_eq!(parts.map(|part| manifests.contains(part)), [is_enabled; 5]);
+    }
+
+    for ca in [
+        "mode: Gateway",
+        "listenedNamespaces: [shop]",
+        "trustedNodeAccounts: []",
+    ] {
+        let values = format!("{{mesh: {{ztunnel: {{enabled: true}}}}, ca: {{{ca}}}}}");
+        let output = run(&helm, &["template"], false, &values);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            error.contains("mesh.ztunnel.enabled requires"),
+            "{ca}: {error}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
     let helm = helm();
     for (mode, certificate, expected) in [

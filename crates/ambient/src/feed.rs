@@ -232,3 +232,47 @@ fn pod_in(event: &Event) -> Option<&ObjectName> {
     let pod = event.object().filter(|object| object.kind() == Kind::Pod)?;
     Some(&pod.metadata().name)
 }
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::clock::Timestamp;
+    use portcullis_store::batch::WatchState;
+
+    use super::*;
+
+    fn watch_of_policies(last_error: Option<&str>) -> Batch {
+        let state = WatchState {
+            name: "authorizationpolicies".into(),
+            synced: true,
+            absent: false,
+            is_requested: true,
+            last_error: last_error.map(str::to_owned),
+            is_forbidden: false,
+            since: Timestamp::default(),
+            stale_since: None,
+        };
+        Batch {
+            states: vec![state],
+            ..Batch::default()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_watch_that_keeps_failing_makes_the_replica_stale() {
+        let mut cluster = Cluster::default();
+        for _ in 0..3 {
+            cluster.apply(watch_of_policies(Some("connection refused")));
+            sleep(MAX_STALENESS - TICK).await;
+            assert_eq!(cluster.stale_watch(), None);
+            cluster.apply(watch_of_policies(None));
+        }
+
+        for error in ["connection refused", "forbidden"] {
+            cluster.apply(watch_of_policies(Some(error)));
+            sleep(MAX_STALENESS / 2).await;
+        }
+        assert!(cluster.stale_watch().is_some());
+        cluster.apply(watch_of_policies(None));
+        assert_eq!(cluster.stale_watch(), None);
+    }
+}

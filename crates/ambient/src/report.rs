@@ -25,9 +25,9 @@ use crate::unsent_kinds::UnsentKind;
 const MAX_LAG: Duration = Duration::from_secs(10);
 /// How long a node stays in the report after its stream has ended. ztunnel retries within this time,
 /// so the status of policies does not change while it moves to another replica.
-pub const RECONNECT_TIME: Duration = Duration::from_secs(20);
+const RECONNECT_TIME: Duration = Duration::from_secs(20);
 /// The report of a replica that has crashed stops counting after this time.
-pub const LIFETIME: Duration = Duration::from_secs(180);
+const LIFETIME: Duration = Duration::from_secs(180);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The nodes that are connected, or just were.
@@ -220,4 +220,66 @@ fn expired_keys(config_map: &[u8], now: Timestamp) -> Vec<String> {
         }
     }
     expired
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    fn stream(policy_revision: Option<u64>) -> NodeState {
+        NodeState {
+            node: "a".into(),
+            policy_revision,
+            waiting_since: None,
+            rejection: None,
+        }
+    }
+
+    /// The revision of the node `a`, and whether it lags.
+    fn reported(nodes: &mut RecentNodes, streams: &[NodeState]) -> Option<(Option<u64>, bool)> {
+        nodes.update(streams, &Metrics::default());
+        let node = nodes.report(&Facts::default(), &[]).nodes.remove("a")?;
+        Some((node.policy_revision, node.is_lagging))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_keeps_its_revision_while_it_reconnects() {
+        let nodes = &mut RecentNodes::default();
+        assert_eq!(
+            reported(nodes, &[stream(Some(4)), stream(Some(3))]),
+            Some((Some(3), false))
+        );
+        assert_eq!(reported(nodes, &[]), Some((Some(3), false)));
+        assert_eq!(reported(nodes, &[stream(None)]), Some((Some(3), false)));
+
+        sleep(RECONNECT_TIME).await;
+        assert_eq!(reported(nodes, &[]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_lags_once_one_response_has_waited_too_long() {
+        let nodes = &mut RecentNodes::default();
+        let waiting = [NodeState {
+            waiting_since: Some(Instant::now()),
+            ..stream(Some(1))
+        }];
+        for is_lagging in [false, true] {
+            sleep(MAX_LAG / 2).await;
+            assert_eq!(reported(nodes, &waiting), Some((Some(1), is_lagging)));
+        }
+    }
+
+    #[test]
+    fn only_expired_reports_are_removed() {
+        let data =
+            json!({ "gone": r#"{"expires":9}"#, "alive": r#"{"expires":11}"#, "other": "text" });
+        let config_map =
+            json!({ "metadata": { "name": "portcullis-xds" }, "data": data }).to_string();
+        assert_eq!(
+            expired_keys(config_map.as_bytes(), Timestamp::from_unix(10)),
+            ["gone"]
+        );
+    }
 }

@@ -34,6 +34,9 @@ Needs a cluster (cluster/grants.rs): [SecretNotGranted]
 Needs a cluster (cluster/certificate_folders.rs): [CertificateNotAllowed, MountedFileWorse]
 Needs a cluster (cluster/outage.rs, cluster/object_cache.rs): [NotWatched, StaleObjects]
 
+Is about ztunnel, not the gateway's requests (cluster/xds):
+  [NodeLagging, NodeRejected, NotSentToNodes, WaypointUnavailable]
+
 Needs a client of the mesh ports (it/mesh):
   [HboneCertificateMissing, Invalid, InvalidTrustBundle, InvalidWaypoint, NoIdentity, RootExpired, TooManyPorts,
    TrustBundleNotFound, WaypointNotAllowed]
