@@ -1,7 +1,7 @@
 //! Decoding of Istio's AuthorizationPolicy. `compile` converts it into the form that is evaluated.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use http::HeaderName;
 use ipnet::IpNet;
@@ -9,13 +9,15 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_settings::value::{Scalar, Unit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
-use super::peer_authentication::port_number;
 use super::reference_grant::{Referent, decode_referent};
 use super::{Decode, Diagnostics, Element, Field, Metadata, quoted, selector};
 
 const DRY_RUN: &str = "istio.io/dry-run";
 const HEADERS: &str = "request.headers[";
 const CLAIMS: &str = "request.auth.claims[";
+const SPIFFE_SCHEME: &str = "spiffe://";
+/// A document with too many diagnostics is refused, which warnings alone must not cause.
+const MAX_SCHEME_WARNINGS: usize = 20;
 
 /// `security.istio.io AuthorizationPolicy` (v1, v1beta1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -201,6 +203,8 @@ impl Decode for AuthorizationPolicy {
             diagnostics.ignored(&spec.member("rules"), Reason::NoRules, message);
         }
 
+        warn_about_schemes(&spec, diagnostics);
+
         let dry_run = is_dry_run(object, diagnostics);
         (!diagnostics.has_doubts(start)).then_some(Self {
             metadata,
@@ -323,6 +327,41 @@ fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let message = format!("expected true or false, found {found}: the policy is enforced");
     diagnostics.warning(&field, Reason::InvalidValue, message);
     false
+}
+
+/// Principals are compared without their scheme, so one with `spiffe://` never matches. Istio
+/// accepts it, and as an error it would turn a DENY policy into one that denies everything.
+fn warn_about_schemes(spec: &Field<'_>, diagnostics: &mut Diagnostics) {
+    let mut warnings = 0;
+    let mut check = |principals: Field<'_>| {
+        for item in principals.items_or_none() {
+            if let Element::String(text) = item.element()
+                && let Some((_, principal)) = text.rsplit_once(SPIFFE_SCHEME)
+                && warnings < MAX_SCHEME_WARNINGS
+            {
+                let message = format!(
+                    "a principal with {SPIFFE_SCHEME} never matches: write {}",
+                    quoted(principal)
+                );
+                diagnostics.warning(&item, Reason::InvalidPrincipal, message);
+                warnings += 1;
+            }
+        }
+    };
+
+    for rule in spec.member("rules").items_or_none() {
+        for entry in rule.member("from").items_or_none() {
+            let source = entry.member("source");
+            check(source.member("principals"));
+            check(source.member("notPrincipals"));
+        }
+        for entry in rule.member("when").items_or_none() {
+            if entry.element().get_str("key") == Some("source.principal") {
+                check(entry.member("values"));
+                check(entry.member("notValues"));
+            }
+        }
+    }
 }
 
 impl PolicyRule {
@@ -466,8 +505,7 @@ impl Attribute {
                 ClauseValues::Namespaces(values(field, diagnostics, Reason::InvalidValue, text))
             }
             Self::Principal => {
-                let principals = values(field, diagnostics, Reason::InvalidPrincipal, principal);
-                ClauseValues::Principals(principals)
+                ClauseValues::Principals(values(field, diagnostics, Reason::InvalidValue, text))
             }
             Self::ServiceAccount => {
                 let accounts = values(field, diagnostics, Reason::InvalidServiceAccount, account);
@@ -554,21 +592,26 @@ fn values<T>(
 
 /// An IP address, or a CIDR block with any host bits.
 fn network(text: &str) -> Result<IpNet, &'static str> {
+    // Istio accepts the zone of an IPv6 address, as in `fe80::1%eth0`, and ignores it.
+    if let Some((address, zone)) = text.split_once('%')
+        && let Ok(address) = address.parse::<Ipv6Addr>()
+        && !zone.is_empty()
+        && !zone.contains('/')
+    {
+        return Ok(IpAddr::V6(address).into());
+    }
+
     let address = text.parse::<IpAddr>().map(IpNet::from);
     text.parse()
         .or(address)
         .map_err(|_| "is not an IP address or CIDR block")
 }
 
+/// Decimal digits without a sign. As in Istio, leading zeros are allowed.
 fn port(text: &str) -> Result<u16, &'static str> {
-    port_number(text).ok_or("is not a port number from 0 to 65535")
-}
-
-fn principal(text: &str) -> Result<String, &'static str> {
-    if text.contains("spiffe://") {
-        Err("would never match: remove 'spiffe://'")
-    } else {
-        Ok(text.into())
+    match text.parse() {
+        Ok(port) if !text.starts_with('+') => Ok(port),
+        _ => Err("is not a port number from 0 to 65535"),
     }
 }
 

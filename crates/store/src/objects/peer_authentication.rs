@@ -128,7 +128,7 @@ fn decode_ports(
 }
 
 /// Accepts decimal digits without a sign or leading zeros, so that each port has one notation.
-pub(super) fn port_number(text: &str) -> Option<u16> {
+fn port_number(text: &str) -> Option<u16> {
     let plain = text.bytes().all(|b| b.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
     if plain { text.parse().ok() } else { None }
 }

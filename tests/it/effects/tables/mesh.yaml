@@ -12,9 +12,6 @@ groups:
     empty-list: {mistake: {policy: {rule: {from: []}}}, says: EmptyList refused}
     empty-source: {mistake: {policy: {rule: {from: [{source: {}}]}}}, says: EmptyMatch refused}
     unknown-key: {mistake: {policy: {rule: {when: [{key: source.city, values: [Rome]}]}}}, says: UnknownKey refused}
-    bad-principal:
-      mistake: {policy: {rule: {from: [{source: {principals: ["spiffe://cluster.local/ns/a/sa/b"]}}]}}}
-      says: InvalidPrincipal refused
     bad-account:
       mistake: {policy: {rule: {from: [{source: {serviceAccounts: ["*"]}}]}}}
       says: InvalidServiceAccount refused
@@ -50,6 +47,10 @@ groups:
       gets: web
       fixed: {policy: {action: DENY}}
       then: status 403
+    principal-with-scheme:
+      mistake: {policy: {action: DENY, rule: {from: [{source: {principals: ["spiffe://cluster.local/ns/a/sa/b"]}}]}}}
+      says: InvalidPrincipal
+      gets: web
     deny-without-rules: {mistake: {policy: {action: DENY, rule: ""}}, says: NoRules ignored}
     policy-for-waypoint:
       mistake: {policy: {action: DENY, extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}

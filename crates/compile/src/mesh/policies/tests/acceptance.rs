@@ -166,11 +166,6 @@ fn invalid_policies_deny_all_connections() {
             format!("{source}.principals[0]"),
             "InvalidValue",
         ),
-        (
-            from("{principals: ['spiffe://td/ns/a/sa/b']}"),
-            format!("{source}.principals[0]"),
-            "InvalidPrincipal",
-        ),
         (from("{principals: []}"), source.to_owned(), "EmptyMatch"),
         (
             from("{serviceAccounts: [a], namespaces: [b]}"),
@@ -309,6 +304,78 @@ fn invalid_policies_deny_all_connections() {
                 "{spec}"
             );
         }
+    }
+}
+
+#[test]
+fn a_principal_with_a_scheme_only_warns_and_never_matches() {
+    let peer = id("td/ns/a/sa/b");
+    for (rule, field, matches) in [
+        (
+            "from: [{source: {principals: LIST}}]",
+            "from[0].source.principals",
+            false,
+        ),
+        (
+            "from: [{source: {notPrincipals: LIST}}]",
+            "from[0].source.notPrincipals",
+            true,
+        ),
+        (
+            "when: [{key: source.principal, values: LIST}]",
+            "when[0].values",
+            false,
+        ),
+        (
+            "when: [{key: source.principal, notValues: LIST}]",
+            "when[0].notValues",
+            true,
+        ),
+    ] {
+        let rule = rule.replace("LIST", "['spiffe://td/ns/a/sa/b']");
+        for (action, is_allowed) in [("ALLOW", matches), ("DENY", !matches)] {
+            let yaml = policy(&format!("{{action: {action}, rules: [{{{rule}}}]}}"));
+            let (_, _, diagnostics) = decode(&yaml);
+            let [warning] = &diagnostics[..] else {
+                panic!("{yaml}: {diagnostics:?}");
+            };
+            assert_eq!(warning.field, format!("spec.rules[0].{field}[0]"));
+            assert_eq!(
+                warning.message(),
+                "a principal with spiffe:// never matches: write \"td/ns/a/sa/b\""
+            );
+
+            let workload = compiled(&yaml).workload("foo", &app_a());
+            let decision = workload.decide(&connection(Some(&peer), 80));
+            assert_eq!(decision.allowed, is_allowed, "{yaml}");
+        }
+    }
+}
+
+#[test]
+fn many_principals_with_a_scheme_leave_a_policy_valid() {
+    let principals = ["'spiffe://td/ns/a/sa/b'"; 250].join(", ");
+    let rule = format!("{{from: [{{source: {{principals: [{principals}]}}}}]}}");
+    let (_, policies, _) = decode(&policy(&format!("{{action: DENY, rules: [{rule}]}}")));
+    assert!(!policies[0].refused);
+}
+
+#[test]
+fn ports_with_leading_zeros_and_addresses_with_a_zone_are_read_as_in_istio() {
+    let rules = |port: &str, address: &str| {
+        let (_, policies, diagnostics) = decode(&policy(&format!(
+            "{{rules: [{{to: [{{operation: {{ports: ['{port}']}}}}], \
+             from: [{{source: {{ipBlocks: ['{address}']}}}}]}}]}}"
+        )));
+        diagnostics.is_empty().then(|| policies[0].rules.clone())
+    };
+    assert_eq!(
+        rules("080", "fe80::1%eth0").unwrap(),
+        rules("80", "fe80::1").unwrap()
+    );
+    assert_eq!(rules("+80", "fe80::1"), None);
+    for address in ["fe80::1%", "fe80::%eth0/64", "10.0.0.1%eth0"] {
+        assert_eq!(rules("80", address), None, "{address}");
     }
 }
 
