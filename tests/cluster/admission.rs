@@ -12,6 +12,7 @@ use super::certificates::Authority;
 use super::chart;
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
+use super::policies::apply_crds;
 use super::rights::{RBAC, kubeconfig, rbac_in};
 use super::secrets::ingress;
 
@@ -23,6 +24,22 @@ fn configuration(port: u16) -> String {
     let (start, _) = shipped.split_once("    service:").unwrap();
     let start = start.replace("failurePolicy: Ignore", "failurePolicy: Fail");
     format!("{start}    url: https://127.0.0.1:{port}/networking/v1/ingresses\n")
+}
+
+/// The webhooks of the chart with `values`, at a local port.
+fn chart_configuration(values: &str, port: u16) -> String {
+    let chart = chart::rendered(&chart::helm(), values);
+    let webhooks = chart
+        .split("\n---\n")
+        .find(|it| it.contains("\nkind: ValidatingWebhookConfiguration"))
+        .unwrap();
+    let mut webhooks: Value = serde_saphyr::from_str(webhooks).unwrap();
+    webhooks["metadata"]["name"] = json!("portcullis");
+    for webhook in webhooks["webhooks"].as_array_mut().unwrap() {
+        let path = webhook["clientConfig"]["service"]["path"].as_str().unwrap();
+        webhook["clientConfig"] = json!({ "url": format!("https://127.0.0.1:{port}{path}") });
+    }
+    webhooks.to_string()
 }
 
 fn start(plane: &ControlPlane, port: u16) -> Gateway {
@@ -210,21 +227,8 @@ fn kubectl_shows_what_the_gate_does_with_a_secret_and_is_never_refused() {
     plane.apply(&Backend::start("admission").manifest("admission", "web"));
     plane.apply(&ingress("admission", "web", "a.example.com", "tls"));
     let [port] = ports::free();
-    let chart = chart::rendered(
-        &chart::helm(),
-        "controller: {admissionWebhooks: {enabled: true, secrets: true}}",
-    );
-    let webhooks = chart
-        .split("\n---\n")
-        .find(|it| it.contains("\nkind: ValidatingWebhookConfiguration"))
-        .unwrap();
-    let mut webhooks: Value = serde_saphyr::from_str(webhooks).unwrap();
-    webhooks["metadata"]["name"] = json!("portcullis");
-    for webhook in webhooks["webhooks"].as_array_mut().unwrap() {
-        let path = webhook["clientConfig"]["service"]["path"].as_str().unwrap();
-        webhook["clientConfig"] = json!({ "url": format!("https://127.0.0.1:{port}{path}") });
-    }
-    plane.apply(&webhooks.to_string());
+    let values = "controller: {admissionWebhooks: {enabled: true, secrets: true}}";
+    plane.apply(&chart_configuration(values, port));
     let authority = Authority::new();
     let (good, other_name) = (
         authority.issue("a.example.com"),
@@ -276,4 +280,61 @@ fn kubectl_shows_what_the_gate_does_with_a_secret_and_is_never_refused() {
         )
         .unwrap();
     assert!(!output.contains("does not cover"), "{output}");
+}
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn rejects_invalid_policies_and_warns_about_valid_ones() {
+    let policy = |kind: &str, name: &str, spec: &str| {
+        format!(
+            "apiVersion: security.istio.io/v1\nkind: {kind}\n\
+             metadata: {{ namespace: admission, name: {name} }}\nspec: {spec}\n"
+        )
+    };
+    let deny = |name: &str, rule: &str| {
+        let spec = format!("{{ action: DENY, rules: [{rule}] }}");
+        policy("AuthorizationPolicy", name, &spec)
+    };
+    let named_port = "{ to: [{ operation: { ports: [http] } }] }";
+
+    let plane = ControlPlane::start_private();
+    plane.namespace("portcullis");
+    plane.apply(RBAC);
+    plane.namespace("admission");
+    apply_crds(&plane);
+    plane.apply(&deny("old", named_port));
+
+    let [port] = ports::free();
+    let values = "controller: {admissionWebhooks: {enabled: true}}\n\
+                  ca: {enabled: true}\nmesh: {enabled: true, ztunnel: {enabled: true}}";
+    plane.apply(&chart_configuration(values, port));
+    let _gateway = start(&plane, port);
+
+    // The API server trusts the webhook only after the gateway has set its `caBundle`.
+    let invalid = deny("new", named_port);
+    eventually("the denial", || dry_run(&plane, &invalid).is_err());
+    let refused = plane.kubectl_apply(&invalid).unwrap_err();
+    for expected in [
+        "admission webhook \"policies.portcullis.dev\" denied the request",
+        "spec.rules[0].to[0].operation.ports[0]: \"http\" is not a port number",
+    ] {
+        assert!(refused.contains(expected), "{refused}");
+    }
+
+    let lax = policy("PeerAuthentication", "lax", "{ mtls: { mode: LAX } }");
+    let refused = plane.kubectl_apply(&lax).unwrap_err();
+    assert!(refused.contains("spec.mtls.mode: \"LAX\""), "{refused}");
+
+    let scheme = "{ from: [{ source: { principals: ['spiffe://td/ns/a/sa/b'] } }] }";
+    let warnings = plane.kubectl_apply(&deny("new", scheme)).unwrap();
+    assert!(
+        warnings.contains("Warning: spec.rules[0].from[0].source.principals[0]: a principal with"),
+        "{warnings}"
+    );
+
+    // A policy that was stored before the webhook existed can be updated despite its old mistake.
+    plane
+        .kubectl_apply(&deny("old", &format!("{named_port}, {scheme}")))
+        .unwrap();
+    plane.kubectl_apply(&deny("new", named_port)).unwrap_err();
 }

@@ -1,6 +1,6 @@
 //! Validating admission webhook for Ingresses. It denies an Ingress with invalid values or with
 //! paths that another Ingress owns, and returns warnings for other problems. For TLS Secrets it
-//! only returns warnings.
+//! only returns warnings. It also denies invalid mTLS policies, without asking the control loop.
 //!
 //! ```text
 //! API server ──TLS──► service: read, decode ──ReviewRequest──► control loop: judge ──decision──► service
@@ -14,6 +14,7 @@ mod body;
 pub mod certificate_files;
 mod decision;
 mod listener;
+mod policies;
 mod review;
 mod service;
 

@@ -52,6 +52,26 @@ webhooks:
       namespace: {{ include "portcullis.namespace" $ }}
       port: {{ $port }}
       path: /networking/v1/ingresses
+{{- if (($.Values.mesh).ztunnel).enabled }}
+{{- /* It has no selectors, because ztunnel gets the policies of all namespaces. */}}
+- name: policies.portcullis.dev
+  admissionReviewVersions: [v1]
+  sideEffects: None
+  failurePolicy: {{ .failurePolicy }}
+  matchPolicy: Equivalent
+  timeoutSeconds: {{ .timeoutSeconds }}
+  rules:
+  - apiGroups: [security.istio.io]
+    apiVersions: [v1, v1beta1]
+    operations: [CREATE, UPDATE]
+    resources: [authorizationpolicies, peerauthentications]
+  clientConfig:
+    service:
+      name: {{ include "portcullis.fullname" $ }}-admission
+      namespace: {{ include "portcullis.namespace" $ }}
+      port: {{ $port }}
+      path: /security/v1/policies
+{{- end }}
 {{- if .secrets }}
 {{- $scope := $.Values.controller.scope }}
 {{- if and $scope.namespaceSelector (not $scope.enabled) (not .namespaceSelector) }}

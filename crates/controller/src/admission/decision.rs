@@ -39,7 +39,7 @@ const INVALID: [Reason; 5] = [
 /// The result of a review. The default allows the object without warnings.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AdmissionDecision {
-    /// The problems that deny the Ingress; empty if it is allowed.
+    /// The problems that deny the object; empty if it is allowed.
     pub refusals: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -193,7 +193,7 @@ fn denies(diagnostic: &Diagnostic, ingress: &ObjectRef) -> bool {
         && INVALID.contains(&diagnostic.reason)
 }
 
-fn distinct(mut diagnostics: Vec<&Diagnostic>) -> impl Iterator<Item = &Diagnostic> {
+pub(super) fn distinct(mut diagnostics: Vec<&Diagnostic>) -> impl Iterator<Item = &Diagnostic> {
     diagnostics.sort();
     diagnostics.dedup_by(|one, other| one.is_same_mistake(other));
     diagnostics.into_iter()
@@ -225,16 +225,19 @@ fn is_watched(store: &Store, settings: &Settings, namespace: &str) -> bool {
 
 /// Names the object if the diagnostic is about another one.
 fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
-    let field = match diagnostic.field.as_str() {
-        "" => String::new(),
-        field => format!("{field}: "),
-    };
+    let problem = field_and_message(diagnostic);
+    match &diagnostic.object {
+        Some(object) if object != about => format!("{object}: {problem}"),
+        _ => problem,
+    }
+}
+
+pub(super) fn field_and_message(diagnostic: &Diagnostic) -> String {
     let message = diagnostic.brief_message();
     let message = message.trim_end_matches('.');
-
-    match &diagnostic.object {
-        Some(object) if object != about => format!("{object}: {field}{message}."),
-        _ => format!("{field}{message}."),
+    match diagnostic.field.as_str() {
+        "" => format!("{message}."),
+        field => format!("{field}: {message}."),
     }
 }
 

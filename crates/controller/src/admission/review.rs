@@ -115,6 +115,12 @@ impl<'a> Review<'a> {
         let kind = match (group.as_str(), version.as_str(), kind.as_str()) {
             ("networking.k8s.io", "v1", "Ingress") => Some(Kind::Ingress),
             ("", "v1", "Secret") => Some(Kind::Secret),
+            ("security.istio.io", "v1" | "v1beta1", "AuthorizationPolicy") => {
+                Some(Kind::AuthorizationPolicy)
+            }
+            ("security.istio.io", "v1" | "v1beta1", "PeerAuthentication") => {
+                Some(Kind::PeerAuthentication)
+            }
             _ => None,
         };
 

@@ -14,10 +14,11 @@ use tokio::time::timeout;
 
 use super::body::{Bodies, BodyError};
 use super::listener::CONNECTIONS;
-use super::{AdmissionDecision, Candidate, Review, ReviewRequest};
+use super::{AdmissionDecision, Candidate, Review, ReviewRequest, policies};
 
 const PATH: &str = "/networking/v1/ingresses";
 const PATH_OF_SECRETS: &str = "/core/v1/secrets";
+const PATH_OF_POLICIES: &str = "/security/v1/policies";
 /// From the request head to the decision; API servers wait 10 s by default.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Reviews that wait for their turn. The other connections are left for further namespaces.
@@ -48,7 +49,7 @@ impl Service {
 
     /// For any status other than 200, the failure policy of the API server applies.
     pub async fn answer(&self, request: Request<impl Body<Data = Bytes>>) -> Answer {
-        if ![PATH, PATH_OF_SECRETS].contains(&request.uri().path()) {
+        if ![PATH, PATH_OF_SECRETS, PATH_OF_POLICIES].contains(&request.uri().path()) {
             return text(
                 StatusCode::NOT_FOUND,
                 format!("not found: the webhook is at {PATH}"),
@@ -71,8 +72,8 @@ impl Service {
         }
     }
 
-    /// Reads a review, and responds with the decision of the control loop. A denial has the status
-    /// 200 too; any other status means that no decision was made.
+    /// Reads a review, and responds with the decision. A denial has the status 200 too;
+    /// any other status means that no decision was made.
     async fn review(&self, body: impl Body<Data = Bytes>) -> Answer {
         let body = match self.bodies.read(body).await {
             Ok(body) => body,
@@ -96,10 +97,13 @@ impl Service {
             Err(error) => return text(StatusCode::BAD_REQUEST, error.to_string()),
         };
 
-        let decision = match Candidate::take(&mut review, &self.annotation_options) {
-            Some(candidate) => self.ask_control_loop(candidate, turn).await,
+        let decision = if policies::is_policy(review.kind) {
+            Some(policies::judge(&review))
+        } else if let Some(candidate) = Candidate::take(&mut review, &self.annotation_options) {
+            self.ask_control_loop(candidate, turn).await
+        } else {
             // There is nothing to judge, so the request is allowed.
-            None => Some(AdmissionDecision::default()),
+            Some(AdmissionDecision::default())
         };
         let Some(decision) = decision else {
             return unavailable("the gateway is shutting down");
@@ -149,6 +153,7 @@ fn text(status: StatusCode, message: impl Into<String>) -> Answer {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use http_body_util::BodyExt;
     use serde_json::json;
 
     use super::*;
@@ -162,6 +167,25 @@ mod tests {
         });
         let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
         review.to_string().into()
+    }
+
+    #[tokio::test]
+    async fn a_policy_is_judged_without_the_control_loop() {
+        let (sender, _) = review_channel();
+        let service = Service::new(AnnotationOptions::default(), sender);
+        let request = json!({
+            "uid": "1", "operation": "CREATE", "namespace": "shop",
+            "kind": { "group": "security.istio.io", "version": "v1", "kind": "PeerAuthentication" },
+            "object": { "metadata": { "namespace": "shop", "name": "web" }, "spec": { "mtls": { "mode": "LAX" } } },
+        });
+        let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
+        let request = Request::post(PATH_OF_POLICIES).body(Full::<Bytes>::from(review.to_string()));
+
+        let answer = service.answer(request.unwrap()).await;
+        assert_eq!(answer.status(), StatusCode::OK);
+        let body = answer.into_body().collect().await.unwrap().to_bytes();
+        let answer: serde_json::Value = serde_json::from_slice(&body).unwrap();
+        assert_eq!(answer["response"]["allowed"], false);
     }
 
     #[test]
