@@ -1,5 +1,8 @@
 //! `portcullis policy`: golden files, flags, output and exit codes.
 
+mod istiod;
+mod ztunnel_log;
+
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -33,6 +36,15 @@ fn stdout(output: &Output) -> &str {
 
 fn stderr(output: &Output) -> &str {
     std::str::from_utf8(&output.stderr).unwrap()
+}
+
+/// A YAML document with a policy. `name` is `NAMESPACE/NAME`.
+fn document(kind: &str, name: &str, spec: &str) -> String {
+    let (namespace, name) = name.split_once('/').unwrap();
+    format!(
+        "---\napiVersion: security.istio.io/v1\nkind: {kind}\n\
+         metadata: {{namespace: {namespace}, name: {name}}}\nspec: {{{spec}}}\n"
+    )
 }
 
 /// Returns the input path, and the output path without extension, of each golden file.
@@ -225,8 +237,10 @@ fn evaluates_one_connection() {
     };
     let denied = ask(&["--port", "8080"]);
     let policy = "foo/converted_peer_authentication_open-port";
-    let expected =
-        format!("denied\n  policy: {policy}\n  reason: explicitly denied by: {policy}\n");
+    let expected = format!(
+        "denied\n  policy: {policy}\n  reason: explicitly denied by: {policy}\n  \
+         from: PeerAuthentication istio-system/default, spec.mtls.mode STRICT\n"
+    );
     assert_eq!(stdout(&denied), expected);
     assert_eq!(denied.status.code(), Some(0));
     let open = "allowed\n  policy: none\n  reason: no DENY policy matches and there are no ALLOW policies\n";
@@ -525,7 +539,7 @@ fn documented_examples_are_correct() {
         .skip(1)
         .map(|rest| rest.split("```").next().unwrap())
         .collect();
-    assert_eq!(examples.len(), 5);
+    assert_eq!(examples.len(), 6);
     for example in examples {
         let (command, expected) = example.split_once('\n').unwrap();
         let args = command.strip_prefix("$ portcullis policy ").unwrap();

@@ -29,6 +29,8 @@ pub mod diff;
 mod examine;
 pub mod explain;
 mod fields;
+#[cfg(any(test, feature = "testing"))]
+pub mod fuzz;
 pub mod generation;
 pub mod grants;
 pub mod handshakes;

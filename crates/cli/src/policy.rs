@@ -4,10 +4,14 @@
 //! Results go to standard output, diagnostics to standard error. Exit codes: 0 success, also if a
 //! connection is denied; 1 error in the input; 2 wrong usage.
 
+mod denials;
 mod evaluate;
 mod explain;
 mod input;
+mod istiod;
+mod origin;
 mod workload;
+pub(crate) mod ztunnel_log;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -19,7 +23,7 @@ use portcullis_snapshot::mesh::policies::STATIC_STRICT;
 use portcullis_store::objects::{ObjectName, policy_document};
 use serde_json::{Value, json};
 
-use self::input::Documents;
+use self::input::{Documents, Pods};
 use self::workload::WorkloadArgs;
 use super::output::{Format, Text, exit_code, printable_yaml, wrong_usage};
 
@@ -180,7 +184,7 @@ fn explain(args: ExplainArgs, output: Format) -> anyhow::Result<ExitCode> {
 
 impl PolicyInput {
     fn read(&self, default_namespace: &str) -> anyhow::Result<Documents> {
-        input::read(&self.files, default_namespace)
+        input::read(&self.files, default_namespace, Pods::Ignore)
     }
 
     fn is_stdin(&self) -> bool {

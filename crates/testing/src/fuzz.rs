@@ -5,6 +5,7 @@ pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};
 pub use portcullis_ca::fuzz::{root_bundle, root_list, signing_request};
 pub use portcullis_certs::fuzz::{ocsp_response, pem_pair, revocation_list};
+pub use portcullis_cli::fuzz::ztunnel_log;
 pub use portcullis_http::fuzz::{http2_frames, http3_frames, qpack_block};
 pub use portcullis_issuers::fuzz::renewal_info;
 pub use portcullis_net::fuzz::{postgres_request, proxy_header};
@@ -60,6 +61,7 @@ mod tests {
                 qpack_block,
                 path,
                 admin_query,
+                ztunnel_log,
                 host,
                 traceparent,
                 otlp_reply,

@@ -12,8 +12,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::input::read_text;
+use super::istiod::{Istiod, IstiodWorkload};
+use super::origin::Origin;
 use super::workload::WorkloadArgs;
-use super::{PolicyInput, print, print_json, report};
+use super::{PolicyInput, denials, print, print_json, report};
 use crate::output::{Format, Text, wrong_usage};
 
 #[derive(Args, Debug)]
@@ -38,7 +40,7 @@ pub(super) struct EvaluateArgs {
     destination: IpAddr,
 
     /// Port of the workload.
-    #[arg(long, value_name = "PORT", required_unless_present = "connections")]
+    #[arg(long, value_name = "PORT", required_unless_present_any = ["connections", "ztunnel_log"])]
     port: Option<u16>,
 
     /// Evaluate many connections: a file, or '-' for standard input, with one JSON object per line
@@ -46,6 +48,12 @@ pub(super) struct EvaluateArgs {
     /// reason).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["principal", "source", "destination", "port"])]
     connections: Option<PathBuf>,
+
+    /// Name the policy behind each denial in ztunnel's log: a file, or '-' for standard input. The
+    /// input of --file must include the Pods.
+    #[arg(long, value_name = "FILE")]
+    #[arg(conflicts_with_all = ["workload", "labels", "principal", "source", "destination", "port", "connections"])]
+    ztunnel_log: Option<PathBuf>,
 }
 
 /// Default for missing addresses.
@@ -58,6 +66,15 @@ pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode
         return Ok(wrong_usage(
             "policies and connections cannot both come from stdin",
         ));
+    }
+
+    if let Some(log) = &args.ztunnel_log {
+        if log == Path::new("-") && args.input.is_stdin() {
+            return Ok(wrong_usage(
+                "policies and the log cannot both come from stdin",
+            ));
+        }
+        return denials::run(&args.input, log, output);
     }
 
     let documents = args.input.read(args.workload.default_namespace())?;
@@ -75,18 +92,34 @@ pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode
         errln!("info: evaluated for {workload}, because --workload is not set");
     }
 
+    let istiod = Istiod::new(&documents, &mesh, &compiled).workload(&workload);
     if let Some(path) = &args.connections {
-        return evaluate_lines(&policies, path);
+        return evaluate_lines(&policies, &istiod, path);
     }
+
     let connection = ConnectionAttributes {
         principal: args.principal.as_ref(),
         source: args.source,
         destination: args.destination,
         port: args.port.unwrap_or_default(),
     };
+    let decision = policies.decide(&connection);
+    let origin = decision
+        .policy
+        .and_then(|policy| Origin::of_converted(policy, &compiled, &workload, connection.port));
+    let warning = istiod.warning(&connection, decision.allowed);
+
     match output {
-        Format::Text => print_decision(&policies, &connection)?,
-        Format::Json => print_json(to_json(&policies, &connection), &documents, &compiled)?,
+        Format::Text => print_decision(&policies, &connection, origin.as_ref())?,
+        Format::Json => {
+            let mut result = to_json(&policies, &connection);
+            result["peer_authentication"] = json!(origin.map(|origin| origin.name));
+            result["warnings"] = json!(warning.as_slice());
+            print_json(result, &documents, &compiled)?;
+        }
+    }
+    if let Some(warning) = warning {
+        errln!("warning: {warning}");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -103,6 +136,7 @@ json!({ "policy": policy.name.to_string(), "action": policy.action.as_str(), "ma
 fn print_decision(
     policies: &WorkloadPolicies,
     connection: &ConnectionAttributes<'_>,
+    origin: Option<&Origin>,
 ) -> anyhow::Result<()> {
     let decision = policies.decide(connection);
     let word = if decision.allowed {
@@ -115,6 +149,9 @@ fn print_decision(
     let mut text = Text::from_line(word);
     text.line(format!("  policy: {policy}"));
     text.line(format!("  reason: {decision}"));
+    if let Some(origin) = origin {
+        text.line(format!("  from: {origin}"));
+    }
     for (policy, matches) in policies.dry_run(connection) {
         let matches = if matches { "matches" } else { "does not match" };
         text.line(format!(
@@ -127,7 +164,11 @@ fn print_decision(
 
 /// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that
 /// the line numbers match.
-fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
+fn evaluate_lines(
+    policies: &WorkloadPolicies,
+    istiod: &IstiodWorkload,
+    path: &Path,
+) -> anyhow::Result<ExitCode> {
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = Text::default();
     let mut code = ExitCode::SUCCESS;
@@ -138,7 +179,14 @@ fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<Ex
         .filter(|(_, line)| !line.trim().is_empty())
     {
         match serde_json::from_str::<Line>(line) {
-            Ok(line) => out.append(&Text::json_line(&policies.decide(&line.connection()))?),
+            Ok(line) => {
+                let connection = line.connection();
+                let decision = policies.decide(&connection);
+                out.append(&Text::json_line(&decision)?);
+                if let Some(warning) = istiod.warning(&connection, decision.allowed) {
+                    errln!("warning: {}:{}: {warning}", path.display(), at + 1);
+                }
+            }
             Err(error) => {
                 code = ExitCode::FAILURE;
                 errln!(

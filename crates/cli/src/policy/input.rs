@@ -26,8 +26,18 @@ pub(super) struct Documents {
     pub authorization_policies: Vec<AuthorizationPolicy>,
     /// Compiled policies. Invalid ones deny all connections.
     pub authorizations: Vec<Arc<Authorization>>,
+    /// Empty with [`Pods::Ignore`].
+    pub pod_labels: BTreeMap<ObjectName, BTreeMap<String, String>>,
     pub diagnostics: Vec<Diagnostic>,
     files: BTreeMap<ObjectRef, Arc<PathBuf>>,
+}
+
+/// Whether a command uses the Pods in its input.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Pods {
+    Read,
+    #[default]
+    Ignore,
 }
 
 impl Documents {
@@ -59,9 +69,14 @@ impl Documents {
 }
 
 /// Reads all documents. An invalid document results in a diagnostic, invalid YAML in an error.
-pub(super) fn read(paths: &[PathBuf], default_namespace: &str) -> anyhow::Result<Documents> {
+pub(super) fn read(
+    paths: &[PathBuf],
+    default_namespace: &str,
+    pods: Pods,
+) -> anyhow::Result<Documents> {
     let mut reading = Reading {
         default_namespace,
+        pods,
         ..Reading::default()
     };
     let stdin = [PathBuf::from("-")];
@@ -100,6 +115,7 @@ fn files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
 #[derive(Default)]
 struct Reading<'a> {
     default_namespace: &'a str,
+    pods: Pods,
     documents: Documents,
     /// The current file.
     file: Arc<PathBuf>,
@@ -156,6 +172,7 @@ impl Reading<'_> {
                     format!("unknown apiVersion '{version}' of {kind}: use security.istio.io/v1");
                 self.add_diagnostic("apiVersion", Reason::UnknownVersion, message);
             }
+            (Some("v1"), Some("Pod")) if self.pods == Pods::Read => self.read_pod(document),
             // A compiled policy need not have a kind.
             (_, None | Some("Authorization")) => self.read_authorization(document),
             (_, Some(kind)) => *self.ignored.entry(kind.to_owned()).or_default() += 1,
@@ -197,6 +214,18 @@ impl Reading<'_> {
             }
             // The diagnostics contain the reason.
             _ => {}
+        }
+    }
+
+    /// Keeps the labels of a Pod. Its other fields, and mistakes in them, affect no decision.
+    fn read_pod(&mut self, document: &Element<'_>) {
+        let provenance = Provenance::File(self.default_namespace);
+        let decoded =
+            Object::decode_from(provenance, "v1", "Pod", document, &mut Diagnostics::new());
+        if let Some(Object::Pod(pod)) = decoded.sound() {
+            self.documents
+                .pod_labels
+                .insert(pod.metadata.name, pod.metadata.labels);
         }
     }
 

@@ -13,7 +13,7 @@ use portcullis_store::objects::ObjectName;
 use super::input::Documents;
 
 /// As in kubectl.
-const DEFAULT_NAMESPACE: &str = "default";
+pub(super) const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(Args, Debug)]
 pub(super) struct WorkloadArgs {

@@ -1,0 +1,229 @@
+//! `portcullis policy evaluate --ztunnel-log`: names the user's objects behind ztunnel's denials.
+//!
+//! ztunnel only knows compiled policies, and one of them can join all that select a pod. So each
+//! logged connection is evaluated again, against the objects of the input.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use portcullis_compile::mesh::policies::Policies;
+use portcullis_snapshot::mesh::policies::{Action, WorkloadPolicies};
+use portcullis_tls::spiffe::SpiffeId;
+use serde::Serialize;
+use serde_json::json;
+
+use super::input::{self, Documents, Pods, read_text};
+use super::istiod::Istiod;
+use super::origin::Origin;
+use super::workload::{DEFAULT_NAMESPACE, Workload};
+use super::ztunnel_log::{Denial, LoggedReason};
+use super::{PolicyInput, print, print_json, report};
+use crate::output::{Format, Text, counted, exit_code};
+
+/// One distinct denial, and what the given policies say about its connection.
+#[derive(Serialize)]
+struct Explanation {
+    pod: String,
+    principal: Option<SpiffeId>,
+    source: IpAddr,
+    destination: IpAddr,
+    port: u16,
+    /// The number of lines with this denial.
+    count: usize,
+    /// ztunnel's reason.
+    logged: String,
+    verdict: Verdict,
+    /// The objects that deny the connection, or the ALLOW policies of which none matches.
+    objects: Vec<Origin>,
+    warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Verdict {
+    Denied,
+    NoneAllowed,
+    Allowed,
+    UnknownPod,
+}
+
+/// The distinct denials of a log in the order of their first lines, each with its count.
+struct Log {
+    denials: Vec<(Denial, usize)>,
+    has_invalid_lines: bool,
+}
+
+pub(super) fn run(input: &PolicyInput, log: &Path, output: Format) -> anyhow::Result<ExitCode> {
+    let documents = input::read(&input.files, DEFAULT_NAMESPACE, Pods::Read)?;
+    let mesh = input.mesh();
+    let compiled = documents.compile(&mesh);
+    // Errors in policies affect the decisions, but not the exit code.
+    let _ = report(&documents, &compiled);
+
+    let log = Log::read(log)?;
+    let istiod = Istiod::new(&documents, &mesh, &compiled);
+    let mut explanations = Vec::new();
+    for (denial, count) in &log.denials {
+        explanations.push(explain(denial, *count, &documents, &compiled, &istiod));
+    }
+
+    match output {
+        Format::Text => print(&describe_all(&explanations))?,
+        Format::Json => print_json(json!({ "denials": explanations }), &documents, &compiled)?,
+    }
+    Ok(exit_code(!log.has_invalid_lines))
+}
+
+impl Log {
+    /// Reports the lines with a denial that cannot be read, and continues after them.
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
+
+        let mut distinct = Vec::new();
+        let mut counts = HashMap::new();
+        let mut has_invalid_lines = false;
+        for (at, line) in text.lines().enumerate() {
+            match Denial::parse(line) {
+                Ok(Some(denial)) => {
+                    let count = counts.entry(denial.clone()).or_insert(0);
+                    if *count == 0 {
+                        distinct.push(denial);
+                    }
+                    *count += 1;
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    errln!("error: {}:{}: {error}", path.display(), at + 1);
+                    has_invalid_lines = true;
+                }
+            }
+        }
+
+        let with_count = |denial| counts.remove_entry(&denial);
+        Ok(Self {
+            denials: distinct.into_iter().filter_map(with_count).collect(),
+            has_invalid_lines,
+        })
+    }
+}
+
+fn explain(
+    denial: &Denial,
+    count: usize,
+    documents: &Documents,
+    compiled: &Policies,
+    istiod: &Istiod<'_>,
+) -> Explanation {
+    let mut explanation = Explanation {
+        pod: denial.pod.to_string(),
+        principal: denial.principal.clone(),
+        source: denial.source,
+        destination: denial.destination,
+        port: denial.port,
+        count,
+        logged: denial.reason.to_string(),
+        verdict: Verdict::UnknownPod,
+        objects: Vec::new(),
+        warnings: Vec::new(),
+    };
+
+    // Without its labels, it is unknown which policies select the pod.
+    let Some(labels) = documents.pod_labels.get(&denial.pod) else {
+        return explanation;
+    };
+    let workload = Workload {
+        name: Some(denial.pod.clone()),
+        namespace: denial.pod.namespace.to_string(),
+        labels: labels.clone(),
+    };
+
+    let connection = denial.connection();
+    let policies = workload.policies(documents, compiled);
+    let decision = policies.decide(&connection);
+    let (verdict, action) = match decision.policy {
+        _ if decision.allowed => (Verdict::Allowed, None),
+        Some(_) => (Verdict::Denied, Some(Action::Deny)),
+        None => (Verdict::NoneAllowed, Some(Action::Allow)),
+    };
+    explanation.verdict = verdict;
+
+    // A decision names only the first policy, but the connection stays denied while any other
+    // matches. So each is evaluated on its own.
+    for policy in policies.policies() {
+        if Some(policy.action) == action
+            && !WorkloadPolicies::new([policy.clone()])
+                .decide(&connection)
+                .allowed
+        {
+            let origin = Origin::of(&policy.name, compiled, &workload, denial.port);
+            explanation.objects.push(origin);
+        }
+    }
+
+    if let (LoggedReason::DeniedBy(_), Verdict::NoneAllowed)
+    | (LoggedReason::NoneAllowed, Verdict::Denied) = (&denial.reason, verdict)
+    {
+        let warning = "ztunnel had another reason, so its policies differed from the given ones";
+        explanation.warnings.push(warning.to_owned());
+    }
+    let difference = istiod
+        .workload(&workload)
+        .warning(&connection, decision.allowed);
+    explanation.warnings.extend(difference);
+    explanation
+}
+
+fn describe_all(explanations: &[Explanation]) -> Text {
+    if explanations.is_empty() {
+        return Text::from_line(
+            "The log has no denials. Only the ztunnel on the destination's node logs them.",
+        );
+    }
+
+    let mut text = Text::default();
+    for explanation in explanations {
+        if !text.is_empty() {
+            text.line("");
+        }
+        text.append(&explanation.describe());
+    }
+    text
+}
+
+impl Explanation {
+    fn describe(&self) -> Text {
+        let destination = SocketAddr::new(self.destination, self.port);
+        let client = self
+            .principal
+            .as_ref()
+            .map_or("plaintext", SpiffeId::principal);
+        let connections = counted(self.count, "connection");
+
+        let mut text = Text::from_line(format!("{} at {destination}, {connections}", self.pod));
+        text.line(format!("  client: {client} from {}", self.source));
+        text.line(format!("  ztunnel: {}", self.logged));
+
+        let label = match self.verdict {
+            Verdict::NoneAllowed => "no rule matches in",
+            _ => "denied by",
+        };
+        for object in &self.objects {
+            text.line(format!("  {label}: {object}"));
+        }
+
+        match self.verdict {
+            Verdict::Allowed => text.line(
+                "  allowed by the given policies: check that they are complete and unchanged",
+            ),
+            Verdict::UnknownPod => text.line("  unknown pod: add its Pod to the input"),
+            Verdict::Denied | Verdict::NoneAllowed => {}
+        }
+        for warning in &self.warnings {
+            text.line(format!("  warning: {warning}"));
+        }
+        text
+    }
+}

@@ -1,0 +1,84 @@
+//! Finds the user's object behind a compiled policy.
+
+use std::fmt;
+
+use portcullis_compile::mesh::policies::Policies;
+use portcullis_snapshot::mesh::policies::is_peer_authentication;
+use portcullis_store::objects::{ObjectName, PeerAuthentication};
+use serde::Serialize;
+
+use super::workload::Workload;
+
+/// An object of the input.
+#[derive(Debug, Serialize)]
+pub(super) struct Origin {
+    kind: &'static str,
+    pub name: String,
+    /// The field of a PeerAuthentication that makes the port STRICT.
+    field: Option<String>,
+    /// The object is invalid, and denies for that reason.
+    invalid: bool,
+}
+
+impl Origin {
+    /// The object from which `policy` was compiled, for a connection to `port` of `workload`.
+    pub fn of(policy: &ObjectName, compiled: &Policies, workload: &Workload, port: u16) -> Self {
+        if let Some(origin) = Self::of_converted(policy, compiled, workload, port) {
+            return origin;
+        }
+
+        let kind = if compiled.authorizations().contains_key(policy) {
+            "AuthorizationPolicy"
+        } else {
+            "Authorization"
+        };
+        Self {
+            kind,
+            name: policy.to_string(),
+            field: None,
+            invalid: compiled.is_refused(policy),
+        }
+    }
+
+    /// `None` unless `policy` was converted from PeerAuthentications.
+    ///
+    /// Its name does not say which one requires mTLS: a policy is named after the object with the
+    /// exceptions, even if STRICT comes from the namespace or the mesh.
+    pub fn of_converted(
+        policy: &ObjectName,
+        compiled: &Policies,
+        workload: &Workload,
+        port: u16,
+    ) -> Option<Self> {
+        if !is_peer_authentication(policy) || !compiled.authorizations().contains_key(policy) {
+            return None;
+        }
+
+        let transport = compiled.transport(&workload.namespace, &workload.labels);
+        let own_mode = transport.ports().find(|(_, number, _)| *number == port);
+        Some(match own_mode {
+            Some((object, ..)) => Self::strict(object, format!("spec.portLevelMtls.{port}")),
+            None => Self::strict(transport.base?, "spec.mtls.mode".to_owned()),
+        })
+    }
+
+    fn strict(object: &PeerAuthentication, field: String) -> Self {
+        Self {
+            kind: "PeerAuthentication",
+            name: object.metadata.name.to_string(),
+            field: Some(field),
+            invalid: object.refused,
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)?;
+        match &self.field {
+            _ if self.invalid => f.write_str(", which is invalid"),
+            Some(field) => write!(f, ", {field} STRICT"),
+            None => Ok(()),
+        }
+    }
+}
