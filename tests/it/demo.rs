@@ -154,3 +154,58 @@ fn reports_a_port_in_use() {
         "{error}"
     );
 }
+
+#[test]
+fn the_mesh_demo_passes_its_steps_and_leaves_nothing_behind() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = portcullis()
+        .args(["demo", "mesh"])
+        .current_dir(folder.path())
+        .env("TMPDIR", folder.path())
+        // Settings for a real CA or gateway must not reach those of the demo.
+        .env("PORTCULLIS_STATE_DIR", folder.path().join("real"))
+        .env("PORTCULLIS_MESH_TRUST_DOMAIN", "example.com")
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{text}{errors}");
+    assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+
+    let checks: Vec<Vec<&str>> = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("   ok "))
+        .map(|line| line.split_whitespace().collect())
+        .collect();
+    let starting_with = |words: &str| {
+        let words: Vec<_> = words.split(' ').collect();
+        let found = checks.iter().filter(|check| check.starts_with(&words));
+        found.map(|check| &check[words.len()..]).collect::<Vec<_>>()
+    };
+    let statuses = |call: &str| {
+        starting_with(call)
+            .iter()
+            .map(|rest| rest[0])
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(statuses("mTLS to the app port"), ["200", "200"], "{text}");
+    assert_eq!(statuses("plaintext to the app port"), ["200", "403", "403"]);
+    assert_eq!(statuses("plaintext to the metrics port"), ["403", "200"]);
+
+    // A phase has the trusted roots, the signing one, and the numbers of calls and failures.
+    let old = starting_with("frontend spiffe://cluster.local/ns/shop/sa/frontend root")[0][0];
+    let phases = ["1 trust", "2 sign", "3 drop"].map(|phase| starting_with(phase)[0]);
+    let [
+        [_, _, first, _, "0"],
+        [_, _, second, _, "0"],
+        [only, third, _, "0"],
+    ] = phases
+    else {
+        panic!("{text}");
+    };
+    assert!(*first == old && *second != old, "{text}");
+    assert_eq!([only, third], [second, second], "{text}");
+    assert_eq!(statuses("new key"), ["200"]);
+    assert_eq!(starting_with("old key").len(), 1);
+}

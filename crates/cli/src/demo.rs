@@ -2,7 +2,7 @@
 //! with good and with bad renewals.
 //!
 //! The CA, backends, OCSP responder and clients run in this process; the gateway is
-//! `portcullis serve` in a child process.
+//! `portcullis serve` in a child process. [`mesh`] is a second demo, for the workload CA and mTLS.
 
 mod accidents;
 mod backend;
@@ -10,6 +10,8 @@ mod ca;
 mod files;
 mod gateway;
 mod load;
+pub mod mesh;
+mod process;
 mod responder;
 mod terminal;
 
@@ -21,10 +23,11 @@ use accidents::Accident;
 use ca::{DemoCa, KeyType};
 use files::{DemoFiles, ROTATED};
 use gateway::Gateway;
-pub use gateway::{GatewayFailure, Ports};
+pub use gateway::Ports;
 use load::Clients;
 use portcullis_daemon::running;
 use portcullis_daemon::runtime::{termination, wait_until};
+pub use process::ProcessFailure;
 use terminal::Terminal;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
@@ -93,7 +96,7 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
         tokio::select! {
             () = &mut termination => break,
             () = wait_until(options.duration.map(|duration| started + duration)) => break,
-            status = gateway.wait_for_exit() => return Err(gateway.failure(format!("exited unexpectedly ({status})"))),
+            error = gateway.process.unexpected_exit() => return Err(error),
             _ = rotation.tick() => {
                 rotations.rotate(&authority, &files, &clients).await?;
                 terminal.print_rotation(&rotations, &clients.stats);
@@ -110,7 +113,7 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
 
     // The clients stop before the gateway, so that its shutdown does not count as a failure.
     load.shutdown().await;
-    let ended_well = gateway.stop().await?;
+    let ended_well = gateway.process.stop().await?;
     terminal.print_summary(&rotations, &clients.stats, started.elapsed());
     Ok(ended_well && rotations.failed + rotations.not_held == 0 && clients.stats.is_clean())
 }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Args, value_parser};
+use clap::{Args, Subcommand, value_parser};
 use portcullis_daemon::runtime;
 use portcullis_settings::Settings;
 
@@ -13,7 +13,11 @@ use crate::demo::{self, DemoOptions, Ports};
 
 /// Run a demo with its own CA, hosts and backends, replacing certificates under load
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct Demo {
+    #[command(subcommand)]
+    other: Option<OtherDemo>,
+
     /// HTTP port; 0 selects a free port [default: 0; 8080 in the container image]
     #[arg(long, value_name = "PORT")]
     http_port: Option<u16>,
@@ -31,12 +35,25 @@ pub struct Demo {
     duration: Option<u64>,
 }
 
+#[derive(Debug, Subcommand)]
+enum OtherDemo {
+    /// Show the workload CA, mTLS policies and a root key rotation on real connections
+    ///
+    /// It needs no cluster and no root privileges, and ends by itself. The exit code is 1 if a step
+    /// fails.
+    Mesh,
+}
+
 impl Demo {
     /// Runs the demo. The exit code is 1 if anything failed.
     ///
     /// # Errors
     /// The gateway cannot start or exits unexpectedly.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        if let Some(OtherDemo::Mesh) = self.other {
+            return Ok(exit_code(runtime::local()?.block_on(demo::mesh::run())?));
+        }
+
         let options = DemoOptions {
             ports: self.ports(),
             rotate_every: Duration::from_secs(self.rotate_every),

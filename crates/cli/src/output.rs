@@ -15,7 +15,7 @@ use portcullis_base::text::{is_unprintable, printable, printable_json};
 use portcullis_settings::load::LoadError;
 use serde::Serialize;
 
-use crate::demo::GatewayFailure;
+use crate::demo::ProcessFailure;
 
 /// Prints one line to standard output. The command continues if that fails.
 macro_rules! outln {
@@ -190,7 +190,7 @@ pub fn error_text(error: &anyhow::Error) -> Text {
         return Text::document(&problems.to_string());
     }
     let mut text = Text::from_line(with_causes(error));
-    if let Some(failure) = error.downcast_ref::<GatewayFailure>() {
+    if let Some(failure) = error.downcast_ref::<ProcessFailure>() {
         text.append(&Text::document(&failure.log));
     }
     text

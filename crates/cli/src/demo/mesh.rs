@@ -1,0 +1,106 @@
+//! `portcullis demo mesh`: the workload CA, mTLS policies and a rotation of the root key, on real
+//! connections.
+//!
+//! ```text
+//! clients ──mTLS or plaintext──► gateway ──► pod shop/cart-1: app port, metrics port
+//!    └───────── renewals ──────► workload CA
+//! ```
+//!
+//! The CA and the gateway are child processes; the clients and the pod run in this one. Start
+//! reading at `show_steps`.
+
+mod calls;
+mod credentials;
+mod gateway;
+mod manifests;
+mod policies;
+mod report;
+mod rotation;
+mod workload_ca;
+
+use std::env;
+use std::pin::pin;
+use std::process::Command;
+
+use anyhow::anyhow;
+use credentials::{CHECKOUT, Credentials, FRONTEND, GATEWAY, Workload};
+use gateway::MeshGateway;
+use portcullis_daemon::runtime::termination;
+use report::Report;
+use workload_ca::WorkloadCa;
+
+use super::process::portcullis;
+
+/// Returns whether every step did what it says.
+///
+/// # Errors
+///
+/// A child process failed, or the demo was interrupted.
+pub async fn run() -> anyhow::Result<bool> {
+    let termination = pin!(termination()?);
+    let mut report = Report::start();
+
+    let folder = tempfile::Builder::new()
+        .prefix("portcullis-mesh-")
+        .tempdir()?;
+    let ca = WorkloadCa::start(folder.path()).await?;
+    let own_credentials = ca.issue(GATEWAY).await?;
+    let gateway = MeshGateway::start(folder.path(), &own_credentials).await?;
+
+    let shown = tokio::select! {
+        shown = show_steps(&ca, &gateway, &own_credentials, &mut report) => shown,
+        () = termination => Err(anyhow!("the demo was interrupted")),
+    };
+
+    // The processes stop even after an error, so that none writes to the folder once it is deleted.
+    let gateway_ended_well = gateway.process.stop().await?;
+    let ca_ended_well = ca.process.stop().await?;
+    shown?;
+
+    if !gateway_ended_well || !ca_ended_well {
+        report.check("the gateway and the CA stop without an error", false);
+    }
+    Ok(report.finish())
+}
+
+async fn show_steps(
+    ca: &WorkloadCa,
+    gateway: &MeshGateway,
+    of_gateway: &Credentials,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    report.step("The CA issues an identity to each workload");
+    let frontend = ca.issue(FRONTEND).await?;
+    let checkout = ca.issue(CHECKOUT).await?;
+    for credentials in [&frontend, &checkout, of_gateway] {
+        show_identity(credentials, report);
+    }
+
+    policies::show(gateway, &frontend, report).await?;
+    rotation::show(ca, gateway, [frontend, checkout], report).await
+}
+
+fn show_identity(credentials: &Credentials, report: &mut Report) {
+    let Workload { account, .. } = credentials.workload;
+    let identity = credentials.leaf.uris.join(" ");
+    let root = credentials.signing_root_name();
+    report.check(
+        format!("{account:<10}{identity:<46}root {root}"),
+        identity == credentials.workload.spiffe_id() && credentials.signing_root().is_some(),
+    );
+}
+
+/// This program without the user's settings, which could point it at a real cluster or a real CA.
+fn isolated_portcullis() -> std::io::Result<Command> {
+    let mut command = portcullis()?;
+    for (name, _) in env::vars_os() {
+        let text = name.to_string_lossy();
+        if ["PORTCULLIS_", "CITADEL_", "CA_"]
+            .iter()
+            .any(|prefix| text.starts_with(prefix))
+        {
+            command.env_remove(&name);
+        }
+    }
+    Ok(command)
+}

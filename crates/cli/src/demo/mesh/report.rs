@@ -1,0 +1,78 @@
+//! Output of the mesh demo: numbered steps, and a line for each check. It fits 80 columns.
+
+use std::fmt::Display;
+
+use tokio::time::Instant;
+
+use crate::output::{Colors, Text, Tone, colors, counted};
+
+/// Prints the steps as they happen, and counts the checks.
+pub struct Report {
+    colors: Colors,
+    started: Instant,
+    steps: usize,
+    checks: usize,
+    failed_checks: usize,
+}
+
+impl Report {
+    pub fn start() -> Self {
+        print(&Text::from_iter([
+            "Portcullis mesh demo",
+            "",
+            "A workload CA and a gateway run on this machine. Clients call the pod",
+            "shop/cart-1 through the gateway, which enforces the pod's policies.",
+        ]));
+        Self {
+            colors: colors(),
+            started: Instant::now(),
+            steps: 0,
+            checks: 0,
+            failed_checks: 0,
+        }
+    }
+
+    pub fn step(&mut self, title: &str) {
+        self.steps += 1;
+        print(&Text::from_iter(["", &format!("{}. {title}", self.steps)]));
+    }
+
+    /// Prints what was observed, and whether the step predicted it.
+    pub fn check(&mut self, observed: impl Display, is_expected: bool) {
+        self.checks += 1;
+        let mut line = Text::default();
+        if is_expected {
+            line.push_colored("   ok    ", Tone::Good, self.colors);
+        } else {
+            self.failed_checks += 1;
+            line.push_colored("   FAIL  ", Tone::Bad, self.colors);
+        }
+        line.line(observed);
+        print(&line);
+    }
+
+    /// Prints a line that is aligned with those of the checks.
+    pub fn note(&self, note: impl Display) {
+        let mut line = Text::default();
+        line.push_colored(format!("         {note}"), Tone::Faint, self.colors);
+        line.line("");
+        print(&line);
+    }
+
+    /// Prints the totals, and returns whether all checks passed.
+    pub fn finish(self) -> bool {
+        let summary = format!(
+            "Done in {:.1} s: {}, {} failed",
+            self.started.elapsed().as_secs_f64(),
+            counted(self.checks, "check"),
+            self.failed_checks
+        );
+        print(&Text::from_iter(["", &summary]));
+        self.failed_checks == 0
+    }
+}
+
+/// The demo continues if the reader exits, such as `head`.
+fn print(text: &Text) {
+    let _ = text.print();
+}

@@ -1,0 +1,264 @@
+//! The step of the mesh demo that replaces the root key while clients keep calling.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use portcullis_base::causes::with_causes;
+use portcullis_ca::certificate::ParsedCertificate;
+use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep};
+
+use super::calls::Addresses;
+use super::credentials::{Credentials, GATEWAY, Workload, short_name};
+use super::gateway::MeshGateway;
+use super::manifests::APP_PATH;
+use super::report::Report;
+use super::workload_ca::WorkloadCa;
+
+/// Between two calls of a client, to keep the load small.
+const PAUSE: Duration = Duration::from_millis(40);
+/// The calls that each client makes with its renewed certificate before the next phase starts.
+const CALLS_AFTER_RENEWAL: u64 = 10;
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(200);
+/// Timeout for the running CA to notice a new phase.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+enum Phase {
+    Trust,
+    Sign,
+    Drop,
+}
+
+/// A workload that calls the pod without a break, always with its newest credentials.
+struct Caller {
+    credentials: RefCell<Rc<Credentials>>,
+    calls: Cell<u64>,
+    failed_calls: Cell<u64>,
+    last_error: RefCell<Option<String>>,
+}
+
+struct Rotation<'a> {
+    ca: &'a WorkloadCa,
+    gateway: &'a MeshGateway,
+    callers: [Rc<Caller>; 2],
+    old_root: ParsedCertificate,
+}
+
+pub async fn show(
+    ca: &WorkloadCa,
+    gateway: &MeshGateway,
+    clients: [Credentials; 2],
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let [first_client, _] = clients.clone();
+    let old_root = first_client
+        .signing_root()
+        .context("the CA returned no matching root")?;
+    let rotation = Rotation {
+        ca,
+        gateway,
+        callers: clients.map(|credentials| Rc::new(Caller::new(credentials))),
+        old_root: old_root.clone(),
+    };
+
+    report.step("The root key is replaced while two clients keep calling and renew");
+    report.note(row([
+        "phase",
+        "trusted roots",
+        "signed by",
+        "calls",
+        "failed",
+    ]));
+
+    // The calls end when this set is dropped.
+    let mut calling = JoinSet::new();
+    for caller in &rotation.callers {
+        calling.spawn_local(caller.clone().keep_calling(gateway.addresses));
+    }
+    rotation.show_phase(Phase::Trust, report).await?;
+    rotation.show_phase(Phase::Sign, report).await?;
+    let renewed = rotation.show_phase(Phase::Drop, report).await?;
+    calling.shutdown().await;
+
+    // The client gets the new roots, so that only the gateway can refuse the connection.
+    report.step("The gateway now accepts only certificates of the new key");
+    let outdated = Credentials {
+        roots: renewed.roots.clone(),
+        ..first_client
+    };
+    show_old_and_new_key(gateway.addresses, &outdated, &renewed, report).await;
+    Ok(())
+}
+
+impl Rotation<'_> {
+    /// Starts `phase`, renews all workloads, and prints what happened to the calls meanwhile.
+    /// Returns the new credentials of the first client.
+    async fn show_phase(
+        &self,
+        phase: Phase,
+        report: &mut Report,
+    ) -> anyhow::Result<Rc<Credentials>> {
+        self.ca.start_next_phase().await?;
+
+        self.gateway
+            .install(&self.renew_for(phase, GATEWAY).await?)
+            .await?;
+        for caller in &self.callers {
+            let renewed = self.renew_for(phase, caller.credentials().workload).await?;
+            caller.credentials.replace(Rc::new(renewed));
+        }
+
+        // This also ends the calls that started with a previous certificate. A failed call ends the
+        // wait, because each further one could take until its timeout.
+        for caller in &self.callers {
+            let enough = caller.calls.get() + CALLS_AFTER_RENEWAL;
+            while caller.calls.get() < enough && caller.failed_calls.get() == 0 {
+                sleep(PAUSE).await;
+            }
+        }
+
+        let calls: u64 = self.callers.iter().map(|caller| caller.calls.take()).sum();
+        let failed: u64 = self
+            .callers
+            .iter()
+            .map(|caller| caller.failed_calls.take())
+            .sum();
+        let [first, _] = &self.callers;
+        let credentials = first.credentials();
+        let roots: Vec<_> = credentials.roots.iter().map(short_name).collect();
+        let line = row([
+            phase.name(),
+            &roots.join(" "),
+            &credentials.signing_root_name(),
+            &calls.to_string(),
+            &failed.to_string(),
+        ]);
+        report.check(line, failed == 0);
+
+        for caller in &self.callers {
+            if let Some(error) = caller.last_error.take() {
+                report.note(format!("last error: {error}"));
+            }
+        }
+        Ok(credentials)
+    }
+
+    /// Renews until the answer shows `phase`, because the running CA notices it a moment later.
+    async fn renew_for(&self, phase: Phase, workload: Workload) -> anyhow::Result<Credentials> {
+        let deadline = Instant::now() + PHASE_TIMEOUT;
+        loop {
+            let credentials = self.ca.renew(workload).await?;
+            if phase.is_shown_by(&credentials, &self.old_root) {
+                return Ok(credentials);
+            }
+
+            ensure!(
+                Instant::now() < deadline,
+                "the CA did not reach phase {}",
+                phase.name()
+            );
+            sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+}
+
+impl Phase {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Trust => "1 trust",
+            Self::Sign => "2 sign",
+            Self::Drop => "3 drop",
+        }
+    }
+
+    fn is_shown_by(self, credentials: &Credentials, old_root: &ParsedCertificate) -> bool {
+        let Some(signing_root) = credentials.signing_root() else {
+            return false;
+        };
+        let old_key_signs = signing_root.has_key_of(old_root);
+        let trusts_old = credentials.roots.has_key_of(old_root);
+        let trusts_new = credentials
+            .roots
+            .iter()
+            .any(|root| !root.has_key_of(old_root));
+
+        match self {
+            Self::Trust => old_key_signs && trusts_new,
+            Self::Sign => !old_key_signs && trusts_old,
+            Self::Drop => !trusts_old,
+        }
+    }
+}
+
+impl Caller {
+    fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials: RefCell::new(Rc::new(credentials)),
+            calls: Cell::new(0),
+            failed_calls: Cell::new(0),
+            last_error: RefCell::new(None),
+        }
+    }
+
+    fn credentials(&self) -> Rc<Credentials> {
+        self.credentials.borrow().clone()
+    }
+
+    async fn keep_calling(self: Rc<Self>, addresses: Addresses) {
+        loop {
+            if let Err(error) = call(addresses, &self.credentials()).await {
+                self.failed_calls.set(self.failed_calls.get() + 1);
+                self.last_error.replace(Some(with_causes(&error)));
+            }
+            self.calls.set(self.calls.get() + 1);
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+async fn call(addresses: Addresses, client: &Credentials) -> anyhow::Result<()> {
+    let answer = addresses.call_with_mtls(client, APP_PATH).await?;
+    ensure!(
+        answer.identifies(client),
+        "{} without the client's identity",
+        answer.status
+    );
+    Ok(())
+}
+
+async fn show_old_and_new_key(
+    addresses: Addresses,
+    outdated: &Credentials,
+    renewed: &Credentials,
+    report: &mut Report,
+) {
+    let describe = |key: &str, result: &str| format!("{key:<10}{result}");
+
+    match addresses.call_with_mtls(outdated, APP_PATH).await {
+        Ok(answer) => report.check(describe("old key", &answer.status.to_string()), false),
+        Err(error) => {
+            let is_refused = !error.is::<Elapsed>();
+            report.check(
+                describe("old key", &error.root_cause().to_string()),
+                is_refused,
+            );
+        }
+    }
+    match addresses.call_with_mtls(renewed, APP_PATH).await {
+        Ok(answer) => {
+            report.check(
+                describe("new key", &answer.status.to_string()),
+                answer.identifies(renewed),
+            );
+        }
+        Err(error) => report.check(describe("new key", &error.root_cause().to_string()), false),
+    }
+}
+
+fn row([phase, roots, signer, calls, failed]: [&str; 5]) -> String {
+    format!("{phase:<10}{roots:<21}{signer:<11}{calls:>6}{failed:>8}")
+}
