@@ -324,6 +324,8 @@ fn one_value_turns_on_all_that_ztunnel_needs() {
         "--waypoint-service=",
         "PORTCULLIS_XDS_REPORT",
         "PORTCULLIS_HBONE_PORT",
+        "name: policies.portcullis.dev",
+        "--validating-webhook",
         "resources: [serviceentries, workloadentries]",
     ];
     for is_enabled in [true, false] {
@@ -331,7 +333,8 @@ fn one_value_turns_on_all_that_ztunnel_needs() {
             &helm,
             &format!("{{mesh: {{ztunnel: {{enabled: {is_enabled}}}}}}}"),
         );
-        assert_eq!(parts.map(|part| manifests.contains(part)), [is_enabled; 5]);
+        assert_eq!(parts.map(|part| manifests.contains(part)), [is_enabled; 7]);
+        assert!(!manifests.contains("ingresses.portcullis.dev"));
     }
 
     for ca in [

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use portcullis_base::diagnostics::quoted;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -80,9 +81,11 @@ pub fn only_ztunnel() -> Status {
 /// Refuses every subscription other than that to all resources of a known type.
 pub fn subscribed_type(request: &Request) -> Result<ResourceType, Status> {
     let Some(kind) = ResourceType::from_url(&request.type_url) else {
-        return Err(Status::unimplemented(
-            "Portcullis serves only the types istio.workload.Address and istio.security.Authorization",
-        ));
+        return Err(Status::unimplemented(format!(
+            "Portcullis serves only the types istio.workload.Address and \
+             istio.security.Authorization, not {}",
+            quoted(&request.type_url)
+        )));
     };
 
     let wants_all = request.subscribe.iter().all(|name| name == "*");

@@ -476,8 +476,8 @@ ca:
 # The mesh port (15443) and the HBONE port (15008) of the gateway: see docs/mesh.md.
 mesh:
   enabled: false
-  # Experimental: the CA sends pods, Services and policies to Istio's ztunnel, in place of istiod. Implies ca.enabled
-  # and mesh.enabled. See docs/ztunnel.md.
+  # Experimental: the CA sends pods, Services and policies to Istio's ztunnel, in place of istiod. Implies ca.enabled,
+  # mesh.enabled and an admission webhook for policies. See docs/ztunnel.md.
   ztunnel:
     enabled: false
   # Also that of the CA.

@@ -46,7 +46,7 @@
 {{- if include "portcullis.needsGrants" . }}
 --secret-access=granted
 {{- end }}
-{{- if $controller.admissionWebhooks.enabled }}
+{{- if include "portcullis.hasWebhook" . }}
 --validating-webhook=:{{ $listen.webhook }}
 --validating-webhook-configuration={{ $name }}
 {{- end }}

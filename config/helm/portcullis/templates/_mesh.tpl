@@ -9,6 +9,11 @@ policies' status. So this value turns both on. */ -}}
 {{- if ((.Values.mesh).ztunnel).enabled }}true{{ end -}}
 {{- end -}}
 
+{{- /* An invalid policy could close the whole mesh, so ztunnel needs the webhook even if Ingresses do not use it. */ -}}
+{{- define "portcullis.hasWebhook" -}}
+{{- if or (.Values.controller.admissionWebhooks).enabled (include "portcullis.servesZtunnel" .) }}true{{ end -}}
+{{- end -}}
+
 {{- define "portcullis.hasMesh" -}}
 {{- if or (.Values.mesh).enabled (include "portcullis.servesZtunnel" .) }}true{{ end -}}
 {{- end -}}

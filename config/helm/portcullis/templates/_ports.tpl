@@ -58,7 +58,7 @@ protocol, a `target` that refers to it, and `isDeclared` if the container lists 
 {{- $ports = append $ports (dict "name" .name "number" .targetPort "protocol" .protocol "isUnnamed" true) -}}
 {{- end -}}
 {{- $own := set (include "portcullis.meshPorts" . | fromYaml) "admin" $listen.admin -}}
-{{- if ($controller.admissionWebhooks).enabled }}{{ $_ := set $own "webhook" $listen.webhook }}{{ end -}}
+{{- if include "portcullis.hasWebhook" . }}{{ $_ := set $own "webhook" $listen.webhook }}{{ end -}}
 {{- range $name, $number := $own }}{{ $ports = append $ports (dict "name" $name "number" $number) }}{{ end -}}
 
 {{- $seen := dict -}}

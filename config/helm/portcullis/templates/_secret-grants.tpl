@@ -8,7 +8,7 @@
 {{- $kept := list -}}
 {{- range .rules -}}
 {{- $resources := without .resources "secrets" -}}
-{{- if not $.root.Values.controller.admissionWebhooks.enabled -}}
+{{- if not (include "portcullis.hasWebhook" $.root) -}}
 {{- $resources = without $resources "validatingwebhookconfigurations" -}}
 {{- end -}}
 {{- if $resources }}{{ $kept = append $kept (set . "resources" $resources) }}{{ end -}}

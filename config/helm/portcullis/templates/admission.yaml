@@ -1,5 +1,5 @@
 {{- with .Values.controller.admissionWebhooks }}
-{{- if .enabled }}
+{{- if include "portcullis.hasWebhook" $ }}
 {{- $service := default dict .service }}
 {{- $port := default 443 $service.servicePort }}
 apiVersion: v1
@@ -29,6 +29,7 @@ metadata:
   annotations: {{- include "portcullis.strings" . | nindent 4 }}
   {{- end }}
 webhooks:
+{{- if .enabled }}
 - name: ingresses.portcullis.dev
   admissionReviewVersions: [v1]
   sideEffects: None
@@ -52,7 +53,8 @@ webhooks:
       namespace: {{ include "portcullis.namespace" $ }}
       port: {{ $port }}
       path: /networking/v1/ingresses
-{{- if (($.Values.mesh).ztunnel).enabled }}
+{{- end }}
+{{- if include "portcullis.servesZtunnel" $ }}
 {{- /* It has no selectors, because ztunnel gets the policies of all namespaces. */}}
 - name: policies.portcullis.dev
   admissionReviewVersions: [v1]
@@ -72,7 +74,7 @@ webhooks:
       port: {{ $port }}
       path: /security/v1/policies
 {{- end }}
-{{- if .secrets }}
+{{- if and .enabled .secrets }}
 {{- $scope := $.Values.controller.scope }}
 {{- if and $scope.namespaceSelector (not $scope.enabled) (not .namespaceSelector) }}
 {{- fail "controller.admissionWebhooks.secrets with controller.scope.namespaceSelector requires controller.admissionWebhooks.namespaceSelector: set it to the same namespaces" }}

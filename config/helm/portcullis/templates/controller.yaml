@@ -30,7 +30,7 @@ spec:
   {{- end }}
   revisionHistoryLimit: {{ .Values.revisionHistoryLimit }}
   {{- /* `helm --wait` must not return before kube-proxy leads to the webhook of a new pod. */}}
-  minReadySeconds: {{ $controller.minReadySeconds | default (ternary 3 0 (not (empty $controller.admissionWebhooks.enabled))) }}
+  minReadySeconds: {{ $controller.minReadySeconds | default (ternary 3 0 (not (empty (include "portcullis.hasWebhook" .)))) }}
   selector:
     matchLabels: {{- include "portcullis.selectorLabels" . | nindent 6 }}
   {{ ternary "strategy" "updateStrategy" (eq $controller.kind "Deployment") }}:

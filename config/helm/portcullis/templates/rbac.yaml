@@ -58,7 +58,7 @@ subjects: [{{ include "portcullis.subject" . }}]
 {{- $published := include "portcullis.setting" (list . "publish-service") | default (include "portcullis.publishService" .) }}
 {{- $needsNodes := or $controller.enableTopologyAwareRouting (not (or $published (include "portcullis.setting" (list . "publish-status-address")))) }}
 {{- range $rules }}
-{{- if or (and $needsNodes (has "nodes" .resources)) (and $controller.admissionWebhooks.enabled (has "validatingwebhookconfigurations" .resources)) }}
+{{- if or (and $needsNodes (has "nodes" .resources)) (and (include "portcullis.hasWebhook" $) (has "validatingwebhookconfigurations" .resources)) }}
 {{- $cluster = append $cluster . }}
 {{- end }}
 {{- end }}
