@@ -49,4 +49,5 @@ mod shipping;
 mod slips;
 mod status;
 mod unenforced;
+mod xds;
 mod zones;

@@ -143,3 +143,7 @@ pub const VAULT: Tool = Tool {
     script: "e2e/tools/vault/build.sh",
     requires: MICROMAMBA,
 };
+pub const XDS_CLIENT: Tool = Tool {
+    script: "e2e/tools/xds-client/build.sh",
+    requires: PYTHON,
+};

@@ -4,7 +4,7 @@ use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
     APPS, CONTROL_PLANE, CURRENT_CLIENTS, H2SPEC, HELM, KUBERNETES_NODE, LEXICON, NGINX,
-    OAUTH2_PROXY, PEBBLE, PYTHON, VAULT,
+    OAUTH2_PROXY, PEBBLE, PYTHON, VAULT, XDS_CLIENT,
 };
 
 pub fn menu() -> Menu {
@@ -48,6 +48,11 @@ pub fn menu() -> Menu {
         .choice("pebble", "the ACME test server", tool(PEBBLE))
         .choice("lexicon", "Lexicon, for the DNS-01 hook", tool(LEXICON))
         .choice("vault", "Vault, as a second ACME CA", tool(VAULT))
+        .choice(
+            "xds-client",
+            "gRPC and Envoy's messages for Python",
+            tool(XDS_CLIENT),
+        )
 }
 
 pub fn manual() -> Plan {

@@ -79,6 +79,11 @@ pub fn menu() -> Menu {
             Plan::requiring(&[GO, PYTHON]).line("e2e/node/lint.sh"),
         )
         .choice(
+            "xds",
+            "the client that judges the xDS server",
+            Plan::requiring(&[PYTHON]).line("e2e/xds/lint.sh"),
+        )
+        .choice(
             "shipped",
             "the release command, its suite, and that of the package",
             Plan::requiring(&[GO, PYTHON]).line("e2e/release/lint.sh"),

@@ -8,7 +8,7 @@ use crate::plan::Plan;
 use crate::requirements::{
     CERTUTIL, CHROMIUM, CONTROL_PLANE, CURL, CURRENT_CLIENTS, CXX, FAKETIME, GIT, GO, H2SPEC, HELM,
     IP, JAVA, KNOT, LEXICON, NEWEST_CONTROL_PLANE, NGINX, NODE, NPM, OAUTH2_PROXY, OPENSSL, PEBBLE,
-    PROMETHEUS, PYTHON, REDIS, ROOT, STRACE, VAULT,
+    PROMETHEUS, PYTHON, REDIS, ROOT, STRACE, VAULT, XDS_CLIENT,
 };
 
 /// The prebuilt Kubernetes is too old for this test. The suite `newest` runs it.
@@ -144,7 +144,7 @@ pub fn thorough() -> Plan {
 
 fn cluster() -> Plan {
     Plan::requiring(&[OPENSSL, CURL, GO, FAKETIME])
-        .tools(&[HELM, PEBBLE])
+        .tools(&[HELM, PEBBLE, XDS_CLIENT])
         .then(cargo_test("--test cluster"))
 }
 

@@ -1,0 +1,1 @@
+"""A client of the xDS server that shares no code with it, and the cluster around both."""

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Checks format, types and lints of the suite. Shares its linters with tests/clients/lint.sh.
+set -euo pipefail
+cd "$(dirname "$0")"
+tools=${CARGO_TARGET_DIR:-$PWD/../../target}/tmp/clients/lint
+
+[ -d "$tools/python" ] || python3 -m venv "$tools/python"
+"$tools/python/bin/pip" install --quiet --disable-pip-version-check -r ../../tests/clients/python/lint-requirements.txt
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 .
+"$tools/python/bin/ruff" format --no-cache --line-length 120 --check .
+"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy-xds" .
