@@ -11,8 +11,9 @@ tools=$target/tmp/clients/lint
 "$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale.py .
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale.py --check .
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --exclude ^scale/ .
-# It imports scale.py, which has few annotations.
-"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --follow-imports silent --allow-untyped-calls scale/grants.py
+# These import scale.py, which has few annotations.
+"$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --follow-imports silent --allow-untyped-calls \
+  scale/{grants,mesh*}.py
 
 rustfmt --check --edition 2024 {loadgen,pingora}/src/main.rs loadgen/examples/congestion/main.rs
 # With the versions of the main Cargo.lock, this reuses the build of AWS-LC. Pingora would take minutes.

@@ -108,6 +108,11 @@ pub fn menu() -> Menu {
             in_a_cluster("bench/scale/grants.py"),
         )
         .open_choice(
+            "mesh",
+            "the xDS server with 10,000 pods on 200 nodes, with limits",
+            in_a_cluster("bench/scale/mesh.py"),
+        )
+        .open_choice(
             "soak",
             "all kinds of overload at once, under a memory limit",
             soak,
