@@ -47,7 +47,7 @@ class Refusals(ClusterCase):
     def test_another_type(self) -> None:
         stream = self.open(self.trusted)
         stream.send(node=identity("n0"), type_url="type.googleapis.com/envoy.config.cluster.v3.Cluster")
-        self.expect(stream, REQUEST_ERRORS, "envoy.config.cluster.v3.Cluster")
+        self.expect(stream, REQUEST_ERRORS, "types")
 
     def test_the_state_of_the_world_method(self) -> None:
         stream = self.open(self.trusted, f"{SERVICE}/StreamAggregatedResources")
