@@ -20,9 +20,7 @@ POD_NAMES = ("shop/p0", "shop/p1", "shop/p2", "shop/p3", "web/p0", "web/p1")
 class Changes(ClusterCase):
     def setUp(self) -> None:
         super().setUp()
-        self.judge = Judge(self)
-        for index, node in enumerate(self.judge.nodes):
-            self.judge.apply_pod(Pod(f"shop/p{index}", node.name, f"10.1.0.{index + 1}"))
+        self.judge = Judge(self, [Pod(f"shop/p{index}", f"n{index}", f"10.1.0.{index + 1}") for index in range(4)])
 
     def test_a_port_exception_comes_and_goes(self) -> None:
         self.judge.apply_policy(peer_authentication("istio-system/default", mtls=STRICT))
@@ -47,12 +45,30 @@ class Changes(ClusterCase):
         self.judge.apply_policy(authorization_policy("shop/ports", selector=selector("cart"), rules=[to_port(80)]))
         self.assertEqual(self.plaintext_ports(), {80})
 
+    def test_a_pod_that_moves_is_never_open_on_either_node(self) -> None:
+        self.judge.apply_policy(authorization_policy("shop/ports", selector=selector("cart"), rules=[to_port(80)]))
+        for node in ("n1", "n2", "n0"):
+            self.judge.apply_pod(Pod("shop/p0", node, "10.1.0.9"))
+
+        # This node misses the deletions, and so holds the Workloads of the previous pods.
+        traveller = self.judge.travellers[0]
+        self.judge.disconnect(traveller)
+        self.judge.apply_pod(Pod("shop/p0", traveller.name, "10.1.0.10"))
+        self.judge.apply_pod(Pod("shop/p2", "n0", "10.1.0.11"))
+        self.judge.reconnect(traveller, self.replicas[1])
+
+    def test_mistakes_in_a_policy_do_not_close_the_mesh(self) -> None:
+        key = "istio-system/ports"
+        self.judge.apply_policy(authorization_policy(key, action="DENY", rules=[to_port(80)]))
+        self.judge.apply_invalid_policy(authorization_policy(key, action="DENY", rules=[to_port(99_999)]))
+        self.assertEqual(self.plaintext_ports(), {8080, 9090})
+
     def test_trust_domains_are_enforced_although_the_wire_has_no_such_field(self) -> None:
         ours = {principal for principal in PRINCIPALS if not principal.startswith("partner.test/")}
         partner = set(PRINCIPALS) - ours
         for action, source, expected in (
             ("ALLOW", {"trustDomains": ["partner.test"]}, partner),
-            ("ALLOW", {"trustDomains": ["*.example"]}, ours),
+            ("ALLOW", {"trustDomains": ["*.example"]}, {f"{TRUST_DOMAIN_ALIAS}/ns/web/sa/front"}),
             ("ALLOW", {"trustDomains": ["part*"], "principals": ["*/sa/batch"]}, partner),
             ("ALLOW", {"trustDomains": ["partner.test"], "principals": ["cluster.local/ns/web/sa/front"]}, set()),
             ("DENY", {"notTrustDomains": [TRUST_DOMAIN_ALIAS]}, ours),
@@ -74,6 +90,7 @@ class Changes(ClusterCase):
             for index, node in enumerate(self.judge.travellers):
                 self.judge.reconnect(node, self.replicas[(number + index + 1) % 2])
 
+        self.assertGreater(self.judge.effective_changes, ROUNDS * CHANGES_PER_ROUND / 4, "the changes prove little")
         for node in self.judge.travellers:
             fresh = self.connect(self.add_node(node.name), self.replicas[0])
             self.assertEqual(node.model.versions, fresh.model.versions)

@@ -19,7 +19,7 @@ from harness.messages import (
 from harness.model import Model
 from harness.objects import Object
 from harness.probes import probes
-from harness.verdicts import Verdicts, check_rest, check_transition
+from harness.verdicts import Verdicts, check_arrivals, check_rest, check_transition
 
 POD = "shop/cart"
 IP = "10.1.0.1"
@@ -90,6 +90,12 @@ class Orders(unittest.TestCase):
     def test_a_pod_before_its_policy_is_open(self) -> None:
         with self.assertRaisesRegex(AssertionError, "is open to plaintext"):
             replay([], Verdicts("strict", {}), [workload("own"), denial("own", STRICT_GROUPS)], STRICT)
+
+    def test_a_pod_that_arrives_before_its_workload_is_open_without_its_policy(self) -> None:
+        model = Model("n1")
+        model.apply(workload("own"))
+        with self.assertRaisesRegex(AssertionError, "has moved to n1, and is open to plaintext"):
+            check_arrivals(model, Verdicts("strict", STRICT.allowed, {POD: IP}))
 
     def test_a_policy_that_denies_everything_for_a_moment_is_found(self) -> None:
         change = [denial("own", [{}]), denial("own", STRICT_GROUPS)]

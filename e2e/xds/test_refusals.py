@@ -4,7 +4,7 @@ from harness.case import ClusterCase
 from harness.messages import ADDRESS, AUTHORIZATION
 from harness.objects import manifest
 from harness.programs import NODE_ACCOUNT
-from harness.stream import DELTA, SERVICE, Credentials, Status, Stream, identity
+from harness.stream import DELTA, HEADERS, SERVICE, Credentials, Headers, Status, Stream, identity
 
 CALLER_ERRORS = ("UNAUTHENTICATED", "PERMISSION_DENIED")
 REQUEST_ERRORS = ("INVALID_ARGUMENT", "UNIMPLEMENTED", "FAILED_PRECONDITION", "PERMISSION_DENIED")
@@ -18,7 +18,7 @@ class Refusals(ClusterCase):
         self.trusted = self.credentials("n0")
 
     def test_no_token(self) -> None:
-        self.expect(self.subscribe(Credentials(self.roots, None)), CALLER_ERRORS, "authenticat|token")
+        self.expect(self.open(self.trusted, headers=()), CALLER_ERRORS, "authenticat|token")
 
     def test_a_token_for_another_audience(self) -> None:
         bound = {"apiVersion": "v1", "kind": "Pod", "name": "ztunnel-n0"}
@@ -53,8 +53,8 @@ class Refusals(ClusterCase):
         stream = self.open(self.trusted, f"{SERVICE}/StreamAggregatedResources")
         self.expect(stream, ("UNIMPLEMENTED",), "delta|ztunnel")
 
-    def open(self, credentials: Credentials, method: str = DELTA) -> Stream:
-        stream = Stream(self.replicas[0].address, credentials, method)
+    def open(self, credentials: Credentials, method: str = DELTA, headers: Headers = HEADERS) -> Stream:
+        stream = Stream(self.replicas[0].address, credentials, method, headers)
         self.addCleanup(stream.close)
         return stream
 

@@ -8,7 +8,7 @@ from .case import ClusterCase
 from .node import Node, Release
 from .objects import Object, Pod
 from .programs import Replica
-from .verdicts import Verdicts, check_rest, check_transition
+from .verdicts import Verdicts, check_arrivals, check_rest, check_transition
 
 PAIR = ("portcullis_allow_", "portcullis_deny_")
 
@@ -16,10 +16,14 @@ PAIR = ("portcullis_allow_", "portcullis_deny_")
 class Judge:
     """One node stays on each replica, and so shows what that replica knows. Two more can leave and return."""
 
-    def __init__(self, case: ClusterCase) -> None:
-        self.pods: dict[str, Pod] = {}
+    def __init__(self, case: ClusterCase, pods: list[Pod]) -> None:
+        self.pods = {pod.key: pod for pod in pods}
+        for pod in pods:
+            case.api.apply(pod.manifest())
         # By kind and NAMESPACE/NAME.
         self.policies: dict[tuple[str, str], Object] = {}
+        # Counts the changes after which some connection has another verdict.
+        self.effective_changes = 0
         self._case = case
         self._history: list[str] = []
 
@@ -43,6 +47,11 @@ class Judge:
         metadata = policy["metadata"] | {"creationTimestamp": stored["metadata"]["creationTimestamp"]}
         self.policies[policy["kind"], f"{metadata['namespace']}/{metadata['name']}"] = policy | {"metadata": metadata}
         self._judge(f"apply {json.dumps(policy)}")
+
+    def apply_invalid_policy(self, policy: Object) -> None:
+        """Expects that the previous version stays in effect."""
+        self._case.api.apply(policy)
+        self._judge(f"apply the invalid {json.dumps(policy)}")
 
     def delete_policy(self, kind: str, key: str) -> None:
         self._case.api.delete(kind, key)
@@ -74,13 +83,20 @@ class Judge:
 
     def _judge(self, change: str) -> None:
         self._history.append(change)
+        earlier = self._new
         self._new = {node.name: self._verdicts(node) for node in self.nodes}
+        self.effective_changes += any(earlier[name].allowed != state.allowed for name, state in self._new.items())
+
+        # A pod runs whether or not its node has heard of it.
+        for node in self.nodes:
+            check_arrivals(node.model, self._new[node.name])
         self._settle()
 
     def _verdicts(self, node: Node) -> Verdicts:
         manifests = "\n---\n".join(map(json.dumps, self.policies.values()))
         local = [pod for pod in self.pods.values() if pod.node == node.name]
-        return Verdicts(manifests, {pod.key: oracle.allowed_probes(manifests, pod) for pod in local})
+        allowed = {pod.key: oracle.allowed_probes(manifests, pod) for pod in local}
+        return Verdicts(manifests, allowed, {pod.key: pod.address for pod in local})
 
     def _settle(self) -> None:
         connected = [node for node in self.nodes if node.stream]
@@ -101,6 +117,7 @@ class Judge:
     def _check_response(self, node: Node) -> None:
         try:
             check_transition(node.model, _local_pods(node), self._old[node.name], self._new[node.name])
+            check_arrivals(node.model, self._new[node.name])
         except AssertionError as error:
             error.add_note(f"--- after this response\n{node.responses[-1]}")
             raise

@@ -54,6 +54,11 @@ class Model:
     def workload(self, pod: str) -> Message:
         return self.workloads[f"Kubernetes//Pod/{pod}"]
 
+    def would_admit(self, pod: str, connection: Connection) -> bool:
+        """ztunnel finds the Workload of a local pod by name, also while that Workload still names another node."""
+        references = tuple(self.workload(pod).authorization_policies)
+        return rbac.allows(self._policies_for(pod, references), connection)
+
     def _insert(self, resource: Message) -> None:
         # ztunnel stores an address under the name in its content, and removes it by the name of the resource.
         if resource.resource.type_url == AUTHORIZATION:

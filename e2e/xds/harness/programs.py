@@ -57,9 +57,9 @@ class Program:
         self._reserved.append(reserved)
         return int(reserved.getsockname()[1])
 
-    def _start(self, *arguments: str) -> None:
+    def _start(self, *arguments: str, **settings: str) -> None:
         command = [PORTCULLIS, *arguments, "--source=kubernetes", f"--kubeconfig={self._kubeconfig}"]
-        variables = os.environ | {"POD_NAME": self.name, "POD_NAMESPACE": ROOT_NAMESPACE}
+        variables = os.environ | settings | {"POD_NAME": self.name, "POD_NAMESPACE": ROOT_NAMESPACE}
         with self._log.open("w") as log:
             self._process = subprocess.Popen(command, env=variables, stdout=log, stderr=log)
 
@@ -89,9 +89,9 @@ class Gateway(Program):
             "serve",
             "--workers=1",
             "--bind-address=127.0.0.1",
-            f"--xds-report={ROOT_NAMESPACE}/portcullis-xds",
             f"--admin-port={self._admin_port}",
             *(f"--{name}-port={self._reserve_port()}" for name in ("http", "https", "mesh")),
+            PORTCULLIS_XDS_REPORT=f"{ROOT_NAMESPACE}/portcullis-xds",
         )
 
     def diagnostics(self, reason: str) -> list[Object]:

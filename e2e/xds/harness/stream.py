@@ -3,6 +3,7 @@
 import contextlib
 import queue
 import threading
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import grpc
@@ -14,11 +15,14 @@ SERVICE = "/envoy.service.discovery.v3.AggregatedDiscoveryService"
 DELTA = f"{SERVICE}/DeltaAggregatedResources"
 SERVER_NAME = "istiod.istio-system.svc"
 
+Headers = Sequence[tuple[str, str]]
+HEADERS = (("authorization", "Bearer $TOKEN"), ("clusterid", "Kubernetes"))
+
 
 @dataclass(frozen=True)
 class Credentials:
     roots: str
-    token: str | None
+    token: str
 
 
 @dataclass(frozen=True)
@@ -28,7 +32,7 @@ class Status:
 
 
 class Stream:
-    def __init__(self, address: str, credentials: Credentials, method: str = DELTA) -> None:
+    def __init__(self, address: str, credentials: Credentials, method: str = DELTA, headers: Headers = HEADERS) -> None:
         options = {
             "grpc.ssl_target_name_override": SERVER_NAME,
             "grpc.enable_http_proxy": 0,
@@ -37,20 +41,21 @@ class Stream:
         }
         tls = grpc.ssl_channel_credentials(credentials.roots.encode())
         self._channel = grpc.secure_channel(address, tls, list(options.items()))
-        headers = [("clusterid", "Kubernetes")]
-        if credentials.token:
-            headers.append(("authorization", f"Bearer {credentials.token}"))
+        metadata = [(name, value.replace("$TOKEN", credentials.token)) for name, value in headers]
 
         self.responses: queue.SimpleQueue[Message] = queue.SimpleQueue()
         # Set when the call has ended, after its last response.
         self.status: Status | None = None
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        self._call = self._channel.stream_stream(method)(iter(self._requests.get, None), metadata=headers)
+        self._call = self._channel.stream_stream(method)(iter(self._requests.get, None), metadata=metadata)
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
     def send(self, **fields: object) -> None:
-        self._requests.put(discovery_pb2.DeltaDiscoveryRequest(**fields).SerializeToString())
+        self.send_encoded(discovery_pb2.DeltaDiscoveryRequest(**fields).SerializeToString())
+
+    def send_encoded(self, request: bytes) -> None:
+        self._requests.put(request)
 
     def close(self) -> None:
         self._call.cancel()

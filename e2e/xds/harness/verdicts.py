@@ -1,9 +1,10 @@
 """What may pass a node: at rest, and while one state of the cluster replaces another."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .model import Model
+from .probes import probes
 from .rbac import Connection
 
 
@@ -15,6 +16,7 @@ class Verdicts:
     policies: str
     # For each pod of the node, the probes that these policies allow.
     allowed: dict[str, frozenset[Connection]]
+    addresses: dict[str, str] = field(default_factory=dict)
 
 
 def check_transition(model: Model, pods: Iterable[str], old: Verdicts, new: Verdicts) -> None:
@@ -30,6 +32,17 @@ def check_transition(model: Model, pods: Iterable[str], old: Verdicts, new: Verd
         assert not forbidden, f"{pod} on {model.node} is open to {_describe(forbidden)}"
         refused = set.intersection(*states) - _clients(model.admitted[pod])
         assert not refused, f"{pod} on {model.node} is closed to {_describe(refused)}"
+
+
+def check_arrivals(model: Model, new: Verdicts) -> None:
+    """Fails if a pod that has moved to the node is open under the Workload that it had on its previous node."""
+    for pod, allowed in new.allowed.items():
+        if pod in model.admitted or f"Kubernetes//Pod/{pod}" not in model.workloads:
+            continue
+
+        passing = [probe for probe in probes(new.addresses[pod]) if model.would_admit(pod, probe)]
+        forbidden = _clients(passing) - _clients(allowed)
+        assert not forbidden, f"{pod} has moved to {model.node}, and is open to {_describe(forbidden)}"
 
 
 def check_rest(model: Model, pods: Iterable[str], state: Verdicts) -> None:
