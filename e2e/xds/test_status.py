@@ -58,7 +58,7 @@ class Status(ClusterCase):
         self.connect_nodes()
         spec = pod_spec("n0", "app")
         spec["containers"].append({"name": "istio-proxy", "image": "none"})
-        metadata = {"annotations": {"sidecar.istio.io/status": "{}"}}
+        metadata = {"annotations": {"sidecar.istio.io/status": "{}"}, "labels": {"security.istio.io/tlsMode": "istio"}}
         self.api.apply(manifest("Pod", "web/legacy", metadata=metadata, spec=spec, status=running("10.2.0.1")))
         self.expect_problems("NotSentToNodes", ["sidecar"])
 
