@@ -118,7 +118,7 @@ impl fmt::Debug for HboneClient {
     }
 }
 
-/// Expects a valid certificate with this SPIFFE ID.
+/// Expects a valid certificate with this SPIFFE ID, in the trust domain or one of its aliases.
 #[derive(Debug)]
 struct Workload {
     trust: Arc<MeshTrust>,
@@ -129,7 +129,7 @@ impl ExpectedPeer for Workload {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         self.trust.verify_server(chain)?;
         match self.trust.identity(chain.leaf) {
-            Ok(id) if id == self.id => Ok(()),
+            Ok(id) if id.is_same_account(&self.id) => Ok(()),
             _ => Err(CertificateError::NotValidForName.into()),
         }
     }

@@ -222,9 +222,7 @@ impl ExpectedPeer for Expected {
             .identity(chain.leaf)
             .map_err(|error| refused(error.into()))?;
 
-        let is_same = |wanted: &SpiffeId| {
-            (id.namespace(), id.service_account()) == (wanted.namespace(), wanted.service_account())
-        };
+        let is_same = |wanted: &SpiffeId| id.is_same_account(wanted);
         if self.workload.as_ref().is_none_or(is_same) {
             Ok(())
         } else {

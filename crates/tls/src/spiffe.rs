@@ -89,6 +89,11 @@ impl SpiffeId {
         self.part(before + "/sa/".len(), usize::MAX)
     }
 
+    /// Whether both name one ServiceAccount. The caller checks that the trust domains are aliases.
+    pub fn is_same_account(&self, other: &Self) -> bool {
+        self.namespace() == other.namespace() && self.service_account() == other.service_account()
+    }
+
     /// `length` bytes from `start`, counted after the scheme.
     fn part(&self, start: usize, length: usize) -> &str {
         let start = SCHEME.len() + start;

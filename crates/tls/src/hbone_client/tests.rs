@@ -12,7 +12,7 @@ fn client(authority: &Authority, revocations: &str) -> HboneClient {
     let bundle = TrustBundle {
         roots: authority.pem().into(),
         revocations: revocations.into(),
-        trust_domains: vec!["cluster.local".into()],
+        trust_domains: vec!["cluster.local".into(), "old.example".into()],
     };
     let own = authority
         .workload("spiffe://cluster.local/ns/gateway/sa/gateway")
@@ -67,6 +67,15 @@ fn only_the_expected_workload_is_accepted() {
         wrong
     );
     assert!(shown(&Authority::new("others"), WEB, 6).is_err());
+}
+
+#[test]
+fn the_workload_may_have_an_alias_of_the_trust_domain() {
+    let authority = Authority::new("mesh");
+    let client = client(&authority, "");
+    let shown = |uri: &str| verify(&client, authority.workload(uri).issue().parse().leaf());
+    assert_eq!(shown("spiffe://old.example/ns/app/sa/web"), Ok(()));
+    assert!(shown("spiffe://old.example/ns/app/sa/api").is_err());
 }
 
 #[test]
