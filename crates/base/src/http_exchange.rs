@@ -65,7 +65,7 @@ pub async fn status<S>(
     request: Request<Full<Bytes>>,
 ) -> Result<StatusCode, ExchangeError>
 where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
     send_and_read(stream, request, |response| ready(Ok(response.status()))).await
 }
@@ -77,7 +77,7 @@ async fn send_and_read<S, T, F>(
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> Result<T, ExchangeError>
 where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    S: AsyncRead + AsyncWrite + Unpin + 'static,
     F: Future<Output = Result<T, ExchangeError>>,
 {
     let (mut sender, connection) = http1::Builder::new()

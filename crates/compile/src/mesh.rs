@@ -5,6 +5,7 @@
 
 mod affected_backends;
 pub(crate) mod closed_hosts;
+mod edge;
 pub(crate) mod mesh_services;
 pub mod policies;
 mod port_modes;

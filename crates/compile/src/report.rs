@@ -21,6 +21,8 @@ pub enum Subject {
     DefaultCertificate,
     /// All policies together, because one can override another.
     Policies,
+    /// Why `mesh-edge-certificate` is not used.
+    EdgeIdentity,
     /// Public hosts that the policies close.
     ClosedHosts,
     /// Entries of `portLevelMtls` that name the port of a Service.

@@ -201,6 +201,7 @@ impl Scope {
                 | Subject::RouteDefaults
                 | Subject::DefaultCertificate
                 | Subject::Policies
+                | Subject::EdgeIdentity
                 | Subject::ClosedHosts
                 | Subject::PortModes
                 | Subject::Waypoints

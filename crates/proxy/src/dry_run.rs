@@ -14,6 +14,7 @@ use portcullis_base::clock;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::routing::hosts::PassedHost;
 use portcullis_snapshot::shared::Shared;
@@ -237,8 +238,9 @@ fn accept(
 fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tls, client);
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
-        .map(|(cluster, _)| Forwarding {
+        .map(|(cluster, route)| Forwarding {
             cluster,
+            link: BackendLink::of_relayed(&route),
             target: None,
         })
         .map_err(|(status, reason)| LocalResponse {

@@ -4,8 +4,10 @@
 //! sends requests and updates the [`EndpointHealth`] that workers read. A cluster with a name has
 //! one that does the same for its addresses.
 
+use std::cell::OnceCell;
 use std::collections::HashMap;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +20,23 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::clock;
 use portcullis_base::http_exchange::{self, ExchangeError};
 use portcullis_net::connect::connect_unix;
+use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, HealthCheck};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::shared::Shared;
 use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError};
+use portcullis_tls::hbone_client::TunnelTls;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
+use crate::upstream::admission;
+use crate::upstream::error::UpstreamError;
 use crate::upstream::resolver::NameResolver;
 use crate::upstream::tcp::with_fallback;
+use crate::upstream::tunnel::Tunnels;
 
 /// Consecutive failed checks after which an endpoint is unhealthy.
 const FAILURES: u32 = 3;
@@ -38,6 +46,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const DEBOUNCE: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent checks.
 const MAX_CHECKS: usize = 64;
+/// How often idle connections to node proxies are closed.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
 enum CheckError {
@@ -47,6 +57,8 @@ enum CheckError {
     Name(String),
     #[error("TLS: {0}")]
     Tls(#[from] ClientTlsError),
+    #[error("cannot open a tunnel: {0}")]
+    Tunnel(#[from] UpstreamError),
     #[error("TLS to a Unix socket is not supported")]
     TlsToSocket,
     #[error(transparent)]
@@ -69,6 +81,25 @@ struct CheckTarget {
 struct Checker {
     permits: Semaphore,
     resolver: NameResolver,
+    shared: Shared,
+    /// Created on first use, so that a gateway without a mesh runs no timer for them.
+    tunnels: OnceCell<Rc<Tunnels>>,
+}
+
+impl Checker {
+    fn tunnels(&self) -> &Tunnels {
+        self.tunnels.get_or_init(|| {
+            let deadlines = Deadlines::new();
+            let tunnels = Rc::new(Tunnels::new(deadlines.clone()));
+            let swept = tunnels.clone();
+            let sweep = move || {
+                swept.sweep();
+                Some(SWEEP_INTERVAL)
+            };
+            spawn_local(async move { deadlines.run(sweep).await });
+            tunnels
+        })
+    }
 }
 
 /// Stops the checks on drop.
@@ -102,6 +133,8 @@ pub async fn run(shared: Shared) {
     let checker = Rc::new(Checker {
         permits: Semaphore::new(MAX_CHECKS),
         resolver: NameResolver::default(),
+        shared: shared.clone(),
+        tunnels: OnceCell::new(),
     });
     let mut running = HashMap::new();
     loop {
@@ -194,7 +227,7 @@ impl CheckTarget {
             let outcome = {
                 // The semaphore is never closed.
                 let _permit = checker.permits.acquire().await;
-                timeout(TIMEOUT, self.check())
+                timeout(TIMEOUT, self.check(&checker))
                     .await
                     .unwrap_or(Err(CheckError::Timeout))
             };
@@ -230,17 +263,34 @@ impl CheckTarget {
         }
     }
 
-    async fn check(&self) -> Result<(), CheckError> {
+    /// The tunnel with the edge identity that requests take to this endpoint. A STRICT pod would
+    /// reject a direct check.
+    fn tunnel(&self, shared: &Shared, address: SocketAddr) -> Option<TunnelTls> {
+        if self.check.tls {
+            return None;
+        }
+        let snapshot = shared.load();
+        let namespace = &self.cluster.key.service.namespace;
+        let hop = snapshot
+            .edge_hop(BackendLink::Plain, address.ip(), namespace)
+            .filter(|hop| hop.principal.is_some())?;
+        admission::tunnel(&snapshot, &hop.identity.tunnels, address)
+    }
+
+    async fn check(&self, checker: &Checker) -> Result<(), CheckError> {
         let status = match &*self.endpoint {
             Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
             Endpoint::Unix(path) => {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
-            other => {
-                let connected = with_fallback(other, TcpStream::connect).await;
-                let tcp = connected.unwrap_or_else(|| Err(std::io::ErrorKind::NotFound.into()))?;
-                self.over_tcp(tcp).await?
-            }
+            Endpoint::Address(address) => match self.tunnel(&checker.shared, *address) {
+                Some(via) => {
+                    let tunnel = checker.tunnels().open(*address, &via).await?;
+                    http_exchange::status(tunnel, self.request(&address.to_string())?).await?
+                }
+                None => self.over_tcp().await?,
+            },
+            Endpoint::Name { .. } | Endpoint::Resolved(_) => self.over_tcp().await?,
         };
 
         if status.is_success() || status.is_redirection() {
@@ -250,7 +300,10 @@ impl CheckTarget {
         }
     }
 
-    async fn over_tcp(&self, tcp: TcpStream) -> Result<StatusCode, CheckError> {
+    async fn over_tcp(&self) -> Result<StatusCode, CheckError> {
+        let connected = with_fallback(&self.endpoint, TcpStream::connect).await;
+        let tcp = connected.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))?;
+
         let request = match &*self.endpoint {
             Endpoint::Resolved(resolved) => self.request(&resolved.name().to_string())?,
             other => self.request(&other.to_string())?,

@@ -24,6 +24,7 @@ use portcullis_net::relay::Relay;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};
 use portcullis_net::stall::MIN_PROGRESS;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::logging::is_debug;
@@ -34,10 +35,10 @@ use self::outcome::{Outcome, Progress};
 pub use self::passthrough::pass_through;
 pub use self::tcp::serve_tcp;
 use super::client::stream::ClientStream;
-use super::exchange::guards::{ExchangeGuard, Peer};
+use super::exchange::guards::{ExchangeGuard, Origin, Peer};
 use super::exchange::record::Record;
 use super::pipeline::shared::Pipeline;
-use super::upstream::admission::admit_relayed;
+use super::upstream::admission::admit;
 use super::upstream::error::{FailureReason, UpstreamError};
 use super::upstream::pool::PoolProtocol;
 use super::upstream::postgres;
@@ -163,6 +164,7 @@ async fn relay(
     let worker = &pipeline.worker;
     let guard = worker.exchanges.register(Peer {
         source: client.address.ip().to_canonical(),
+        origin: Origin::Public,
         client: None,
         connection: None,
     });
@@ -179,8 +181,13 @@ async fn relay(
     let repeats_request =
         client.start == TlsStart::Postgres && matches!(client.stream, ClientStream::Plain(_));
 
+    let link = match target.tls {
+        Some(_) => BackendLink::Direct,
+        None => BackendLink::Plain,
+    };
+
     // The guard ends the connection, or the attempt to open it, if a new policy denies it.
-    let admit = |endpoint: &Endpoint| admit_relayed(worker, &guard, target.cluster, endpoint);
+    let admit = |endpoint: &Endpoint| admit(worker, &guard, target.cluster, link, endpoint);
     let retries = pipeline.settings().retries;
     let connected = {
         let opening = async {

@@ -37,7 +37,7 @@ mod tests;
 mod throttle;
 mod timer;
 mod trailers;
-mod tunnel;
+pub(crate) mod tunnel;
 pub mod upgraded;
 
 use std::cell::{Cell, RefCell};
@@ -61,7 +61,8 @@ use portcullis_net::relay::RelayStream;
 use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::retries::AttemptRules;
-use portcullis_snapshot::routing::hosts::{BackendProtocol, RoutePolicy};
+use portcullis_snapshot::mesh::edge::{BackendLink, EdgeIdentity};
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_telemetry::route_stats::RouteStats;
 use portcullis_tls::client::{ClientTls, MeshTls};
 use portcullis_tls::hbone_client::TunnelTls;
@@ -104,6 +105,8 @@ pub struct Transport {
     pub tunnel: Option<TunnelTls>,
     /// Required identity in the certificate of the backend.
     pub identity: Option<SpiffeId>,
+    /// Presented to a backend with `backend-mtls`, instead of the gateway's own identity.
+    pub edge: Option<Arc<EdgeIdentity>>,
 }
 
 /// The backend of a request, with the options of its route.
@@ -609,17 +612,14 @@ impl Upstream {
         policy: &RoutePolicy,
         head: OutgoingHead<'_>,
     ) -> PoolKey {
-        let (protocol, secured) = match policy.protocol {
-            BackendProtocol::Http1 => (PoolProtocol::Http1, false),
-            BackendProtocol::Https => (PoolProtocol::Http1, true),
-            BackendProtocol::ClientScheme => {
-                (PoolProtocol::Http1, head.client_fields.selects_tls())
-            }
-            BackendProtocol::H2c => (PoolProtocol::Http2, false),
-            BackendProtocol::Grpcs => (PoolProtocol::Http2, true),
+        let protocol = if policy.protocol.is_http2() {
+            PoolProtocol::Http2
+        } else {
+            PoolProtocol::Http1
         };
 
-        if !secured {
+        let link = BackendLink::of_request(policy, || head.client_fields.selects_tls());
+        if link == BackendLink::Plain {
             return PoolKey {
                 endpoint: endpoint.clone(),
                 tls: None,
@@ -630,7 +630,10 @@ impl Upstream {
 
         let stated = policy.backend_tls.as_deref();
         let tls = match (policy.backend_mtls, stated) {
-            (true, _) => self.mesh.to(transport.identity.as_ref()),
+            (true, _) => {
+                let own = transport.edge.as_ref().map_or(&self.mesh, |edge| &edge.tls);
+                own.to(transport.identity.as_ref())
+            }
             (false, Some(stated)) => stated.tls.clone(),
             (false, None) => self.tls.clone(),
         };

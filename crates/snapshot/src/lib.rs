@@ -87,6 +87,8 @@ pub struct Snapshot {
     pub hbone: Option<Arc<HboneTls>>,
     /// For HBONE tunnels to workloads; `None` without an own identity.
     pub hbone_client: Option<Arc<HboneClient>>,
+    /// What clients of the public ports use instead; `None` without `mesh-edge-certificate`.
+    pub edge: Option<Arc<mesh::edge::EdgeIdentity>>,
     pub workloads: Workloads,
     pub mesh_services: MeshServices,
 }
@@ -126,6 +128,7 @@ impl Snapshot {
             trust: None,
             hbone: None,
             hbone_client: None,
+            edge: None,
             workloads: Workloads::default(),
             mesh_services: MeshServices::default(),
         }

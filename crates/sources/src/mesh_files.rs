@@ -1,7 +1,7 @@
 //! Mesh certificates in files, if the settings refer to paths. Each path becomes a Secret without a
 //! namespace.
 //!
-//! There are at most two small folders, so they are read and compared once a second. This covers
+//! There are at most three small folders, so they are read and compared once a second. This covers
 //! all ways in which files are replaced. A pair of which only one file is new does not match, and
 //! the last good one stays in use until the next check. A folder can be a projected volume with a
 //! pod certificate and a ClusterTrustBundle.
@@ -37,17 +37,17 @@ const CREDENTIAL_BUNDLE: &str = "credentialbundle.pem";
 /// The link through which the kubelet replaces all files of a volume at once.
 const VOLUME_LINK: &str = "..data";
 
-/// The paths of the trust bundle and of the gateway's own certificate, if they are files.
+/// The paths of the trust bundle and of the gateway's own certificates, if they are files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshPaths(BTreeSet<PathBuf>);
 
 impl MeshPaths {
     pub fn of(settings: &Settings) -> Self {
         let trust = TrustLocation::path(&settings.mesh_trust_bundle);
-        let own = settings
-            .hbone_certificate
-            .as_ref()
-            .and_then(KeyPairLocation::path);
+        let own = [&settings.hbone_certificate, &settings.mesh_edge_certificate]
+            .into_iter()
+            .flatten()
+            .filter_map(KeyPairLocation::path);
         Self(trust.into_iter().chain(own).map(Path::to_owned).collect())
     }
 }

@@ -35,8 +35,8 @@ Needs a cluster (cluster/certificate_folders.rs): [CertificateNotAllowed, Mounte
 Needs a cluster (cluster/outage.rs, cluster/object_cache.rs): [NotWatched, StaleObjects]
 
 Needs a client of the mesh ports (it/mesh):
-  [HboneCertificateMissing, Invalid, InvalidTrustBundle, InvalidWaypoint, NoIdentity, RootExpired, TooManyPorts,
-   TrustBundleNotFound, WaypointNotAllowed]
+  [EdgeIdentityShared, HboneCertificateMissing, Invalid, InvalidTrustBundle, InvalidWaypoint, NoIdentity, RootExpired,
+   TooManyPorts, TrustBundleNotFound, WaypointCanaryIgnored, WaypointNotAllowed]
 Needs a client of the workload CA (it/inner_ca.rs, cluster/ca):
   [PodCertificatesUnavailable, WorkloadCaDown, WorkloadCaLeaseUnavailable, WorkloadCaRootUnavailable,
    WorkloadCaTrustOutdated, WorkloadCaWaiting]

@@ -8,6 +8,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
@@ -56,6 +57,7 @@ impl BackendJson {
     fn new(
         key: Option<&ClusterKey>,
         cluster: Option<&Arc<Cluster>>,
+        link: BackendLink,
         configuration: &Configuration,
         lists: &mut PerBackend<Address>,
     ) -> Self {
@@ -63,7 +65,7 @@ impl BackendJson {
             backend: key.map(ToString::to_string),
             weight: None,
             endpoints: EndpointCounts::of_clusters(cluster.into_iter(), configuration),
-            addresses: lists.of(cluster, |cluster| addresses(cluster, configuration)),
+            addresses: lists.of(cluster, |cluster| addresses(cluster, link, configuration)),
         }
     }
 }
@@ -347,6 +349,7 @@ impl<'a> Row<'a> {
                     json.backends.push(BackendJson::new(
                         Some(&backend),
                         cluster,
+                        BackendLink::Plain,
                         configuration,
                         tcp,
                     ));
@@ -402,6 +405,7 @@ impl PortJson<'_> {
             ..BackendJson::new(
                 backend.key.as_deref(),
                 backend.cluster.as_ref(),
+                relay.link(),
                 configuration,
                 lists,
             )

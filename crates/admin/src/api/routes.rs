@@ -9,6 +9,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::{Failure, FailureKind};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::conditions::Conditions;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, RouteAction};
 use serde::Serialize;
@@ -236,16 +237,22 @@ impl<'a> RouteDetails<'a> {
     pub fn of(host: &'a ServedHost, configuration: &Configuration) -> Vec<Self> {
         let clusters = &configuration.snapshot.clusters;
         let mut unhealthy = PerBackend::new(host.routes.len());
-        let mut all = PerBackend::new(host.routes.len());
+        // Whether policies deny an endpoint also depends on the link.
+        let mut by_link = HashMap::default();
+        let mut addresses_of = |served: &ServedRoute| {
+            let link = host.link_of(served);
+            let lists = by_link
+                .entry(link)
+                .or_insert_with(|| PerBackend::new(host.routes.len()));
+            let cluster = served.backend().and_then(|key| clusters.get(key));
+            lists.of(cluster, |cluster| addresses(cluster, link, configuration))
+        };
         let details = |served: &'a ServedRoute| Self {
             route: RouteJson::new(host, served, clusters, &mut unhealthy),
             path_type: served.path_type(),
             conditions: served.conditions().map(condition_names).unwrap_or_default(),
             access_rules: Access::of(host, served).rules(&configuration.snapshot.settings),
-            addresses: all.of(
-                served.backend().and_then(|key| clusters.get(key)),
-                |cluster| addresses(cluster, configuration),
-            ),
+            addresses: addresses_of(served),
         };
         host.routes.iter().map(details).collect()
     }
@@ -271,7 +278,11 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
 }
 
 /// All endpoints of a backend, including those that are not ready. Those with a problem come first.
-pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
+pub fn addresses(
+    cluster: &Cluster,
+    link: BackendLink,
+    configuration: &Configuration,
+) -> Vec<Address> {
     let cluster = &*cluster.live();
     let starting = cluster.starting().collect::<HashSet<_>>();
     let has_lost_zone = cluster.has_lost_zone();
@@ -281,7 +292,7 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
             Some(FailureKind::Connect) => AddressState::Unreachable,
             Some(FailureKind::Check) => AddressState::Unhealthy,
             Some(FailureKind::Ejected) => AddressState::Ejected,
-            None if denial(&configuration.snapshot, cluster, endpoint, None).is_some() => {
+            None if denial(&configuration.snapshot, cluster, link, endpoint, None).is_some() => {
                 AddressState::Denied
             }
             // Other zones get requests once this one has no healthy endpoint.

@@ -111,6 +111,7 @@ fn affects_all_hosts(changes: &Changes, before: &Snapshot, after: &Snapshot) -> 
         || !changes.staples.is_empty()
         || (changes_workloads && !after.workloads.is_empty())
         || !Arc::ptr_eq(&before.settings, &after.settings)
+        || before.edge.as_ref().map(Arc::as_ptr) != after.edge.as_ref().map(Arc::as_ptr)
         || !before.gateways.0.keys().eq(after.gateways.0.keys())
         || !Arc::ptr_eq(&before.udp_listeners, &after.udp_listeners)
         || !Arc::ptr_eq(&before.certificates.default, &after.certificates.default)

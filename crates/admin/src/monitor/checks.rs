@@ -21,6 +21,7 @@ use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Sever
 use portcullis_base::names::object::ObjectName;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
@@ -40,7 +41,7 @@ pub struct Checks<'a> {
     now: Timestamp,
     /// Cached results, because many hosts can share a backend with many endpoints. The flag is set
     /// for routes without TLS to the backend.
-    backends: HashMap<(Arc<ClusterKey>, bool), Option<Problem>>,
+    backends: HashMap<(Arc<ClusterKey>, BackendLink, bool), Option<Problem>>,
 }
 
 impl<'a> Checks<'a> {
@@ -104,7 +105,7 @@ impl<'a> Checks<'a> {
     ) -> impl Iterator<Item = Problem> {
         let mut found = Vec::new();
         for served in shares {
-            let of_route = self.check_route(served);
+            let of_route = self.check_route_over(served, host.link_of(served));
             if let Some(problem) = of_route.or_else(|| self.check_relayed(host, served)) {
                 found.push((served, problem));
             }
@@ -142,6 +143,10 @@ impl<'a> Checks<'a> {
     }
 
     pub fn check_route(&mut self, served: &ServedRoute) -> Option<Problem> {
+        self.check_route_over(served, BackendLink::of_route(&served.route))
+    }
+
+    fn check_route_over(&mut self, served: &ServedRoute, link: BackendLink) -> Option<Problem> {
         let snippet = served.route.policy.snippet.as_ref();
         match &served.route.action {
             RouteAction::Forward(_) if snippet.is_some_and(|snippet| snippet.always_responds()) => {
@@ -149,7 +154,7 @@ impl<'a> Checks<'a> {
             }
             RouteAction::Forward(key) => self
                 .check_auth_services(served)
-                .or_else(|| self.check_backend(served, key)),
+                .or_else(|| self.check_backend(served, key, link)),
             RouteAction::Refuse(closure) => Some(self.closed(closure)),
             RouteAction::Fail => {
                 Some(self.without_backend(&served.owner(), &served.rule.withheld, "500 response"))

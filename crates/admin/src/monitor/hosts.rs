@@ -12,6 +12,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::conditions::Conditions;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, Site, SiteKey};
 use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, RouteAction, RoutePolicy};
@@ -318,6 +319,14 @@ impl ServedHost {
                 .passthrough
                 .as_ref()
                 .is_some_and(|passthrough| Arc::ptr_eq(&passthrough.route, &served.rule))
+    }
+
+    pub fn link_of(&self, served: &ServedRoute) -> BackendLink {
+        if self.relays(served) {
+            BackendLink::of_relayed(&served.route)
+        } else {
+            BackendLink::of_route(&served.route)
+        }
     }
 
     /// A rule that another listener has contributed is listed once.

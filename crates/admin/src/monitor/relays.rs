@@ -10,6 +10,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::routing::hosts::Passthrough;
 use portcullis_snapshot::routing::paths::PathMatch;
@@ -94,6 +95,14 @@ impl fmt::Display for Port {
 }
 
 impl Relay {
+    pub fn link(&self) -> BackendLink {
+        match (self.port.transport, &self.route) {
+            (Transport::Udp, _) => BackendLink::Direct,
+            (Transport::Tcp, Some(relayed)) => BackendLink::of_relayed(&relayed.route),
+            (Transport::Tcp, None) => BackendLink::Plain,
+        }
+    }
+
     pub fn state(&self) -> State {
         self.problems
             .first()

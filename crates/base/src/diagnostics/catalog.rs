@@ -437,6 +437,8 @@ topics! {
     "Mesh" {
         ConflictingFields: "A rule combines fields that exclude each other.", "Remove one.";
         ConflictingTargets: "A policy has more than one of `selector`, `targetRef` and `targetRefs`.", "Keep one.";
+        EdgeIdentityShared: "`mesh-edge-certificate` has the identity of the waypoint, and is not used.",
+            "Use the certificate of another ServiceAccount.";
         EmptyList: "A list of a policy is empty.", "Add an item, or remove the field.";
         EmptyMatch: "A source, operation or condition has no values.", "Add one, or remove it.";
         HboneCertificateMissing: "`hbone-port` is set without a certificate.", "Set `hbone-certificate`.";
@@ -466,7 +468,7 @@ topics! {
         PolicyNotFound: "A pod names a policy that does not exist, so connections are denied.",
             "Create it, or correct the name.";
         PublicHostsClosed: "`STRICT` mTLS gives clients of the public ports 403.",
-            "Set `PERMISSIVE` for their backends.";
+            "Set `mesh-edge-certificate`; see [mesh](mesh.md#from-permissive-to-strict).";
         RootExpired: "Expired root certificates of the mesh are ignored.", "Remove or replace them.";
         SelectorIgnored: "A selector in the root namespace is not supported, so the object is ignored.",
             "Move it to the namespace of its workloads.";
@@ -474,6 +476,8 @@ topics! {
         TooManyPorts: "The HBONE port serves only the first ports of the Service.", "Split the Service.";
         TrustBundleNotFound: "The mesh has no root certificates.", "Provide them; see [mesh](mesh.md).";
         UnknownKey: "The key of a condition is not known.", "Correct it; see [policies](policy.md).";
+        WaypointCanaryIgnored: "A Service names a waypoint of this gateway as its canary, which is not supported.",
+            "Remove the label, and switch with `istio.io/use-waypoint`.";
         WaypointNotAllowed: "The waypoint does not allow this namespace.", "Add it to `allowedRoutes`.";
         WorkloadCaDown: "The workload CA is not running.", "Remove the cause in the message; see [CA](ca.md).";
         WorkloadCaLeaseUnavailable: "The leader election of the workload CA fails.", "Check the RBAC rules for Leases.";

@@ -7,6 +7,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::hosts::{HttpsRedirect, RouteAction};
 use portcullis_snapshot::routing::paths::canonical_path;
@@ -56,7 +57,7 @@ impl<'a> Closure<'a> {
             RouteAction::Fail => all.push(Self::Field(Cause::Path)),
             RouteAction::Forward(key) => {
                 if let Some(cluster) = snapshot.clusters.get(key)
-                    && is_denied(snapshot, cluster)
+                    && is_denied(snapshot, cluster, BackendLink::of_route(route))
                 {
                     all.push(Self::Policy);
                 }
@@ -113,12 +114,12 @@ impl<'a> Closure<'a> {
     }
 }
 
-fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
+fn is_denied(snapshot: &Snapshot, cluster: &Cluster, link: BackendLink) -> bool {
     !cluster.endpoints.is_empty()
         && cluster
             .endpoints
             .iter()
-            .all(|endpoint| denial(snapshot, cluster, endpoint, None).is_some())
+            .all(|endpoint| denial(snapshot, cluster, link, endpoint, None).is_some())
 }
 
 /// Whether a diagnostic means that something which ingress-nginx serves has no route.

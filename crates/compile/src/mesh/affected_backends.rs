@@ -21,6 +21,16 @@ impl AffectedBackends {
     pub fn find(input: Input<'_>, snapshot: &Snapshot) -> Self {
         let changes = input.changes;
         let all = input.scope.new_settings || changes.all_hosts || changes.policies;
+        Self::collect(input, snapshot, all)
+    }
+
+    pub fn all(input: Input<'_>, snapshot: &Snapshot) -> Self {
+        let all = true;
+        Self::collect(input, snapshot, all)
+    }
+
+    fn collect(input: Input<'_>, snapshot: &Snapshot, all: bool) -> Self {
+        let changes = input.changes;
         let mut keys: Vec<_> = changes
             .clusters
             .iter()

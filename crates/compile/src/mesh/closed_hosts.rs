@@ -1,9 +1,10 @@
 //! Reports the public hosts that a STRICT PeerAuthentication in the root namespace closes.
 //!
-//! Policies apply to the client of the gateway, and browsers have no certificate of the mesh.
-//! Operators of Istio do not expect this, because its ingress gateway presents its own identity.
+//! Browsers have no certificate of the mesh, so they only pass on a hop with the edge identity.
+//! Operators of Istio do not expect this, because its ingress gateway always has an identity.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -11,7 +12,8 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severi
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
-use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snapshot::mesh::edge::BackendLink;
+use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
@@ -21,11 +23,20 @@ use crate::phase::Input;
 
 const MAX_NAMED_HOSTS: usize = 20;
 
-/// Backends with an endpoint for which that PeerAuthentication sets the mode.
 #[derive(Clone, Default)]
-pub(crate) struct ClosedBackends(OrdSet<Arc<ClusterKey>>);
+pub(crate) struct ClosedBackends {
+    /// Backends with an endpoint for which that PeerAuthentication sets the mode, and the links on
+    /// which a browser has no identity there.
+    closed: OrdSet<(Arc<ClusterKey>, BackendLink)>,
+    is_outdated: bool,
+}
 
 impl ClosedBackends {
+    /// Makes the next update check all backends.
+    pub fn invalidate(&mut self) {
+        self.is_outdated = true;
+    }
+
     /// Returns the diagnostics if they may have changed.
     pub fn update(
         &mut self,
@@ -44,7 +55,11 @@ impl ClosedBackends {
             }
         };
 
-        let AffectedBackends { all, keys } = AffectedBackends::find(input, snapshot);
+        let AffectedBackends { all, keys } = if self.is_outdated {
+            AffectedBackends::all(input, snapshot)
+        } else {
+            AffectedBackends::find(input, snapshot)
+        };
         if all {
             *self = Self::default();
         }
@@ -54,17 +69,24 @@ impl ClosedBackends {
             || !changes.listener_sets.is_empty()
             || !changes.gateway_objects.is_empty()
             || !changes.hosts.is_empty();
-        let mut changed = all || (!self.0.is_empty() && has_new_routes);
+        let mut changed = all || (!self.closed.is_empty() && has_new_routes);
         for key in keys {
-            let is_closed = snapshot
-                .clusters
-                .get(&key)
-                .is_some_and(|cluster| is_closed(store, policies, strict, cluster));
-            changed |= if is_closed {
-                self.0.insert(key).is_none()
-            } else {
-                self.0.remove(&key).is_some()
+            let addresses = match snapshot.clusters.get(&key) {
+                Some(cluster) => strict_addresses(store, policies, strict, cluster),
+                None => Vec::new(),
             };
+            for link in BackendLink::ALL {
+                let is_closed = addresses.iter().any(|address| {
+                    let hop = snapshot.edge_hop(link, *address, &key.service.namespace);
+                    hop.is_none_or(|hop| hop.principal.is_none())
+                });
+                let entry = (key.clone(), link);
+                changed |= if is_closed {
+                    self.closed.insert(entry).is_none()
+                } else {
+                    self.closed.remove(&entry).is_some()
+                };
+            }
         }
         changed.then(|| self.diagnose(strict, snapshot).into_iter().collect())
     }
@@ -78,9 +100,11 @@ impl ClosedBackends {
             .chain(hosts.wildcard.values())
             .chain(&hosts.any)
             .chain(snapshot.gateways.hosts());
-        let closed = all.filter(|host| host.routes.iter().any(|route| self.closes(route)));
+        let closed = all.filter(|host| self.closes_host(host));
         let mut closed: BTreeSet<_> = closed.map(|host| &host.pattern).collect();
-        let solvers = snapshot.solver_routes().filter(|route| self.closes(route));
+        let solvers = snapshot
+            .solver_routes()
+            .filter(|route| self.closes(route, BackendLink::of_route));
         closed.extend(solvers.map(|route| &route.host));
         if closed.is_empty() {
             return None;
@@ -101,9 +125,16 @@ impl ClosedBackends {
             more => format!(" and {more} more hosts"),
         };
 
+        let advice = match snapshot.edge {
+            None => "set mesh-edge-certificate to an identity for them",
+            Some(_) => {
+                "let the gateway present mesh-edge-certificate: add the pods to the ambient mesh \
+                 and use a backend protocol without TLS, or set backend-mtls"
+            }
+        };
         let message = format!(
             "STRICT also applies to clients of the public ports, which closes {named}{more}; \
-             to serve them, set PERMISSIVE for the namespace or the port (portLevelMtls) of their \
+             to serve them, {advice}, or set PERMISSIVE for the port (portLevelMtls) of their \
              backends"
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);
@@ -120,10 +151,21 @@ impl ClosedBackends {
         )
     }
 
-    fn closes(&self, route: &Route) -> bool {
+    fn closes_host(&self, host: &Host) -> bool {
+        let passed = host.passthrough.as_ref().map(|passed| &passed.route);
+        host.routes.iter().any(|route| {
+            if passed.is_some_and(|passed| Arc::ptr_eq(passed, route)) {
+                self.closes(route, BackendLink::of_relayed)
+            } else {
+                self.closes(route, BackendLink::of_route)
+            }
+        })
+    }
+
+    fn closes(&self, route: &Route, link_of: fn(&Route) -> BackendLink) -> bool {
         let closes_one = |route: &Route| match &route.action {
-            RouteAction::Forward(key) => self.0.contains(key),
-            RouteAction::Split(split) => split.routes().any(|leg| self.closes(leg)),
+            RouteAction::Forward(key) => self.closed.contains(&(key.clone(), link_of(route))),
+            RouteAction::Split(split) => split.routes().any(|leg| self.closes(leg, link_of)),
             _ => false,
         };
         let alternatives = std::iter::successors(Some(route), |route| {
@@ -135,8 +177,14 @@ impl ClosedBackends {
     }
 }
 
-fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &Cluster) -> bool {
-    addresses(cluster).any(|address| {
+/// The endpoints whose mode comes from the PeerAuthentication `strict`.
+fn strict_addresses(
+    store: &Store,
+    policies: &Policies,
+    strict: &ObjectName,
+    cluster: &Cluster,
+) -> Vec<IpAddr> {
+    let found = addresses(cluster).filter(|address| {
         let transport = match store.pods_at(&address.ip()).next() {
             Some(pod) => policies.transport(&pod.metadata.name.namespace, &pod.metadata.labels),
             None => policies.transport(&cluster.key.service.namespace, &BTreeMap::new()),
@@ -145,5 +193,6 @@ fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &
             .base
             .is_some_and(|base| base.metadata.name == *strict)
             && !transport.has_own_mode(address.port())
-    })
+    });
+    found.map(|address| address.ip()).collect()
 }

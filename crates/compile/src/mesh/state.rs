@@ -14,7 +14,7 @@ use super::closed_hosts::ClosedBackends;
 use super::port_modes::MistakenPorts;
 use super::waypoints::{self, WaypointState};
 use super::workloads::{self, WorkloadTable};
-use super::{mesh_services, trust};
+use super::{edge, mesh_services, trust};
 use crate::phase::{Input, Output};
 use crate::rechecks::earliest;
 use crate::report::Subject;
@@ -27,6 +27,8 @@ pub(crate) struct MeshState {
     pub waypoints: WaypointState,
     /// The last usable mesh certificate of the gateway.
     pub own_certificate: Option<Arc<KeyPair>>,
+    /// The last usable certificate in `mesh-edge-certificate`.
+    pub edge_certificate: Option<Arc<KeyPair>>,
     closed_backends: ClosedBackends,
     mistaken_ports: MistakenPorts,
 }
@@ -43,6 +45,7 @@ impl MeshState {
             workloads: WorkloadTable::new(settings),
             waypoints: WaypointState::default(),
             own_certificate: None,
+            edge_certificate: None,
             closed_backends: ClosedBackends::default(),
             mistaken_ports: MistakenPorts::default(),
         }
@@ -67,7 +70,7 @@ impl MeshState {
         }
     }
 
-    /// Compiles the roots and the gateway's own certificate. The previous ones stay in use if the
+    /// Compiles the roots and the gateway's own certificates. The previous ones stay in use if the
     /// new ones are unusable.
     pub fn compile_trust(&mut self, input: Input<'_>, out: &mut Output<'_>) {
         if !input.scope.trust {
@@ -91,13 +94,23 @@ impl MeshState {
 
         let (own, about_own) =
             trust::compile_own_certificate(store, settings, self.own_certificate.take());
-        let (about_validity, next_change) = trust::validity_of_own(settings, own.as_deref(), now);
+        let place = settings.hbone_certificate.as_ref();
+        let (about_validity, own_change) = trust::validity_of_own(place, own.as_deref(), now);
         found.extend(about_own);
         found.extend(about_validity);
         self.own_certificate = own;
 
+        let (edge, about_edge) =
+            trust::compile_edge_certificate(store, settings, self.edge_certificate.take());
+        let place = settings.mesh_edge_certificate.as_ref();
+        let (about_validity, edge_change) = trust::validity_of_own(place, edge.as_deref(), now);
+        found.extend(about_edge);
+        found.extend(about_validity);
+        self.edge_certificate = edge;
+
         self.configure_tls(out.snapshot);
         out.report.set(Subject::Trust, found);
+        let next_change = earliest(own_change, edge_change);
         out.rechecks
             .set(Subject::Trust, earliest(next_root_expiry, next_change));
     }
@@ -142,11 +155,39 @@ impl MeshState {
         let policies = self.workloads.policies();
         self.waypoints
             .compile(input, policies, &gateways.assessments, out);
+
+        // A new waypoint can take the edge identity away, and that can close hosts.
+        let had_edge = out.snapshot.edge.is_some();
+        if input.scope.trust || input.scope.new_settings || input.changes.gateways {
+            self.compile_edge(input.settings, out);
+        }
+        if out.snapshot.edge.is_some() != had_edge {
+            self.closed_backends.invalidate();
+        }
+
         if let Some(found) = self.closed_backends.update(input, policies, out.snapshot) {
             out.report.set(Subject::ClosedHosts, found);
         }
         if let Some(found) = self.mistaken_ports.update(input, policies, out.snapshot) {
             out.report.set(Subject::PortModes, found);
         }
+    }
+
+    fn compile_edge(&self, settings: &Settings, out: &mut Output<'_>) {
+        let mut identity = None;
+        let mut found = Vec::new();
+        if let Some(place) = &settings.mesh_edge_certificate
+            && let Some(certificate) = &self.edge_certificate
+        {
+            let own = self.own_certificate.as_deref();
+            let of_waypoints = own.filter(|_| self.waypoints.serves_any());
+            match edge::compile_identity(out.snapshot, certificate, of_waypoints) {
+                Ok(compiled) => identity = Some(compiled),
+                Err(finding) => found.push(trust::at_location(finding, place)),
+            }
+        }
+
+        out.snapshot.edge = identity;
+        out.report.set(Subject::EdgeIdentity, found);
     }
 }

@@ -7,7 +7,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
-use portcullis_settings::locations::TrustLocation;
+use portcullis_settings::locations::{KeyPairLocation, TrustLocation};
 use portcullis_store::grants::Absence;
 use portcullis_store::list_downloads::ANNOTATION;
 use portcullis_store::objects::{Kind, ObjectName};
@@ -20,11 +20,11 @@ use crate::tls::certificates::validity_at;
 
 /// Whether the settings refer to this Secret for the mesh.
 pub(crate) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
-    let own = settings
-        .hbone_certificate
-        .as_ref()
-        .map(|place| place.object());
-    own.as_ref() == Some(secret) || settings.mesh_trust_bundle.object() == *secret
+    let is_own = [&settings.hbone_certificate, &settings.mesh_edge_certificate]
+        .into_iter()
+        .flatten()
+        .any(|place| place.object() == *secret);
+    is_own || settings.mesh_trust_bundle.object() == *secret
 }
 
 /// The roots that verify peers in the mesh.
@@ -201,20 +201,47 @@ pub(crate) fn compile_own_certificate(
         return (None, found.into_iter().collect());
     };
 
+    let subject = "the mesh certificate of the gateway";
+    let (own, finding) = load_pair(store, place, subject, previous);
+    let finding = finding.or_else(|| check_identity(own.as_deref()?));
+    let found = finding.map(|finding| at_location(finding, place));
+    (own, Vec::from_iter(found))
+}
+
+/// The certificate in `mesh-edge-certificate`, whatever its identity is.
+pub(crate) fn compile_edge_certificate(
+    store: &Store,
+    settings: &Settings,
+    previous: Option<Arc<KeyPair>>,
+) -> (Option<Arc<KeyPair>>, Option<Diagnostic>) {
+    let Some(place) = &settings.mesh_edge_certificate else {
+        return (None, None);
+    };
+
+    let (edge, finding) = load_pair(store, place, "mesh-edge-certificate", previous);
+    (edge, finding.map(|finding| at_location(finding, place)))
+}
+
+pub(super) fn at_location(finding: Finding, place: &KeyPairLocation) -> Diagnostic {
+    finding.at(ObjectRef::new(Kind::Secret, &place.object()), "")
+}
+
+/// The key pair at `place`, or else `previous` and the reason. `subject` names it in the message.
+fn load_pair(
+    store: &Store,
+    place: &KeyPairLocation,
+    subject: &str,
+    previous: Option<Arc<KeyPair>>,
+) -> (Option<Arc<KeyPair>>, Option<Finding>) {
     let name = place.object();
     let source = if place.path().is_some() {
         "file or folder"
     } else {
         "Secret"
     };
-    let about_secret = |finding: Finding| finding.at(ObjectRef::new(Kind::Secret, &name), "");
 
-    let subject = "the mesh certificate of the gateway";
     let mut finding = match store.secret(&name).map(|secret| &secret.pair) {
-        Some(Some(Ok(pair))) => {
-            let found = check_identity(pair).map(about_secret);
-            return (Some(pair.clone()), Vec::from_iter(found));
-        }
+        Some(Some(Ok(pair))) => return (Some(pair.clone()), None),
         Some(Some(Err(error))) => {
             Finding::error(error.reason(), format!("{subject} is invalid: {error}"))
         }
@@ -232,7 +259,7 @@ pub(crate) fn compile_own_certificate(
         finding.detail.append("; the last valid one stays in use");
         finding.effect = Effect::KeptPrevious;
     }
-    (previous, vec![about_secret(finding)])
+    (previous, Some(finding))
 }
 
 fn check_identity(pair: &KeyPair) -> Option<Finding> {
@@ -244,13 +271,13 @@ fn check_identity(pair: &KeyPair) -> Option<Finding> {
     Some(Finding::warning(Reason::NoIdentity, message))
 }
 
-/// What to report about the validity period of the mesh certificate, and when that changes.
+/// What to report about the validity period of a mesh certificate, and when that changes.
 pub(crate) fn validity_of_own(
-    settings: &Settings,
+    place: Option<&KeyPairLocation>,
     own: Option<&KeyPair>,
     now: Timestamp,
 ) -> (Option<Diagnostic>, Option<Timestamp>) {
-    let (Some(place), Some(pair)) = (&settings.hbone_certificate, own) else {
+    let (Some(place), Some(pair)) = (place, own) else {
         return (None, None);
     };
 
@@ -259,7 +286,7 @@ pub(crate) fn validity_of_own(
         finding
             .detail
             .append("; it is the identity of the gateway in the mesh, so check its issuer");
-        finding.at(ObjectRef::new(Kind::Secret, &place.object()), "")
+        at_location(finding, place)
     });
     (found, validity.next_change)
 }

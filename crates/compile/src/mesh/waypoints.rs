@@ -29,6 +29,8 @@ use crate::routing::gateways::assessments::Assessments;
 
 const USE_WAYPOINT: &str = "istio.io/use-waypoint";
 const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
+const USE_CANARY: &str = "istio.io/use-waypoint-canary";
+const USE_CANARY_NAMESPACE: &str = "istio.io/use-waypoint-canary-namespace";
 const INGRESS_USE_WAYPOINT: &str = "istio.io/ingress-use-waypoint";
 const WAYPOINT_FOR: &str = "istio.io/waypoint-for";
 
@@ -127,6 +129,12 @@ impl WaypointState {
         self.bind_services(input, policies, services, out);
     }
 
+    /// Whether any Gateway is accepted as a waypoint.
+    pub fn serves_any(&self) -> bool {
+        let mut candidates = self.waypoints.0.values();
+        candidates.any(|candidate| candidate.namespaces.is_ok())
+    }
+
     /// Compiles the RequestAuthentications, and reports invalid waypoints and unenforced policies.
     fn compile_targets(
         &mut self,
@@ -187,6 +195,11 @@ impl WaypointState {
                         found.extend_from_slice(&policy.diagnostics);
                     }
                     found.extend(tokens.diagnose(service));
+                    found.extend(targeted.unenforced_at_headless(
+                        input.store,
+                        input.settings,
+                        service,
+                    ));
                     found.extend(service_annotations::misplaced(
                         input.store,
                         input.settings,
@@ -202,6 +215,9 @@ impl WaypointState {
                     Some(waypoint.clone())
                 }
             };
+            if waypoint.is_some() {
+                found.extend(self.waypoints.diagnose_canary(input.store, service));
+            }
             publish_binding(input, service, waypoint, found, out);
         }
     }
@@ -271,6 +287,35 @@ impl Waypoints {
             ))
         };
         self.0.iter().filter_map(diagnose).collect()
+    }
+
+    /// Reports a canary label that names one of these waypoints.
+    fn diagnose_canary(&self, store: &Store, name: &ObjectName) -> Option<Diagnostic> {
+        // Istio reads the canary from the object that names the primary waypoint.
+        let mut labels = &store.service(name)?.metadata.labels;
+        if !labels.contains_key(USE_WAYPOINT) {
+            labels = &store.namespace(&name.namespace)?.metadata.labels;
+        }
+        let namespace = labels
+            .get(USE_CANARY_NAMESPACE)
+            .map_or(&*name.namespace, String::as_str);
+        let canary = ObjectName::new(namespace, labels.get(USE_CANARY)?.as_str());
+        if !self.0.contains_key(&canary) {
+            return None;
+        }
+
+        let message = format!(
+            "{USE_CANARY} is not supported, so tunnels to the waypoint {canary} get the policies of \
+             the primary waypoint, or are refused if this gateway does not serve that: remove the \
+             label, and switch with {USE_WAYPOINT}"
+        );
+        Some(Diagnostic::new(
+            Severity::Warning,
+            ObjectRef::new(Kind::Service, name),
+            "metadata.labels",
+            Reason::WaypointCanaryIgnored,
+            message,
+        ))
     }
 
     /// Finds the waypoint that `istio.io/use-waypoint` names for a Service, and whether this

@@ -282,6 +282,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
     } = &after.workloads;
 
     let identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
+    let edge_identity = |snapshot: &Snapshot| Some(snapshot.edge.as_ref()?.id.clone());
     let is_same = by_address.ptr_eq(&before.workloads.by_address)
         && by_namespace.ptr_eq(&before.workloads.by_namespace)
         && elsewhere.as_ref().map(|at| at.as_ptr())
@@ -291,7 +292,8 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         && waypoints.ptr_eq(&before.workloads.waypoints)
         && after.trust.as_ref().map(Arc::as_ptr) == before.trust.as_ref().map(Arc::as_ptr)
         && after.settings.mesh_root_namespace == before.settings.mesh_root_namespace
-        && identity(after) == identity(before);
+        && identity(after) == identity(before)
+        && edge_identity(after) == edge_identity(before);
     !is_same
 }
 

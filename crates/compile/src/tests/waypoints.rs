@@ -1,5 +1,6 @@
 //! Policies and labels that ask more of a waypoint than it does.
 
+use portcullis_settings::choices::Source;
 use serde_json::{Value, json};
 
 use super::gateway_owners::{document, route, with};
@@ -7,7 +8,12 @@ use super::workloads::decode;
 use super::*;
 
 fn world() -> World {
+    world_of(Source::Directory)
+}
+
+fn world_of(source: Source) -> World {
     let settings = Settings {
+        source,
         hbone_port: Some(15008),
         ..Settings::default()
     };
@@ -70,6 +76,57 @@ fn a_target_without_a_waypoint_is_reported_while_that_lasts() {
         assert!(unenforced(&world).contains("does not exist"));
         world.delete(kind, "a", "web");
         assert_eq!(unenforced(&world), "");
+    }
+}
+
+#[test]
+fn a_policy_for_a_headless_service_is_reported() {
+    let mut world = world_of(Source::Kubernetes);
+    world.apply([
+        waypoint(),
+        policy(Kind::AuthorizationPolicy, "", Kind::Service),
+    ]);
+    for (address, is_reported) in [("None", true), ("10.96.0.1", false)] {
+        let spec = json!({ "clusterIP": address, "ports": [{ "port": 80 }] });
+        let service = document(Kind::Service, "a", 0, spec);
+        let labels = json!({ "istio.io/use-waypoint": "web" });
+        world.apply([decode(&with(service, "metadata/labels", labels))]);
+
+        let found = messages(&world, "UnenforcedPolicy");
+        assert_eq!(
+            found.contains("a/web has no ClusterIP"),
+            is_reported,
+            "{found}"
+        );
+    }
+}
+
+#[test]
+fn a_canary_label_that_names_an_own_waypoint_is_reported() {
+    let labels = |primary: &str, canary: &str| json!({ "istio.io/use-waypoint": primary, "istio.io/use-waypoint-canary": canary });
+    let mut world = world();
+    world.apply([waypoint()]);
+    for (of_namespace, of_service, is_reported) in [
+        (json!({}), labels("envoy", "web"), true),
+        (json!({}), labels("web", "envoy"), false),
+        (json!({}), labels("none", "web"), false),
+        (labels("envoy", "web"), json!({}), true),
+        (
+            labels("envoy", "web"),
+            json!({ "istio.io/use-waypoint": "envoy" }),
+            false,
+        ),
+    ] {
+        let metadata = json!({ "name": "a", "labels": of_namespace });
+        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata });
+        world.apply([decode(&namespace), service(of_service.clone())]);
+
+        let found = messages(&world, "WaypointCanaryIgnored");
+        assert_eq!(
+            !found.is_empty(),
+            is_reported,
+            "{of_namespace} {of_service}"
+        );
     }
 }
 

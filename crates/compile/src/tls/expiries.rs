@@ -235,7 +235,9 @@ fn of_settings(snapshot: &Snapshot) -> BTreeSet<Source> {
     if snapshot.trust.is_some() {
         sources.insert(source(Role::MeshRoot, trust::location(&snapshot.settings)));
     }
-    if let Some(place) = &snapshot.settings.hbone_certificate {
+    let settings = &snapshot.settings;
+    let own = [&settings.hbone_certificate, &settings.mesh_edge_certificate];
+    for place in own.into_iter().flatten() {
         sources.insert(source(Role::MeshIdentity, (Kind::Secret, place.object())));
     }
     sources
@@ -247,7 +249,15 @@ fn read_dates(input: Input<'_>, mesh: &MeshState, source: &Source) -> Option<Vec
     let kind = source.object.kind;
     let name = &source.object.id;
     Some(match source.role {
-        Role::MeshIdentity => vec![of_chain(mesh.own_certificate.as_ref()?)?],
+        Role::MeshIdentity => {
+            let edge = input.settings.mesh_edge_certificate.as_ref();
+            let pair = if edge.is_some_and(|place| place.object() == *name) {
+                &mesh.edge_certificate
+            } else {
+                &mesh.own_certificate
+            };
+            vec![of_chain(pair.as_ref()?)?]
+        }
         Role::BackendCredential => vec![of_chain(input.for_backends.pair(store, name)?)?],
         Role::MeshRoot => {
             let bundle = trust::find_bundle(store, input.settings, kind, name)?;

@@ -49,7 +49,7 @@ use super::http2::request::{HeadRules, read_head};
 use super::service::ClientLimits;
 use super::stream::ClientStream;
 use super::tunnel_stream::TunnelStream;
-use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
+use crate::exchange::guards::{ExchangeGuard, Origin, Peer, ServiceTunnel};
 use crate::exchange::record::{ClientTransport, Record};
 use crate::exchange::worker_state::WorkerState;
 
@@ -232,6 +232,7 @@ impl<S: Services> Hbone<S> {
     fn register(&self) -> ExchangeGuard {
         self.worker.exchanges.register(Peer {
             source: self.peer.ip(),
+            origin: Origin::Mesh,
             client: self.client.clone(),
             connection: None,
         })
@@ -251,7 +252,7 @@ impl<S: Services> Hbone<S> {
     ) -> Result<S::Backend, TunnelRefusal> {
         if let Err(denial) = self
             .worker
-            .with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace))
+            .with_snapshot(|snapshot| guard.authorize(snapshot, address, &namespace, None))
         {
             tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
             return Err(TunnelRefusal::denied(denial.reason));

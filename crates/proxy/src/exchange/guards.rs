@@ -20,6 +20,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::edge::{BackendLink, EdgeHop};
 use portcullis_snapshot::mesh::policies::{
     Authorization, ConnectionAttributes, Decision, Reason, RequestAttributes,
 };
@@ -78,6 +79,8 @@ struct Exchange {
     in_flight: Option<InFlight>,
     /// The client's certificate had expired before the exchange or its tunnel was opened.
     is_late: bool,
+    /// See `RoutePolicy::has_foreign_backend`.
+    has_foreign_backend: bool,
     denied: bool,
     waker: Option<Waker>,
 }
@@ -86,10 +89,20 @@ struct Exchange {
 #[derive(Clone)]
 pub struct Peer {
     pub source: IpAddr,
+    pub origin: Origin,
     /// The identity in the client certificate that was verified on this connection.
     pub client: Option<Rc<MeshClient>>,
     /// Its memory counts for the backend. `None` for relays and tunnels.
     pub connection: Option<Rc<OpenConnection>>,
+}
+
+/// Where an exchange comes from, which decides whether it gets the edge identity.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// A public port.
+    Public,
+    /// The mesh port or a tunnel, with or without a client certificate.
+    Mesh,
 }
 
 impl Peer {
@@ -101,6 +114,17 @@ impl Peer {
 struct Destination {
     address: SocketAddr,
     service_namespace: Handle<str>,
+    /// The edge identity with which the exchange was admitted.
+    edge_principal: Option<SpiffeId>,
+}
+
+impl Destination {
+    /// An open connection keeps the certificate of its handshake. So it never gains an identity,
+    /// and it loses one that the edge no longer has.
+    fn edge_principal<'a>(&self, snapshot: &'a Snapshot) -> Option<&'a SpiffeId> {
+        let current = &snapshot.edge.as_ref()?.id;
+        (self.edge_principal.as_ref() == Some(current)).then_some(current)
+    }
 }
 
 /// The last authorization of an exchange, for the access log.
@@ -237,8 +261,13 @@ impl Exchange {
         snapshot: &'a Snapshot,
         destination: &Destination,
     ) -> ConnectionAttributes<'a> {
+        // The source stays the client's address even with the edge identity, so that a DENY rule
+        // for that address still applies.
         let from_client = ConnectionAttributes {
-            principal: self.peer.principal(),
+            principal: self
+                .peer
+                .principal()
+                .or_else(|| destination.edge_principal(snapshot)),
             source: self.peer.source,
             destination: destination.address.ip(),
             port: destination.address.port(),
@@ -279,6 +308,7 @@ impl ExchangeRegistry {
             authorization: AuthorizationRecord::default(),
             grant: None,
             in_flight: None,
+            has_foreign_backend: false,
             denied: false,
             waker: None,
         };
@@ -429,15 +459,46 @@ impl ExchangeGuard {
         Err(denial)
     }
 
+    /// Hides the edge identity from the policies of later authorizations.
+    pub fn set_foreign_backend(&self) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.has_foreign_backend = true;
+        }
+    }
+
+    /// The hop to `address`, if this exchange takes it with the edge identity.
+    #[inline]
+    pub fn edge_hop<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        link: BackendLink,
+        address: IpAddr,
+        service_namespace: &str,
+    ) -> Option<EdgeHop<'a>> {
+        let hop = snapshot.edge_hop(link, address, service_namespace)?;
+        let exchanges = self.registry.0.exchanges.borrow();
+        let exchange = exchanges.get(self.key)?;
+        match exchange.peer.origin {
+            Origin::Public if exchange.has_foreign_backend => Some(EdgeHop {
+                principal: None,
+                ..hop
+            }),
+            Origin::Public => Some(hop),
+            Origin::Mesh => None,
+        }
+    }
+
     /// Decides whether the exchange may reach the endpoint at `address`, and records that for the
     /// access log and the metrics.
     ///
-    /// Must be called for each endpoint that is tried, before anything is sent to it.
+    /// Must be called for each endpoint that is tried, before anything is sent to it. `edge` is
+    /// the result of [`Self::edge_hop`].
     pub fn authorize(
         &self,
         snapshot: &Snapshot,
         address: SocketAddr,
         service_namespace: &Arc<str>,
+        edge: Option<EdgeHop<'_>>,
     ) -> Result<PolicyDecision, Denial> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
         let Some(exchange) = exchanges.get_mut(self.key) else {
@@ -446,6 +507,7 @@ impl ExchangeGuard {
         exchange.destination = Some(Destination {
             address,
             service_namespace: self.registry.0.namespaces.of(service_namespace),
+            edge_principal: edge.and_then(|hop| hop.principal).cloned(),
         });
 
         // ExternalName endpoints have the unspecified address until DNS resolution.

@@ -19,6 +19,7 @@ use portcullis_net::connections::OpenConnection;
 use portcullis_net::scratch::with_scratch;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FIRST_PAUSE;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::UdpListener;
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::logging::is_debug;
@@ -31,11 +32,11 @@ use tokio::task::coop::consume_budget;
 use self::queue::{QueueShare, Queued};
 use self::socket::RelaySocket;
 use super::{debug_log, passthrough, refuse};
-use crate::exchange::guards::{ExchangeGuard, Peer};
+use crate::exchange::guards::{ExchangeGuard, Origin, Peer};
 use crate::exchange::handles::Handle;
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
-use crate::upstream::admission::admit_relayed;
+use crate::upstream::admission::admit;
 use crate::upstream::choice::Choice;
 use crate::upstream::error::FailureReason;
 
@@ -76,10 +77,12 @@ pub async fn serve_udp(
 
     let guard = worker.exchanges.register(Peer {
         source,
+        origin: Origin::Public,
         client: None,
         connection: None,
     });
-    let admit = |endpoint: &Endpoint| admit_relayed(worker, &guard, &cluster, endpoint);
+    let admit =
+        |endpoint: &Endpoint| admit(worker, &guard, &cluster, BackendLink::Direct, endpoint);
     let live;
     let opened = match pipeline
         .upstream

@@ -24,7 +24,7 @@ use super::receive::target::port;
 use super::respond::alt_svc::AltSvc;
 use super::settings::RequestSettings;
 use super::shared::Pipeline;
-use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
+use crate::exchange::guards::{ExchangeGuard, Origin, Peer, ServiceTunnel};
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
 use crate::exchange::record::ClientTransport;
@@ -66,6 +66,7 @@ pub struct Subrequest {
     pub listener: Option<Arc<Listener>>,
     pub address: ClientAddress,
     pub forwarded: Option<Box<ForwardedInfo>>,
+    pub origin: Origin,
     pub mesh_client: Option<Rc<MeshClient>>,
     /// The client certificate, but only on the host to which the client presented it.
     pub certificate: Option<Rc<ClientCertificate>>,
@@ -175,6 +176,16 @@ impl ClientConnection {
         }
     }
 
+    #[inline]
+    pub fn origin(&self) -> Origin {
+        match (&self.tls, &self.subrequest) {
+            (Some(tls), _) if tls.port == TlsPort::Mesh => Origin::Mesh,
+            (None, Some(subrequest)) => subrequest.origin,
+            _ if self.tunnel.is_some() => Origin::Mesh,
+            _ => Origin::Public,
+        }
+    }
+
     /// The certificate of a client on a host that requests one.
     pub fn client_certificate(&self) -> Option<&Rc<ClientCertificate>> {
         match &self.tls {
@@ -211,6 +222,7 @@ impl ClientConnection {
     pub fn policy_peer(&self) -> Peer {
         Peer {
             source: self.peer.ip(),
+            origin: self.origin(),
             client: self.mesh_client().cloned(),
             connection: self.counted.clone(),
         }

@@ -8,6 +8,7 @@ use portcullis_base::message::Request;
 use portcullis_base::work;
 use portcullis_snapshot::access::providers::Provider;
 use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::gateways::ListenerFilters;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
@@ -59,6 +60,7 @@ pub struct Admission {
 /// The backend and the target that a request would be sent to.
 pub struct Forwarding {
     pub cluster: Arc<Cluster>,
+    pub link: BackendLink,
     /// After rewrites; `None` for a connection that is relayed as bytes.
     pub target: Option<Uri>,
 }
@@ -160,8 +162,17 @@ impl ClientConnection {
         let target = rewritten
             .and_then(|rewritten| rewritten.target)
             .or_else(|| Some(request.uri().clone()));
+
+        let policy = &destination.route.policy;
+        let link = if policy.has_foreign_backend {
+            // Policies see no identity, as on a direct connection.
+            BackendLink::Direct
+        } else {
+            BackendLink::of_request(policy, || request.visitor().connection.info.https)
+        };
         Ok(Forwarding {
             cluster: Arc::clone(&destination.cluster),
+            link,
             target,
         })
     }

@@ -22,6 +22,7 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh::edge::{BackendLink, is_foreign_to};
 use portcullis_snapshot::routing::conditions::Head;
 use portcullis_snapshot::routing::hosts::{
     BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy,
@@ -159,7 +160,10 @@ impl Receiver {
                         .get(key)
                         .filter(|cluster| !cluster.endpoints.is_empty());
                     let cluster = known.cloned().unwrap_or_else(|| backend_of(endpoint));
-                    return Ok(Place::Outside(outside(cluster)));
+                    let mut outside = outside(cluster);
+                    Arc::make_mut(&mut outside.policy).has_foreign_backend =
+                        is_foreign_to(from, &key.service.namespace, &snapshot.settings);
+                    return Ok(Place::Outside(outside));
                 }
                 Server::Name(endpoint) => Some(endpoint),
                 Server::Variable => None,
@@ -272,8 +276,12 @@ pub async fn send_to(
     retries: Retries<'_>,
 ) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), UpstreamError> {
     let guard = pipeline.worker.exchanges.register(peer);
-    let mtls = policy.backend_mtls;
-    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
+    if policy.has_foreign_backend {
+        guard.set_foreign_backend();
+    }
+    let about_client = outgoing.fields.about_client.clone();
+    let link = BackendLink::of_request(policy, || about_client.selects_tls());
+    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, link, endpoint);
     let backend = SelectedBackend {
         cluster,
         policy,
@@ -282,7 +290,6 @@ pub async fn send_to(
         is_abandoned: None,
     };
 
-    let about_client = outgoing.fields.about_client.clone();
     let request = &mut outgoing.into_request();
     let mut response = pipeline
         .upstream
@@ -439,6 +446,7 @@ fn connect(
     connection.counted = parent.counted.clone();
     connection.subrequest = Some(Box::new(Subrequest {
         certificate,
+        origin: parent.origin(),
         mesh_client: parent.mesh_client().cloned(),
         address: visitor.address.clone(),
         forwarded: Some(Box::new(forwarded)),

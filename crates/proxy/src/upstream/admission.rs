@@ -2,38 +2,27 @@
 //! transport.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
-use portcullis_tls::hbone_client::TunnelTls;
+use portcullis_snapshot::mesh::edge::BackendLink;
+use portcullis_tls::hbone_client::{HboneClient, TunnelTls};
 
 use super::Transport;
 use super::error::{FailureReason, UpstreamError};
 use crate::exchange::guards::{Denial, ExchangeGuard};
 use crate::exchange::worker_state::WorkerState;
 
-/// [`admit`] for bytes or datagrams that are relayed. Only HTTP routes can require `mtls`.
-#[inline]
-pub fn admit_relayed(
-    worker: &WorkerState,
-    guard: &ExchangeGuard,
-    cluster: &Cluster,
-    endpoint: &Endpoint,
-) -> Result<Transport, UpstreamError> {
-    let mtls = false;
-    admit(worker, guard, cluster, mtls, endpoint)
-}
-
 /// Applies the mesh policies of `endpoint` to the client, and takes a slot at the backend.
 ///
 /// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses
-/// without a pod; if the name resolves to a pod, connecting fails. `mtls` requires the identity of
-/// the workload in its certificate.
+/// without a pod; if the name resolves to a pod, connecting fails.
 pub fn admit(
     worker: &WorkerState,
     guard: &ExchangeGuard,
     cluster: &Cluster,
-    mtls: bool,
+    link: BackendLink,
     endpoint: &Endpoint,
 ) -> Result<Transport, UpstreamError> {
     let address = endpoint.policy_address();
@@ -47,7 +36,9 @@ pub fn admit(
             .check_waypoint(snapshot, &cluster.key.service)
             .map_err(denied)?;
 
-        let decision = guard.authorize(snapshot, address, &cluster.key.service.namespace);
+        let namespace = &cluster.key.service.namespace;
+        let edge = guard.edge_hop(snapshot, link, address.ip(), namespace);
+        let decision = guard.authorize(snapshot, address, namespace, edge);
         // The guard learns the name of the endpoint even if the client is denied.
         match endpoint {
             Endpoint::Address(_) => {}
@@ -61,21 +52,34 @@ pub fn admit(
             .hold(|| worker.budgets.admit(&cluster.key, max_connections))
             .map_err(FailureReason::Exhausted)?;
 
-        let workload = if mtls {
-            snapshot.workloads.only_at(address.ip())
-        } else {
-            None
-        };
-        Ok(Transport {
-            tunnel: tunnel(snapshot, address),
-            identity: workload.cloned(),
+        let edge = edge.map(|hop| hop.identity);
+        Ok(match link {
+            BackendLink::Plain => {
+                let client = match edge {
+                    Some(edge) => Some(&edge.tunnels),
+                    None => snapshot.hbone_client.as_ref(),
+                };
+                Transport {
+                    tunnel: client.and_then(|client| tunnel(snapshot, client, address)),
+                    ..Transport::default()
+                }
+            }
+            BackendLink::MeshTls => Transport {
+                tunnel: None,
+                identity: snapshot.workloads.only_at(address.ip()).cloned(),
+                edge: edge.cloned(),
+            },
+            BackendLink::Direct => Transport::default(),
         })
     })
 }
 
-/// Returns the tunnel if the workload accepts HBONE and the gateway has an identity.
-pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<TunnelTls> {
-    let client = snapshot.hbone_client.as_ref()?;
+/// Returns a tunnel with the credentials `client`, if the workload accepts HBONE.
+pub fn tunnel(
+    snapshot: &Snapshot,
+    client: &Arc<HboneClient>,
+    address: SocketAddr,
+) -> Option<TunnelTls> {
     let peer = snapshot.workloads.tunnel_to(address.ip())?;
     Some(TunnelTls {
         client: client.clone(),

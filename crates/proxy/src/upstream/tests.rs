@@ -26,6 +26,7 @@ use portcullis_net::drain::Drain;
 use portcullis_net::testing::ports;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;

@@ -34,7 +34,7 @@ use crate::client::http2::limits::Http2Limits;
 use crate::client::stream::ClientStream;
 use crate::client::{http1, http2};
 use crate::exchange::budgets::Exhausted;
-use crate::exchange::guards::Peer;
+use crate::exchange::guards::{Origin, Peer};
 use crate::exchange::headers::forwarded::is_trusted;
 use crate::exchange::in_place::pin_in_place;
 use crate::layer4::{pass_through, serve_tcp};
@@ -458,6 +458,7 @@ impl Worker {
         let source = peer.ip().to_canonical();
         let guard = self.state.exchanges.register(Peer {
             source,
+            origin: Origin::Mesh,
             client: Some(client),
             connection: None,
         });

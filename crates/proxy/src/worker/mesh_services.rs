@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::edge::BackendLink;
 
 use super::shared::Worker;
 use crate::client::hbone::{Backend, Services, TunnelRefusal};
@@ -12,7 +13,7 @@ use crate::client::stream::ClientStream;
 use crate::client::{http1, http2};
 use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
 use crate::pipeline::connection::ClientConnection;
-use crate::upstream::admission::{self, admit_relayed};
+use crate::upstream::admission::{self, admit};
 use crate::upstream::error::FailureReason;
 use crate::upstream::pool::PoolProtocol;
 use crate::upstream::stream::BackendStream;
@@ -34,7 +35,9 @@ impl Services for Worker {
                 .hbone
                 .as_ref()
                 .and_then(|own| own.identity.as_ref());
-            admission::tunnel(snapshot, address).filter(|via| Some(&via.peer) != own)
+            let via = admission::tunnel(snapshot, snapshot.hbone_client.as_ref()?, address)?;
+            let is_own = own.is_some_and(|own| own.is_same_account(&via.peer));
+            (!is_own).then_some(via)
         });
 
         let timeout = self.state.settings().proxy_connect_timeout;
@@ -61,7 +64,8 @@ impl Services for Worker {
             TunnelRefusal::unavailable("the port of the Service no longer exists")
         })?;
 
-        let admit = |endpoint: &Endpoint| admit_relayed(&self.state, guard, &cluster, endpoint);
+        let admit =
+            |endpoint: &Endpoint| admit(&self.state, guard, &cluster, BackendLink::Plain, endpoint);
         let settings = self.pipeline.waypoint_settings();
         let timeout = settings.settings.proxy_connect_timeout;
         let opened = self

@@ -13,6 +13,12 @@ super::generate::topic! {
     /// key and chain.
     hbone_certificate: Option<KeyPairLocation> = None,
         Dynamic, None, "ingress/portcullis-mesh";
+    /// Certificate with which clients of the public ports reach pods of the mesh: a Secret
+    /// (namespace/name), a folder, or a file with key and chain. Policies see its identity on mTLS
+    /// connections, so `STRICT` allows them. It must not have the identity of a waypoint. See [the
+    /// edge identity](rules/mesh.md#the-edge-identity).
+    mesh_edge_certificate: Option<KeyPairLocation> = None,
+        Dynamic, None, "ingress/istio.portcullis-edge";
     /// Controller name of the GatewayClasses whose Gateways are waypoints on the HBONE port.
     waypoint_controller: String = "portcullis.dev/waypoint-controller".into(),
         Dynamic, None, "example.com/waypoints";

@@ -77,6 +77,14 @@ impl Workloads {
         found.map_or(&[], |found| found)
     }
 
+    /// Whether no pod of another namespace has `address`.
+    pub fn is_in_namespace(&self, address: IpAddr, namespace: &str) -> bool {
+        self.at(address, namespace)
+            .iter()
+            .filter_map(|workload| workload.pod.as_ref())
+            .all(|pod| &*pod.namespace == namespace)
+    }
+
     /// The identity at `address`, if exactly one workload has it and does not share it with its
     /// node.
     pub fn only_at(&self, address: IpAddr) -> Option<&SpiffeId> {

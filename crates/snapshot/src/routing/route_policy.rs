@@ -131,6 +131,9 @@ options! {
         follows_accel: bool = false,
         /// TLS backends are mesh workloads and use mutual TLS.
         backend_mtls: bool = false,
+        /// A URL or a snippet has named a Service in a namespace that the route has no claim to, so
+        /// policies do not see the edge identity.
+        has_foreign_backend: bool = false,
         /// TLS options for other backends. `None` accepts any certificate and presents none.
         backend_tls: Option<Arc<BackendTls>> = None,
         /// Header fields that the route sets or removes.

@@ -296,8 +296,10 @@ pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     add(Kind::Secret, settings.ssl_session_ticket_secret.as_ref());
     add(Kind::Secret, settings.rate_limit_server_secret.as_ref());
 
-    if let Some(KeyPairLocation::Secret(name)) = &settings.hbone_certificate {
-        add(Kind::Secret, Some(name));
+    for place in [&settings.hbone_certificate, &settings.mesh_edge_certificate] {
+        if let Some(KeyPairLocation::Secret(name)) = place {
+            add(Kind::Secret, Some(name));
+        }
     }
 
     match &settings.mesh_trust_bundle {

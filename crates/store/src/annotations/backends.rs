@@ -97,7 +97,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Mutual TLS with workloads of the mesh (`HTTP` becomes `HTTPS`, and `GRPC` becomes `GRPCS`):
     /// the gateway presents its own certificate (setting `ca-gateway-account`, or else
     /// `hbone-certificate`) and accepts only certificates of the mesh from its trust domain.
-    /// Without these settings, requests fail.
+    /// For clients of the public ports, `mesh-edge-certificate` takes precedence. Without any of
+    /// these settings, requests fail.
     "backend-mtls": SWITCH => |stated, on| stated.route.backend.mtls = on,
         Ignored, "`false`", "true";
     /// Sends requests to the cluster IP of the Service instead of its endpoints, for a mesh or

@@ -8,6 +8,7 @@ use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::hosts::BackendProtocol;
 
 use super::{Checks, NO_RESPONSE};
@@ -25,6 +26,7 @@ impl Checks<'_> {
         &mut self,
         served: &ServedRoute,
         key: &Arc<ClusterKey>,
+        link: BackendLink,
     ) -> Option<Problem> {
         let clusters = &self.configuration.snapshot.clusters;
         let usable = |key: &ClusterKey| {
@@ -48,7 +50,7 @@ impl Checks<'_> {
             served.route.policy.protocol,
             BackendProtocol::Http1 | BackendProtocol::H2c
         );
-        let cache_key = (key.clone(), is_plain);
+        let cache_key = (key.clone(), link, is_plain);
         if let Some(known) = self.backends.get(&cache_key) {
             return known.clone();
         }
@@ -57,7 +59,10 @@ impl Checks<'_> {
         let unhealthy = self
             .unhealthy(cluster, None)
             .filter(|_| !(is_plain && fails_only_tls(cluster)));
-        let problems = self.denied(cluster, None).into_iter().chain(unhealthy);
+        let problems = self
+            .denied(cluster, link, None)
+            .into_iter()
+            .chain(unhealthy);
         let worst = problems.min_by_key(|problem| problem.state);
         // A single endpoint is quick to check again.
         if cluster.endpoints.len() > 1 {

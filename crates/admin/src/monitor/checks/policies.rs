@@ -1,5 +1,4 @@
-//! Authorization policies that close a backend to clients without a mesh identity, such as
-//! browsers.
+//! Authorization policies that close a backend to clients of the public ports, such as browsers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,6 +6,7 @@ use portcullis_base::diagnostics::{self, ObjectRef};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::mesh::policies::{
     Action, Authorization, ConnectionAttributes, Decision, Reason, Values, is_peer_authentication,
 };
@@ -21,13 +21,18 @@ const MAX_BOUNDARIES: usize = 200;
 impl Checks<'_> {
     /// Reports a backend whose policies deny `client` at some or all endpoints. Without `client`,
     /// only endpoints that deny every client address count.
-    pub fn denied(&self, cluster: &Cluster, client: Option<IpAddr>) -> Option<Problem> {
+    pub fn denied(
+        &self,
+        cluster: &Cluster,
+        link: BackendLink,
+        client: Option<IpAddr>,
+    ) -> Option<Problem> {
         let snapshot = &self.configuration.snapshot;
         let service = &cluster.key.service;
         let mut denials = cluster
             .endpoints
             .iter()
-            .filter_map(|endpoint| denial(snapshot, cluster, endpoint, client));
+            .filter_map(|endpoint| denial(snapshot, cluster, link, endpoint, client));
         let decision = denials.next()?;
         let denying = 1 + denials.count();
         let all = cluster.endpoints.len();
@@ -66,11 +71,16 @@ impl Checks<'_> {
             ),
         };
 
+        let is_strict = decision.policy.is_some_and(is_peer_authentication);
         let repair = match &policy {
             Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
             None if decision.reason == Reason::WaypointRequired => self.repairs.edit(
                 &ObjectRef::new(Kind::Service, service),
                 "Restrict the routes with annotations, then set that label to false",
+            ),
+            None if is_strict && snapshot.edge.is_none() => self.repairs.in_settings(
+                "Give these clients an identity in the mesh with the setting mesh-edge-certificate",
+                "mesh-edge-certificate",
             ),
             None => self.repairs.policies(),
         };
@@ -91,6 +101,7 @@ impl Checks<'_> {
 pub fn denial<'a>(
     snapshot: &'a Snapshot,
     cluster: &Cluster,
+    link: BackendLink,
     endpoint: &Endpoint,
     client: Option<IpAddr>,
 ) -> Option<Decision<'a>> {
@@ -118,11 +129,12 @@ pub fn denial<'a>(
         });
     }
 
+    let hop = snapshot.edge_hop(link, destination, namespace);
     let decide = |source| {
         workloads.decide(
             namespace,
             &ConnectionAttributes {
-                principal: None,
+                principal: hop.and_then(|hop| hop.principal),
                 source,
                 destination,
                 port,

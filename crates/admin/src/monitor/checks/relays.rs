@@ -104,7 +104,7 @@ impl Checks<'_> {
         };
 
         let problems = self
-            .denied(cluster, None)
+            .denied(cluster, relay.link(), None)
             .into_iter()
             .chain(self.unhealthy(cluster, Some(transport)))
             .chain(self.dropping(cluster));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason};
 use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
@@ -51,6 +52,31 @@ impl TargetedObjects<'_> {
                 ),
                 None => format!("Service {service} does not exist: correct the target"),
             }
+        })
+    }
+
+    /// Reports the policies for a Service that has a waypoint, but no ClusterIP. Node proxies
+    /// recognize a Service by that address.
+    pub(super) fn unenforced_at_headless(
+        &self,
+        store: &Store,
+        settings: &Settings,
+        service: &ObjectName,
+    ) -> Vec<Diagnostic> {
+        // Manifests usually lack the address, because the API server assigns it.
+        let is_headless = settings.source == Source::Kubernetes
+            && store
+                .service(service)
+                .is_some_and(|service| service.addresses.is_empty());
+        if !is_headless {
+            return Vec::new();
+        }
+
+        self.report_policies(&[Target::Service(service.clone())], || {
+            format!(
+                "Service {service} has no ClusterIP, so its clients bypass the waypoint: give it \
+                 one, or replace the target with a selector"
+            )
         })
     }
 

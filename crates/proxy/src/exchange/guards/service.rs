@@ -71,14 +71,11 @@ impl ServiceExchange {
         from_client: ConnectionAttributes<'a>,
     ) -> ConnectionAttributes<'a> {
         let namespace = &self.tunnel.service.namespace;
-        let mut pods = snapshot
-            .workloads
-            .at(from_client.destination, namespace)
-            .iter()
-            .filter_map(|workload| workload.pod.as_ref());
         let vouches = from_client.principal.is_some()
             && matches!(self.policies(snapshot), Ok(Some(_)))
-            && pods.all(|pod| pod.namespace == *namespace);
+            && snapshot
+                .workloads
+                .is_in_namespace(from_client.destination, namespace);
         if !vouches {
             return from_client;
         }

@@ -66,6 +66,7 @@ fn workload(policies: WorkloadPolicies) -> Workload {
 fn plain() -> Peer {
     Peer {
         source: [192, 0, 2, 1].into(),
+        origin: Origin::Public,
         client: None,
         connection: None,
     }
@@ -76,7 +77,7 @@ fn authorize(
     snapshot: &Snapshot,
     address: &str,
 ) -> Result<PolicyDecision, Denial> {
-    guard.authorize(snapshot, address.parse().unwrap(), &NAMESPACE.into())
+    guard.authorize(snapshot, address.parse().unwrap(), &NAMESPACE.into(), None)
 }
 
 async fn is_denied(guard: &ExchangeGuard) -> bool {

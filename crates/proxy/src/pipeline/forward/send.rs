@@ -8,6 +8,7 @@ use std::task::Poll;
 use http::header::HOST;
 use portcullis_base::message::{Request, Response};
 use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::mesh::policies::{RequestAttributes, RequestPath};
 
 use crate::client::body::RequestBody;
@@ -37,11 +38,14 @@ pub async fn send(
     if let Some(tunnel) = &connection.tunnel {
         prepare_guard(guard, tunnel, request, client_fields);
     }
+    if backend.policy.has_foreign_backend {
+        guard.set_foreign_backend();
+    }
 
     let cluster = backend.cluster;
-    let mtls = backend.policy.backend_mtls;
+    let link = BackendLink::of_request(backend.policy, || client_fields.selects_tls());
     let admit = |endpoint: &Endpoint| {
-        let transport = admit(&pipeline.worker, guard, cluster, mtls, endpoint);
+        let transport = admit(&pipeline.worker, guard, cluster, link, endpoint);
         cluster.repeat_endpoints_if(|| guard.is_alone_at_backend());
         transport
     };

@@ -44,7 +44,9 @@ impl Steps<'_> {
             return Some(StatusCode::SERVICE_UNAVAILABLE);
         }
 
-        let denied = self.checks.denied(cluster, Some(self.question.client));
+        let denied = self
+            .checks
+            .denied(cluster, forwarding.link, Some(self.question.client));
         let is_denied = denied
             .as_ref()
             .is_some_and(|problem| problem.state == State::Fails);

@@ -10,6 +10,7 @@ use http::Uri;
 use http::header::HOST;
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::mesh::edge::is_foreign_to;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, Host, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::paths::respelled::respelled_path;
 use portcullis_snippets::facts::RouteFact;
@@ -61,6 +62,8 @@ pub fn route_for(
             };
             route.action = RouteAction::Forward(key.into());
             route.fallback = None;
+            let settings = &request.visitor().settings.settings;
+            policy.has_foreign_backend = is_foreign_to(base, &service.namespace, settings);
         }
         (_, None) => {}
     }

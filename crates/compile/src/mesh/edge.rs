@@ -1,0 +1,52 @@
+//! The edge identity: `mesh-edge-certificate`, if it is usable and not that of a waypoint.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Finding, Reason};
+use portcullis_certs::keys::KeyPair;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh::edge::EdgeIdentity;
+use portcullis_tls::hbone::identity_of;
+
+use super::waypoints::has_mesh_port;
+
+/// Returns the identity in `snapshot` if nothing has changed, so that its connections stay in use.
+/// `of_waypoints` is the certificate of the waypoints, if this gateway serves any.
+pub(super) fn compile_identity(
+    snapshot: &Snapshot,
+    certificate: &Arc<KeyPair>,
+    of_waypoints: Option<&KeyPair>,
+) -> Result<Arc<EdgeIdentity>, Finding> {
+    let Some(trust) = &snapshot.trust else {
+        let advice = if has_mesh_port(&snapshot.settings) {
+            "correct mesh-trust-bundle"
+        } else {
+            "set mesh-port and mesh-trust-bundle"
+        };
+        let message =
+            format!("mesh-edge-certificate is not used without the roots of the mesh: {advice}");
+        return Err(Finding::error(Reason::TrustBundleNotFound, message));
+    };
+
+    let leaf = certificate.certified.cert.first();
+    let Some(id) = leaf.and_then(|leaf| trust.identity(leaf).ok()) else {
+        let message = "mesh-edge-certificate is not used, because it has no SPIFFE ID in the trust \
+                       domain of the mesh";
+        return Err(Finding::error(Reason::NoIdentity, message));
+    };
+
+    // Policies treat the aliases of a trust domain as equal, so only the account counts.
+    let waypoint_id = of_waypoints.and_then(identity_of);
+    if waypoint_id.is_some_and(|waypoint_id| waypoint_id.is_same_account(&id)) {
+        let message = format!(
+            "mesh-edge-certificate is not used, because {id} is also the identity of the waypoint, \
+             whose rights public clients would get: use the certificate of another ServiceAccount"
+        );
+        return Err(Finding::error(Reason::EdgeIdentityShared, message));
+    }
+
+    Ok(match &snapshot.edge {
+        Some(previous) if previous.tunnels.is_made_of(trust, certificate) => previous.clone(),
+        _ => Arc::new(EdgeIdentity::new(id, certificate, trust)),
+    })
+}
