@@ -345,6 +345,33 @@ fn the_gateway_mounts_a_pod_certificate_unless_it_is_the_signer() {
 
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
+fn the_edge_identity_is_an_account_of_its_own_or_a_given_secret() {
+    let helm = helm();
+    let render = |edge: &str| {
+        let values = format!(
+            "{{fullnameOverride: gate, namespaceOverride: ingress, rbac: {{secretAccess: granted}}, \
+              mesh: {{enabled: true, edgeIdentity: {{{edge}}}}}}}"
+        );
+        rendered(&helm, &values)
+    };
+    assert!(!render("").contains("MESH_EDGE_CERTIFICATE"));
+
+    let issued = render("enabled: true");
+    assert!(issued.contains("MESH_EDGE_CERTIFICATE, value: \"ingress/istio.gate-edge\""));
+    assert_eq!(issued.matches("name: gate-edge\n").count(), 1, "no binding");
+    assert_eq!(
+        issued.matches("istio.gate-edge").count(),
+        2,
+        "the setting and a Role"
+    );
+
+    let given = render("enabled: true, certificate: ingress/own");
+    assert!(given.contains("MESH_EDGE_CERTIFICATE, value: \"ingress/own\""));
+    assert!(!given.contains("gate-edge"));
+}
+
+#[test]
+#[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_notes_name_what_keeps_a_pod_certificate_from_the_gateway() {
     let helm = helm();
     for (ca, expected) in [

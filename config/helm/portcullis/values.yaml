@@ -481,6 +481,12 @@ mesh:
   # Secret (namespace/name) with the identity of the gateway. Default: its pod certificate with
   # ca.podCertificates.enabled in the mode Deployment, otherwise the Secret that the CA writes for its account.
   certificate: ""
+  # The identity with which clients of the public ports reach pods, so that STRICT allows them. See docs/mesh.md.
+  edgeIdentity:
+    # Creates the ServiceAccount FULLNAME-edge, without permissions, and uses the Secret that the CA writes for it.
+    enabled: false
+    # Secret (namespace/name) to use instead of that ServiceAccount. It must not have the identity of the waypoint.
+    certificate: ""
 
 rbac:
   create: true

@@ -94,6 +94,10 @@ ca-bundle-port: 8061
 mesh-port: 15443
 hbone-port: 15008
 hbone-certificate: {{ coalesce .Values.mesh.certificate $volume $issued | quote }}
+{{- if (.Values.mesh.edgeIdentity).enabled }}
+{{- $edge := printf "%s/istio.%s-edge" (include "portcullis.namespace" .) (include "portcullis.fullname" .) }}
+mesh-edge-certificate: {{ default $edge .Values.mesh.edgeIdentity.certificate | quote }}
+{{- end }}
 waypoint-service: {{ include "portcullis.namespace" . }}/{{ include "portcullis.fullname" . }}-mesh
 mesh-trust-bundle: {{ default (printf "%s/istio-ca-root-cert" (include "portcullis.namespace" .)) $volume }}
 mesh-trust-domain: {{ quote .Values.mesh.trustDomain }}

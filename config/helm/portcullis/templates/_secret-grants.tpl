@@ -19,8 +19,8 @@
 {{- /* The names of the Secrets in the gateway's own namespace that its settings refer to. */ -}}
 {{- define "portcullis.ownReferences" -}}
 {{- $mesh := include "portcullis.meshSettings" . | fromYaml -}}
-{{- $references := list (get $mesh "hbone-certificate") -}}
-{{- range list "default-ssl-certificate" "ssl-session-ticket-secret" "rate-limit-server-secret" "hbone-certificate" -}}
+{{- $references := list (get $mesh "hbone-certificate") (get $mesh "mesh-edge-certificate") -}}
+{{- range list "default-ssl-certificate" "ssl-session-ticket-secret" "rate-limit-server-secret" "hbone-certificate" "mesh-edge-certificate" -}}
 {{- $references = append $references (include "portcullis.setting" (list $ .)) -}}
 {{- end -}}
 {{- range regexFindAll `secret:[a-z0-9./-]+` (include "portcullis.setting" (list . "mesh-trust-bundle")) -1 -}}
