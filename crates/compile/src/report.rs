@@ -23,6 +23,8 @@ pub enum Subject {
     Policies,
     /// What the replicas of the CA report about ztunnel.
     Nodes,
+    /// Why `mesh-edge-certificate` is not used.
+    EdgeIdentity,
     /// Public hosts that the policies close.
     ClosedHosts,
     /// Entries of `portLevelMtls` that name the port of a Service.

@@ -202,6 +202,7 @@ impl Scope {
                 | Subject::DefaultCertificate
                 | Subject::Policies
                 | Subject::Nodes
+                | Subject::EdgeIdentity
                 | Subject::ClosedHosts
                 | Subject::PortModes
                 | Subject::Waypoints

@@ -38,8 +38,8 @@ Is about ztunnel, not the gateway's requests (cluster/xds):
   [NodeLagging, NodeRejected, NotSentToNodes, WaypointUnavailable]
 
 Needs a client of the mesh ports (it/mesh):
-  [HboneCertificateMissing, Invalid, InvalidTrustBundle, InvalidWaypoint, NoIdentity, RootExpired, TooManyPorts,
-   TrustBundleNotFound, WaypointNotAllowed]
+  [EdgeIdentityShared, HboneCertificateMissing, Invalid, InvalidTrustBundle, InvalidWaypoint, NoIdentity, RootExpired,
+   TooManyPorts, TrustBundleNotFound, WaypointCanaryIgnored, WaypointNotAllowed]
 Needs a client of the workload CA (it/inner_ca.rs, cluster/ca):
   [PodCertificatesUnavailable, WorkloadCaDown, WorkloadCaLeaseUnavailable, WorkloadCaRootUnavailable,
    WorkloadCaTrustOutdated, WorkloadCaWaiting]
