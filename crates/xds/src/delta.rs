@@ -77,9 +77,9 @@ impl Delta {
         self.removed.retain(|name| keeps(name));
     }
 
-    /// The resources to send.
+    /// The resources to send. An updated one may give up an address that an added one takes.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<Resource>> {
-        self.added.iter().chain(&self.updated)
+        self.updated.iter().chain(&self.added)
     }
 
     pub fn names(&self) -> impl Iterator<Item = &Name> {

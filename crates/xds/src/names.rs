@@ -39,6 +39,11 @@ pub(crate) fn workload_behind(cluster: &str, policy: &str) -> Option<String> {
     Some(workload(cluster, &ObjectName::new(namespace, pod)))
 }
 
+/// Services are named `NAMESPACE/HOSTNAME`. The names of Workloads have more parts.
+pub(crate) fn is_service(address: &str) -> bool {
+    address.matches('/').count() == 1
+}
+
 pub(crate) fn is_node_policy(policy: &str) -> bool {
     policy
         .split_once('/')

@@ -108,12 +108,19 @@ impl Session {
         // A pod whose own policies come or go has left the node, has moved to it, or was configured
         // by istiod. The new policies would not fit the Workload that the node holds.
         let unprotected = held_without_policies(&addresses, &policies, table);
-        let removal = Delta::removing(
+        let mut removal = Delta::removing(
             unprotected
                 .iter()
                 .map(|name| name.as_str().into())
                 .collect(),
         );
+
+        // ztunnel applies removals last. With a Service, it would forget its ClusterIP even if
+        // another Service has that now, whose connections would then bypass the mesh.
+        let services = addresses
+            .removed
+            .extract_if(.., |name| names::is_service(name));
+        removal.removed.extend(services);
         self.send_changes(Address, removal).await?;
 
         // Workloads still refer to the policies of vanished nodes, so those are removed last.
@@ -127,9 +134,11 @@ impl Session {
 
         self.add_postponed(&mut addresses, unprotected, table);
         self.withhold_unprotected(&mut addresses, table);
+        let repeated = services_to_repeat(&addresses);
         if round == Round::First || !addresses.is_empty() {
             self.send(Address, addresses).await?;
         }
+        self.send_changes(Address, repeated).await?;
         self.send_changes(Authorization, vanished).await?;
 
         if !self.rejected.keys().any(|(kind, _)| *kind == Authorization) {
@@ -248,4 +257,21 @@ fn held_without_policies(addresses: &Delta, policies: &Delta, table: &Table) -> 
         workloads.remove(&*new.name);
     }
     workloads
+}
+
+/// An update makes ztunnel forget the old ClusterIP of a Service too, even if it has just given that
+/// to another one. So if several Services were updated together, they are sent once more.
+fn services_to_repeat(addresses: &Delta) -> Delta {
+    let updated = addresses.updated.iter();
+    let services: Vec<_> = updated
+        .filter(|resource| names::is_service(&resource.name))
+        .cloned()
+        .collect();
+    if services.len() < 2 {
+        return Delta::default();
+    }
+    Delta {
+        updated: services,
+        ..Delta::default()
+    }
 }

@@ -79,7 +79,8 @@ impl Endpoints {
 /// The ready endpoints. If there are none, terminating ones that still serve are better than none.
 fn usable(store: &Store, service: &Service) -> BTreeMap<IpAddr, Endpoint> {
     let ready = collect(store, service, |endpoint| endpoint.ready);
-    if !ready.is_empty() {
+    // The endpoints of a headless Service are its DNS records, and those have no such fallback.
+    if !ready.is_empty() || service.addresses.is_empty() {
         return ready;
     }
     collect(store, service, |endpoint| {

@@ -22,6 +22,8 @@ pub struct Ztunnel {
     /// With their versions.
     addresses: BTreeMap<String, (String, Addressed)>,
     policies: BTreeMap<String, (String, Authorization)>,
+    /// The name of the Service with each ClusterIP.
+    pub cluster_ips: BTreeMap<Vec<u8>, String>,
 }
 
 impl Ztunnel {
@@ -31,6 +33,7 @@ impl Ztunnel {
             client: Client::connect(server, node).unwrap(),
             addresses: BTreeMap::new(),
             policies: BTreeMap::new(),
+            cluster_ips: BTreeMap::new(),
         };
         ztunnel.subscribe(false);
         ztunnel
@@ -84,6 +87,13 @@ impl Ztunnel {
             let bytes = &resource.content.value[..];
             if has_addresses {
                 let address = Address::decode(bytes).unwrap().kind.unwrap();
+                self.remove_address(&resource.name);
+                if let Addressed::Service(service) = &address {
+                    for cluster_ip in &service.addresses {
+                        self.cluster_ips
+                            .insert(cluster_ip.address.clone(), service.name.clone());
+                    }
+                }
                 self.addresses
                     .insert(resource.name, (resource.version, address));
             } else {
@@ -98,12 +108,21 @@ impl Ztunnel {
         }
         for name in &response.removed {
             if has_addresses {
-                self.addresses.remove(name);
+                self.remove_address(name);
             } else {
                 self.policies.remove(name);
             }
         }
         true
+    }
+
+    /// Forgets the ClusterIPs of a Service, whichever Service has them now.
+    fn remove_address(&mut self, name: &str) {
+        if let Some((_, Addressed::Service(service))) = self.addresses.remove(name) {
+            for cluster_ip in &service.addresses {
+                self.cluster_ips.remove(&cluster_ip.address);
+            }
+        }
     }
 
     pub fn holds_the_same_as(&self, other: &Self) -> bool {

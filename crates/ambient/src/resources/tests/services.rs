@@ -220,3 +220,48 @@ async fn metrics_name_the_owner_of_a_pod() {
             && cluster.resources.facts.captured_pods.is_empty()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn cluster_ips_can_move_between_services_while_a_node_is_behind() {
+    let rng = &mut fastrand::Rng::with_seed(1);
+    let mut cluster = Cluster::new();
+    let mut ztunnel = cluster.seen_on("a").await;
+    for _ in 0..100 {
+        let mut names = ["a", "b", "c", "d"];
+        for name in names {
+            cluster.delete(Kind::Service, &format!("shop/{name}"));
+        }
+        rng.shuffle(&mut names);
+        let mut expected = BTreeMap::new();
+        for (number, name) in (1..=3).zip(names) {
+            cluster.apply(service(
+                name,
+                json!({}),
+                json!({ "clusterIP": format!("10.96.0.{number}") }),
+            ));
+            expected.insert(vec![10, 96, 0, number], name.to_owned());
+        }
+
+        if rng.bool() {
+            ztunnel.reconnect(&cluster.server, rng.bool());
+        }
+        while ztunnel.receive().await {}
+        assert_eq!(ztunnel.cluster_ips, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_headless_service_has_only_ready_endpoints() {
+    let mut cluster = cluster_with_service();
+    cluster.apply(service(
+        "headless",
+        json!({}),
+        json!({ "clusterIP": "None" }),
+    ));
+    let leaving = json!({ "ready": false, "serving": true, "terminating": true });
+    cluster.apply(slice(
+        "headless",
+        json!([endpoint("10.0.0.1", "one", leaving)]),
+    ));
+    assert_eq!(endpoints(&cluster).await, [""; 0]);
+}
