@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Checks format, types and lints of the benchmark, except scale.py. Shares its linters with tests/clients/lint.sh.
+# Checks format, types and lints of the benchmark, except scale.py, and that the published chart and tables match their
+# data. Shares its linters with tests/clients/lint.sh.
 set -euo pipefail
 cd "$(dirname "$0")"
 target=${CARGO_TARGET_DIR:-$PWD/../target}
@@ -14,6 +15,7 @@ tools=$target/tmp/clients/lint
 # These import scale.py, which has few annotations.
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --follow-imports silent --allow-untyped-calls \
   scale/{grants,mesh*}.py
+"$tools/python/bin/python" publish.py --check
 
 rustfmt --check --edition 2024 {loadgen,pingora}/src/main.rs loadgen/examples/congestion/main.rs
 # With the versions of the main Cargo.lock, this reuses the build of AWS-LC. Pingora would take minutes.

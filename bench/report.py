@@ -4,11 +4,12 @@
 import argparse
 import textwrap
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from statistics import median, quantiles
 
-from harness.results import Results, Sample
+from harness.results import Results
+from harness.summary import Row
 from harness.targets import BUILDS
 
 NOISY_CORES = 0.2
@@ -26,42 +27,63 @@ def ratios(ours: Series, theirs: Series) -> list[float]:
     return [ours[index] / theirs[index] for index in ours.keys() & theirs.keys() if theirs[index] > 0]
 
 
-def summary(values: list[float]) -> str:
-    if len(values) == 1:
-        return f"{values[0]:.2f}"
-    lower, middle, upper = quantiles(values, method="inclusive")
-    return f"{middle:.2f} ({lower:.2f}–{upper:.2f})"
-
-
-def cell(samples: list[Sample], series: Series) -> str:
-    if not series:
-        return "failed" if samples else DASH
-    return number(median(series.values())) + ("†" if any(sample.failures for sample in samples) else "")
-
-
-def against_best(label: str, ours: Series, rivals: list[Series]) -> str:
-    """The least favorable of the ratios to the rivals."""
+def against_best(label: str, ours: Series, rivals: list[Series]) -> list[float]:
+    """The quartiles of the least favorable of the ratios to the rivals."""
     ranking = sorted(filter(None, (ratios(ours, theirs) for theirs in rivals)), key=median)
     if not ranking:
-        return DASH
+        return []
+
     is_rate = label.endswith("/s")
-    return summary(ranking[0] if is_rate else ranking[-1])
+    worst = ranking[0] if is_rate else ranking[-1]
+    return quantiles(worst, method="inclusive") if len(worst) > 1 else worst
 
 
-def table(results: Results) -> Iterator[list[str]]:
-    targets = list(results.versions)
+def sides(targets: list[str]) -> tuple[list[str], list[str]]:
+    """The builds of Portcullis, and the rivals that they are compared with."""
     peers = [target for target in targets if target not in BUILDS]
     rivals = peers or [target for target in targets if target == "baseline"]
-    ours = [target for target in targets if target in BUILDS and target not in rivals]
-    divisor = "baseline" if rivals == ["baseline"] else "best peer"
-    yield ["", *targets, *(f"{build} ÷ {divisor}" for build in ours)]
-    yield ["---", *["--:"] * len(targets), *["---"] * len(ours)]
+    return [target for target in targets if target in BUILDS and target not in rivals], rivals
+
+
+def rows(results: Results) -> Iterator[Row]:
+    targets = list(results.versions)
+    ours, rivals = sides(targets)
     for scenario, labels in results.rows.items():
         samples = {t: [s for s in results.samples if (s.target, s.scenario) == (t, scenario)] for t in targets}
+        rounds = max(map(len, samples.values()))
+        failed = [t for t in targets if any(sample.failures for sample in samples[t])]
+
         for index, label in enumerate(labels):
             series = {t: {s.round: s.values[index] for s in samples[t] if s.values} for t in targets}
-            comparisons = [against_best(label, series[build], [series[t] for t in rivals]) for build in ours]
-            yield [label, *(cell(samples[t], series[t]) for t in targets), *comparisons]
+            medians = {t: median(series[t].values()) for t in targets if series[t]}
+            comparisons = {build: against_best(label, series[build], [series[t] for t in rivals]) for build in ours}
+            yield Row(scenario, label, rounds, medians, comparisons, failed)
+
+
+def cell(row: Row, target: str) -> str:
+    if target not in row.medians:
+        return "failed" if target in row.failed else DASH
+    return number(row.medians[target]) + ("†" if target in row.failed else "")
+
+
+def ratio_cell(quartiles: list[float]) -> str:
+    match quartiles:
+        case [lower, middle, upper]:
+            return f"{middle:.2f} ({lower:.2f}–{upper:.2f})"
+        case [single]:
+            return f"{single:.2f}"
+        case _:
+            return DASH
+
+
+def table(titles: dict[str, str], body: Iterable[Row]) -> Iterator[list[str]]:
+    """`titles` maps each target to the heading of its column."""
+    ours, rivals = sides(list(titles))
+    divisor = "baseline" if rivals == ["baseline"] else "best peer"
+    yield ["", *titles.values(), *(f"{titles[build]} ÷ {divisor}" for build in ours)]
+    yield ["---", *["--:"] * len(titles), *["---"] * len(ours)]
+    for row in body:
+        yield [row.label, *(cell(row, t) for t in titles), *(ratio_cell(row.ratios[build]) for build in ours)]
 
 
 def method(results: Results) -> str:
@@ -77,16 +99,27 @@ def method(results: Results) -> str:
     )
 
 
-def failures(results: Results) -> str:
+def failure_counts(results: Results) -> list[str]:
     totals: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for sample in results.samples:
         totals[f"{sample.target}, {sample.scenario}"].update(sample.failures)
-    lines = [f"- {case}: {reason} ({count:,})" for case, counts in totals.items() for reason, count in counts.items()]
-    return "\n".join(["† Failures:", "", *lines]) if lines else "No operation failed."
+    return [f"{case}: {reason} ({count:,})" for case, counts in totals.items() for reason, count in counts.items()]
+
+
+def footnote(counts: list[str]) -> str:
+    return "\n".join(["† Failures:", "", *(f"- {line}" for line in counts)]) if counts else "No operation failed."
+
+
+def failures(results: Results) -> str:
+    return footnote(failure_counts(results))
+
+
+def markdown_table(lines: Iterable[list[str]]) -> str:
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
 def markdown(results: Results) -> str:
-    return "\n".join(f"| {' | '.join(row)} |" for row in table(results))
+    return markdown_table(table({target: target for target in results.versions}, rows(results)))
 
 
 def render(results: Results) -> str:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The table of docs/performance.md: the program of the image, that of `cargo install`, and all peers.
+# The run that publish.py takes: the image's binary, a `cargo install` build, and all peers.
 # BENCH_PORTCULLIS and BENCH_RELEASE name programs that are already built.
 set -euo pipefail
 cd "$(dirname "$0")/.."
