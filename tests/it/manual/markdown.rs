@@ -26,7 +26,8 @@ impl Page {
             "README.md",
             "CONTRIBUTING.md",
             "SECURITY.md",
-            "bench/README.md", "bench/RESULTS.md",
+            "bench/README.md",
+            "bench/RESULTS.md",
             "e2e/mesh/README.md",
         ];
         pages.extend(others.map(Self::read));

@@ -164,7 +164,7 @@ fn a_start_replaces_no_root_and_writes_the_rest_again() {
 #[test]
 fn damaged_config_maps_are_no_first_start() {
     let folder = initialized();
-    Damage::Deleted.apply_to_all(&folder.path(ROOT));
+    Damage::Deleted.apply_to_all(&folder.path("state/secrets"));
     Damage::Zeroed.apply_to_all(&folder.path("state/configmaps"));
 
     let refusal = String::from_utf8(attempt(&folder, "init").stderr).unwrap();

@@ -55,6 +55,7 @@ pub(crate) fn compile(
         let reports: Vec<_> = stored.into_iter().map(|stored| stored.report).collect();
         counted = count(&reports, policy_versions(input.store, policies));
         found = diagnose(&reports, name);
+        found.extend(about_invalid_policies(input.store, &counted));
     }
 
     if **acknowledgements != counted {
@@ -134,6 +135,40 @@ fn diagnose(reports: &[NodeReport], config_map: &ObjectName) -> Vec<Diagnostic> 
         .into_iter()
         .map(|finding| finding.at(object.clone(), ""))
         .collect()
+}
+
+/// Only a process that has seen the last valid version of a policy can keep it. So after a rollout,
+/// the nodes can enforce something else than the gateway.
+fn about_invalid_policies(store: &Store, counted: &Acknowledgements) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for name in store.authorization_policies().outdated() {
+        if let Some(count) = counted
+            .by_policy
+            .get(name)
+            .filter(|count| **count < counted.nodes)
+        {
+            let message = format!(
+                "the policy is invalid, and only {count} of {} nodes have its last valid version; \
+                 the others deny connections to its workloads: fix the policy",
+                counted.nodes
+            );
+            let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
+            found.push(Finding::error(Reason::Invalid, message).at(object, "spec"));
+        }
+    }
+
+    // Nodes acknowledge no versions of these.
+    for name in store
+        .peer_authentications()
+        .outdated()
+        .filter(|_| counted.nodes > 0)
+    {
+        let message = "the policy is invalid, and nodes treat it as STRICT once their replica of \
+                       the CA has restarted: fix the policy";
+        let object = ObjectRef::new(Kind::PeerAuthentication, name);
+        found.push(Finding::warning(Reason::Invalid, message).at(object, "spec"));
+    }
+    found
 }
 
 fn about_nodes(reports: &[NodeReport]) -> Vec<Finding> {

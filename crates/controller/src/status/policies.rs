@@ -87,30 +87,35 @@ impl PolicyAssessments {
             return Some(Cow::Owned(PolicyStatus(None)));
         };
 
-        let message = match acceptance.reason {
-            None => self.enforcement(&policy.name),
-            Some(_) if acceptance.accepted => {
-                format!(
-                    "{} Enforcement: {}.",
-                    acceptance.message,
-                    self.enforcement(&policy.name)
-                )
-            }
-            Some(_) => acceptance.message.clone(),
+        let mut holds = acceptance.accepted;
+        let mut reason = acceptance.reason.map_or("Accepted", Reason::as_str);
+        let mut problem = acceptance.message.as_str();
+        // The result is then that of an earlier version, not of the one that the user sees.
+        if self.outdated.contains(&policy.name) {
+            holds = false;
+            reason = "Invalid";
+            problem = "the policy is invalid: the gateway keeps its last valid version";
+        }
+
+        let enforcement = self.enforcement(&policy.name);
+        let message = if problem.is_empty() {
+            enforcement
+        } else if holds || reason == "Invalid" {
+            format!(
+                "{}. Enforcement: {enforcement}.",
+                problem.trim_end_matches('.')
+            )
+        } else {
+            problem.to_owned()
         };
-        let mut condition = StatusCondition {
-            holds: Some(acceptance.accepted),
-            reason: acceptance.reason.map_or("Accepted", Reason::as_str).into(),
+
+        let condition = StatusCondition {
+            holds: Some(holds),
+            reason: reason.into(),
             message: message.into(),
             observed_generation: policy.generation,
             since: None,
         };
-        // The result is then that of an earlier version, not of the one that the user sees.
-        if self.outdated.contains(&policy.name) {
-            condition.holds = Some(false);
-            condition.reason = "Invalid".into();
-            condition.message = "the policy is invalid: its last valid version stays in use".into();
-        }
         Some(Cow::Owned(PolicyStatus(Some(condition))))
     }
 }

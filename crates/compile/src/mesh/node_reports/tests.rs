@@ -1,3 +1,5 @@
+use portcullis_store::Event;
+use portcullis_store::objects::{AuthorizationPolicy, Metadata, Object, PolicyAction};
 use serde_json::{Value, json};
 
 use super::*;
@@ -58,6 +60,33 @@ fn rejections_lag_and_silence_are_problems() {
     assert!(found[0].starts_with("NodeRejected ztunnel on a ") && found[0].contains("shop/x: bad"));
     assert!(found[1].starts_with("NodeLagging ztunnel on b does not answer"));
     assert!(messages(&[])[0].starts_with("NodeLagging no replica"));
+}
+
+#[test]
+fn nodes_that_lack_the_last_valid_version_of_a_policy_are_a_problem() {
+    let name = ObjectName::new("shop", "callers");
+    let mut store = Store::new();
+    for refused in [false, true] {
+        store.apply(Event::Apply(Object::AuthorizationPolicy(
+            AuthorizationPolicy {
+                metadata: Metadata::named(name.clone()),
+                selector: BTreeMap::new(),
+                action: PolicyAction::Deny,
+                rules: Vec::new(),
+                targets: None,
+                dry_run: false,
+                refused,
+            },
+        )));
+    }
+
+    for (acknowledged, problems) in [(2, 0), (1, 1)] {
+        let counted = Acknowledgements {
+            nodes: 2,
+            by_policy: [(name.clone(), acknowledged)].into(),
+        };
+        assert_eq!(about_invalid_policies(&store, &counted).len(), problems);
+    }
 }
 
 #[test]

@@ -219,7 +219,7 @@ impl Acceptance {
         match policy.action {
             PolicyAction::Audit => Self::unsupported_action("AUDIT"),
             PolicyAction::Custom => Self::unsupported_action("CUSTOM"),
-            PolicyAction::Allow | PolicyAction::Deny if policy.refused => Self::invalid(),
+            PolicyAction::Allow | PolicyAction::Deny if policy.refused => Self::invalid(policy),
             PolicyAction::Allow | PolicyAction::Deny => Self::enforced(policy),
         }
     }
@@ -233,9 +233,12 @@ impl Acceptance {
         }
     }
 
-    fn invalid() -> Self {
-        let message =
-            "the policy is invalid: all connections to its workloads are denied until it is fixed";
+    fn invalid(policy: &AuthorizationPolicy) -> Self {
+        let message = if policy.dry_run {
+            "the policy is invalid: as a dry run it denies nothing, but its results are wrong"
+        } else {
+            "the policy is invalid: all connections to its workloads are denied until it is fixed"
+        };
         Self {
             accepted: false,
             reason: Some(Reason::Invalid),
