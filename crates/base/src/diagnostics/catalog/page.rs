@@ -12,9 +12,9 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from crates/base/src/diagnostics/catalog.rs; to update it: cargo xtask generate pages -->
 
-Each problem in `portcullis check`, `portcullis problems`, the log, Events and the [admin API](admin-api.md) has one of
-these reasons. Its message names the object, the field and the details. Errors make `check` exit with 1, and with
-`--strict` so do warnings.
+Every problem reported by `portcullis check`, `portcullis problems`, the log, Events or the [admin API](admin-api.md)
+has one of the reasons below. The accompanying message tells you the object, the field and the details. `check` exits
+with status 1 if it finds an error. With `--strict`, it does the same for warnings.
 ";
 
 fn page() -> String {
