@@ -235,7 +235,7 @@ fn a_served_file_is_named_and_repaired_as_a_file() {
     eventually("the hold", || !repair().is_null());
     assert_eq!(
         repair()["text"],
-        "Without --state-dir, a stop loses the previous certificate. \
+        "Without --state-dir, the previous certificate is lost when the gateway stops. \
          Replace the certificate and key files"
     );
     for command in ["problems", "changes"] {

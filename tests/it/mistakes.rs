@@ -148,7 +148,7 @@ fn fields_of_an_ingress() {
                 "/api/*",
                 "The prefix \"/api\" matches all paths below it",
             ),
-            ("/api", "/api(/|$)(.*)", "set the annotation use-regex"),
+            ("/api", "/api(/|$)(.*)", "set the use-regex annotation"),
             ("pathType:", "pathtype:", "did you mean pathType?"),
             ("  rules:", "  rule:", "did you mean rules?"),
             (

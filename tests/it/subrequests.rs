@@ -328,7 +328,7 @@ fn a_route_of_another_namespace_does_not_become_the_login_service() {
     for part in [
         "warning SubrequestRouteIgnored",
         "warning SubrequestToOther",
-        "add blog to the setting subrequest-",
+        "add blog to the subrequest-",
     ] {
         assert!(found.contains(part), "{found}");
     }

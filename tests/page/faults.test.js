@@ -62,7 +62,7 @@ async function assertReported(host, { clientsGet, symptom, cause, repair }) {
   await shows(page, "tr.fails", host, symptom, cause);
   await page.locator("[data-row]", { hasText: host }).click();
   await shows(page, ".verdict", `${symptom} since`, cause);
-  await shows(page, "section", /^Repair/, repair);
+  await shows(page, "section", /^How to fix/, repair);
   await shows(page, ".explained", cause);
   await shows(page, ".changes li", "Host fails", symptom);
 }
@@ -104,8 +104,8 @@ test("a policy denies all clients", async () => {
   await assertReported("reports.example.com", {
     clientsGet: 403,
     symptom: "403 response",
-    cause: "AuthorizationPolicy reports/deny-all closes Service reports/web",
-    repair: "Allow the clients of this host in AuthorizationPolicy reports/deny-all",
+    cause: "AuthorizationPolicy reports/deny-all blocks access to Service reports/web",
+    repair: "Allow this host's clients in AuthorizationPolicy reports/deny-all",
   });
   await shows(page, "section", /^Denied clients/, "policy reports/deny-all", "127.0.0.0/24");
 });
@@ -135,7 +135,7 @@ test("an endpoint stops", async () => {
     repair: `Start the backend at ${address}`,
   });
   await shows(page, ".endpoints li", address, "accepts no connections since");
-  await shows(page, "section", /^Last errors/, "upstream_connect_refused");
+  await shows(page, "section", /^Recent errors/, "upstream_connect_refused");
 });
 
 test("the charts show the errors, and the keyboard reads them", async () => {
@@ -151,7 +151,7 @@ test("each view is accessible in light, in dark and on a phone", async () => {
   const views = [
     ["hosts", "", "4 hosts fail"],
     ["host", "host/search.example.com", "Denied clients"],
-    ["problems", "problems", "Problems of hosts"],
+    ["problems", "problems", "Host and port problems"],
     ["certificates", "certificates", "Within 7 days"],
     ["explain", "?q=https://pay.example.com/cart", "What happens to this URL"],
     ["changes", "changes", "Restarts"],
@@ -221,7 +221,7 @@ test("an open page reports a repair and keeps the changes after a restart", asyn
 
 test("the last state stays visible while the gateway is down", async () => {
   await gateway.stop();
-  await shows(page, "[role=alert]", "The gateway does not respond");
+  await shows(page, "[role=alert]", "The gateway is not responding");
   await shows(page, "main", "Workers restarted");
   await assertAccessible(page);
 });

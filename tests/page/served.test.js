@@ -75,7 +75,7 @@ test("a route shows its weights and who may enter", async () => {
 });
 
 test("charts have a scale and fill their width from the first sample on", async () => {
-  await shows(page, "#charts", "Since the start");
+  await shows(page, "#charts", "Since startup");
   await shows(page, ".plot .scale", /^[\d.]+\/s$/);
   const [plot, line] = await Promise.all([".plot", ".plot .line"].map((it) => page.locator(it).first().boundingBox()));
   assert.ok(plot && line && line.width >= plot.width - 1, JSON.stringify([plot, line]));
@@ -101,7 +101,7 @@ test("a TCP service without a reachable endpoint leads to its repair", async () 
   await shows(page, ".ports tr", String(gateway.ports.https), "Gateway api/web/https", "1 host");
   await shows(page, ".ports tr", String(gateway.ports.admin), "admin-port");
   await assertAccessibleEverywhere("ports");
-  await page.getByRole("link", { name: "Repair" }).click();
+  await page.getByRole("link", { name: "How to fix" }).click();
   await shows(page, ".problem", `TCP port ${databasePort}`, `Start the backend at 127.0.0.1:${database.port}`);
 });
 
@@ -153,7 +153,7 @@ test("a host shows each of its certificates, and the list their key types and ad
   await assertAccessibleEverywhere("two-certificates");
 
   await page.goto(`${gateway.url}#/certificates`);
-  await shows(page, "section", /^Valid certificates by week of expiry/);
+  await shows(page, "section", /^Valid certificates by expiry week/);
   await shows(page, ".certificates tr", host, "RSA");
   await shows(page, ".certificates tr", "192.0.2.7", "ECDSA P-256");
   await assertAccessibleEverywhere("key-types");

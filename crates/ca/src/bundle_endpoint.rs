@@ -134,7 +134,7 @@ impl BundleEndpoint {
         }
 
         if let Err(error) = self.certificate.refresh(&authority, now) {
-            tracing::error!(%error, "cannot renew the certificate of the bundle endpoint; the current one stays in use");
+            tracing::error!(%error, "cannot renew the bundle endpoint's certificate; the current one stays in use");
         }
     }
 }

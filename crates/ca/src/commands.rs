@@ -55,7 +55,7 @@ pub enum CommandError {
     NoPreviousKey,
     #[error("the change was not made, because no key could sign afterwards")]
     WouldLoseSigner,
-    #[error("{0} is no CA certificate, or is not valid now")]
+    #[error("{0} is not a CA certificate, or is not valid now")]
     NoRoot(String),
     #[error("{0} is a root of this CA: use `ca rotate-key` to replace it")]
     SigningRoot(String),

@@ -416,7 +416,7 @@ fn renew_own_certificates(
         Ok(false) => {}
         Ok(true) => tracing::info!("renewed the certificate of the CSR service"),
         Err(error) => {
-            tracing::error!(%error, "cannot renew the certificate of the CSR service; the current one stays in use")
+            tracing::error!(%error, "cannot renew the CSR service's certificate; the current one stays in use")
         }
     }
 
@@ -425,7 +425,7 @@ fn renew_own_certificates(
         Ok(false) => {}
         Ok(true) => tracing::info!("renewed the workload certificate of the gateway"),
         Err(error) => {
-            tracing::error!(%error, "cannot renew the workload certificate of the gateway; the current one stays in use")
+            tracing::error!(%error, "cannot renew the gateway's workload certificate; the current one stays in use")
         }
     }
 }

@@ -94,7 +94,7 @@ impl RootOptions {
 pub enum RootError {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("Secret {secret}: {reason}; the Secret was not changed, repair or restore it")]
+    #[error("Secret {secret}: {reason}; the Secret was not changed: fix or restore it")]
     Refused {
         secret: ObjectName,
         reason: CaMaterialError,

@@ -154,12 +154,13 @@ impl SigningCa {
             }
             None => tracing::info!(
                 subject = certificate.subject_text,
-                "using the plugged-in CA"
+                "using the user-provided CA"
             ),
         }
         if options.replaced_root.is_some() {
             tracing::warn!(
-                "the options name a root to give up: remove its fingerprint from them once the CA has a new one"
+                "the options specify a root to replace: remove its fingerprint from them once the \
+                 CA has a new one"
             );
         }
         warn_of_ignored(&signer);
@@ -302,7 +303,7 @@ async fn choose_and_store<S: CaStore>(
 
 fn warn_of_ignored(signer: &Signer) {
     if !signer.ignored.is_empty() {
-        tracing::warn!(files = ?signer.ignored, "the CA does not read these files beside its own; correct their names or remove them");
+        tracing::warn!(files = ?signer.ignored, "the CA ignores these files next to its own; correct their names or remove them");
     }
 }
 

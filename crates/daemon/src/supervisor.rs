@@ -297,7 +297,7 @@ impl Supervisor {
     /// Opens the executable on disk for the next generation.
     fn open_program(&mut self) -> Result<(), String> {
         if self.last_good.settings.restart == RestartMode::Off {
-            return Err("restarts are disabled by the setting restart: off".into());
+            return Err("restarts are disabled by the restart: off setting".into());
         }
         let path = self.path.display();
         let image =

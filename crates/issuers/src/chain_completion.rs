@@ -152,7 +152,7 @@ impl Shared {
         let found = CaCertificate::all_of(response.body());
         ensure!(
             !found.is_empty(),
-            "the response is no CA certificate in DER or PEM"
+            "the response is not a CA certificate in DER or PEM"
         );
         Ok(found)
     }

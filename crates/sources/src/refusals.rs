@@ -219,8 +219,8 @@ pub(crate) fn diagnostic(refusal: &RefusedVersion) -> Diagnostic {
             .into(),
     };
     let message = format!(
-        "A generation crashed while it applied this version, which is now refused. The last good \
-         version stays in use; without one, what it covers is closed. {end}."
+        "A generation crashed while applying this version, which is now refused. The last good \
+         version stays in use; without one, its routes fail closed. {end}."
     );
     let severity = Severity::Error;
     let reason = Reason::RefusedAfterCrash;

@@ -14,7 +14,7 @@ use crate::control_plane::ControlPlane;
 use crate::gateway::Gateway;
 use crate::holds::{serves, stored};
 
-const WAITING: &str = "waiting for a repaired certificate file";
+const WAITING: &str = "waiting for the certificate file to be fixed";
 /// Each process finds its own volume at this path, as in a container.
 const MOUNT_PATH: &str = "/proc/self/cwd/volume";
 const ERROR: &str = "MountedFileWorse";

@@ -93,7 +93,7 @@ fn customer_domains_have_an_answer_at_each_step() {
         &gateway,
         "a.example",
         "never_asked",
-        "no request to acme-ask-url",
+        "no record of a request to acme-ask-url",
     );
 
     certificate(&gateway, "a.example");
@@ -119,7 +119,7 @@ fn customer_domains_have_an_answer_at_each_step() {
         &replica,
         "stranger.example",
         "never_asked",
-        "the gateway remembers no request",
+        "the gateway has no record of a request",
     );
     assert_missing(&replica, "blocked.example", "failed", "rejectedIdentifier");
     assert_missing(&replica, "blocked.example", "failed", "next attempt");

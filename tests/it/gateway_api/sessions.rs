@@ -154,6 +154,6 @@ fn session_persistence_keeps_the_endpoint_by_cookie_or_header() {
     assert_eq!((without.status, without.field("set-cookie")), (200, None));
     assert_eq!(
         diagnostics(&gateway, "web"),
-        ["UnsupportedValue: the name of the cookie is invalid; the rule has no sessions"]
+        ["UnsupportedValue: the cookie name is invalid; the rule has no sessions"]
     );
 }

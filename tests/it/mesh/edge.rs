@@ -206,7 +206,7 @@ impl Site {
         for arguments in [&["explain", "http://a.example/"][..], &["problems"]] {
             eventually(&format!("{arguments:?}"), || {
                 let text = self.command(arguments);
-                if text.contains("STRICT mode closes") == is_closed {
+                if text.contains("STRICT mode blocks") == is_closed {
                     Ok(())
                 } else {
                     Err(text)
@@ -246,7 +246,7 @@ fn the_setting_opens_a_strict_pod_and_the_reports_name_it() {
     assert!(site.gateway.log().contains("set mesh-edge-certificate"));
     let problems = site.command(&["problems"]);
     assert!(
-        problems.contains("with the setting mesh-edge-certificate"),
+        problems.contains("with the mesh-edge-certificate setting"),
         "{problems}"
     );
 

@@ -106,7 +106,12 @@ fn only_the_holder_of_a_pinned_certificate_gets_requests() {
     }
     assert!(refused.requests().is_empty());
     let seen = fingerprint(&home, &other);
-    wait_for_advice(&home, admin, "pass that to --target-fingerprint", &seen);
+    wait_for_advice(
+        &home,
+        admin,
+        "pass the new fingerprint to --target-fingerprint",
+        &seen,
+    );
 }
 
 #[test]

@@ -184,7 +184,7 @@ impl<'a> Checks<'a> {
             symptom: "503 response",
             object: None,
             message: format!(
-                "All routes are closed: the setting {key} restricts access, but is invalid or not \
+                "All routes are closed: the {key} setting restricts access, but is invalid or not \
                  supported."
             ),
             repair: self.repairs.setting(key),

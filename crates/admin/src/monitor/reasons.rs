@@ -23,41 +23,43 @@ fn describe_failure(name: &str) -> &'static str {
         }
         "memory_limit" => Reason::MemoryLimit.description(),
         "policy_changed" | "policy_denied" => {
-            "An authorization policy of the backend denies the client."
+            "The backend's authorization policy denies the client."
         }
         "upstream_address_refused" => {
-            "The name of the backend leads to a local address or the API server."
+            "The backend's name resolves to a local address or the API server."
         }
         "upstream_body_truncated" | "upstream_closed" => {
             "The endpoint closed the connection too early."
         }
         "upstream_connect_failed" => "The endpoint is unreachable.",
         "upstream_connect_timeout" => {
-            "The endpoint accepted no connection within proxy-connect-timeout."
+            "The endpoint did not accept a connection within proxy-connect-timeout."
         }
         "upstream_connect_refused" => "The endpoint refused the connection.",
         "upstream_invalid_response" => {
-            "The response of the endpoint is not valid HTTP: it may expect another protocol."
+            "The endpoint's response is not valid HTTP: it may expect another protocol."
         }
-        "upstream_name_not_found" => "The DNS name of the backend does not resolve.",
+        "upstream_name_not_found" => "The backend's DNS name does not resolve.",
         "upstream_no_endpoint" => "The Service has no ready endpoint.",
-        "upstream_response_head_too_large" => "The response headers of the endpoint are too large.",
+        "upstream_response_head_too_large" => "The endpoint's response headers are too large.",
         "upstream_send_timeout" => {
             "The endpoint did not read the request within proxy-send-timeout."
         }
         "upstream_timeout" => {
-            "The endpoint did not respond within proxy-read-timeout, or the timeouts of the \
-             HTTPRoute."
+            "The endpoint did not respond within proxy-read-timeout, or the HTTPRoute's timeouts."
         }
         "upstream_cert_expired" => {
-            "A certificate of the endpoint has expired, or is not valid yet."
+            "A certificate in the endpoint's chain has expired, or is not valid yet."
         }
-        "upstream_cert_invalid" => "The certificate of the endpoint failed verification.",
-        "upstream_cert_not_pinned" => "The certificate of the endpoint is not the pinned one.",
-        "upstream_cert_unknown_ca" => "The certificate of the endpoint is not from a trusted CA.",
-        "upstream_cert_wrong_name" => "The certificate of the endpoint lacks the expected name.",
+        "upstream_cert_invalid" => "The endpoint's certificate failed verification.",
+        "upstream_cert_not_pinned" => "The endpoint's certificate is not the pinned one.",
+        "upstream_cert_unknown_ca" => "The endpoint's certificate is not from a trusted CA.",
+        "upstream_cert_wrong_name" => {
+            "The endpoint's certificate does not cover the expected name."
+        }
         "upstream_tls_protocol" => {
-            "The endpoint does not offer the HTTP version of backend-protocol in its handshake."
+            "The endpoint does not offer the HTTP version that backend-protocol requires in its \
+             handshake."
         }
         _ => "The request to the endpoint failed.",
     }

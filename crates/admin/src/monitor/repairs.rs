@@ -58,10 +58,7 @@ impl<'a> Repairs<'a> {
             }
             Repair::UnblockOrder => match (place.kind, found.hosts.first()) {
                 (Kind::Ingress, Some(host)) => self.not_issued(host),
-                _ => self.edit(
-                    place,
-                    "Remove the cause of this error, or add certificateRefs",
-                ),
+                _ => self.edit(place, "Fix the cause of this error, or add certificateRefs"),
             },
             Repair::RestoreWatch(_) => Self::api_server(),
             Repair::Correct | Repair::Remove(_) | Repair::Deduplicate(_) => {
@@ -91,7 +88,7 @@ impl<'a> Repairs<'a> {
 
         Instructions {
             text: format!(
-                "Give Service {service} a ready endpoint, with the port name of the Service"
+                "Give Service {service} a ready endpoint whose port name matches the Service's"
             ),
             code: format!(
                 "apiVersion: v1\nkind: Endpoints\nmetadata: {{ name: {name}, namespace: {namespace} }}\n\
@@ -113,8 +110,8 @@ impl<'a> Repairs<'a> {
             (Endpoint::Unix(path), ..) => {
                 return Instructions {
                     text: format!(
-                        "Start the backend at {endpoint}, and let the user of the gateway write \
-                         to that socket. To check it"
+                        "Start the backend at {endpoint}, and let the gateway's user write to \
+                         that socket. To check it"
                     ),
                     code: format!(
                         "curl --verbose --unix-socket {} http://localhost/",
@@ -169,13 +166,15 @@ impl<'a> Repairs<'a> {
         let text = match fault {
             None | Some(ConnectFault::NeverListened) => return general,
             Some(ConnectFault::StoppedListening) => {
-                format!("Start the backend at {endpoint} again. To check it")
+                format!("Restart the backend at {endpoint}. To check it")
             }
             Some(ConnectFault::NoHandshake) => format!(
                 "Correct the protocol of the backend at {endpoint}, or restart it. To check it"
             ),
             Some(ConnectFault::Unreachable) => {
-                format!("Check that the machine of {endpoint} runs, and that no firewall blocks it")
+                format!(
+                    "Check that the machine at {endpoint} is up, and that no firewall blocks it"
+                )
             }
         };
         Instructions { text, ..general }
@@ -198,8 +197,7 @@ impl<'a> Repairs<'a> {
     pub fn name(self, name: &str) -> Instructions {
         if self.is_cluster() {
             return Instructions {
-                text: "Correct the name, or repair the DNS server of the cluster. To read its log"
-                    .into(),
+                text: "Correct the name, or fix the cluster's DNS server. To read its log".into(),
                 code: "kubectl -n kube-system logs -l k8s-app=kube-dns".into(),
             };
         }
@@ -213,14 +211,14 @@ impl<'a> Repairs<'a> {
             };
             return Instructions {
                 text: format!(
-                    "Correct {place}, or if {name} is a container, start it in the network of the \
-                     gateway. With Compose"
+                    "Correct {place}, or if {name} is a container, start it on the gateway's \
+                     network. With Compose"
                 ),
                 code: format!("docker compose up -d -- {}", quote(name)),
             };
         }
         Instructions {
-            text: "Correct the name, add it to /etc/hosts, or repair the servers in \
+            text: "Correct the name, add it to /etc/hosts, or fix the servers in \
                    /etc/resolv.conf. To check them"
                 .into(),
             code: format!("getent -s dns ahosts -- {}", quote(name)),
@@ -228,7 +226,8 @@ impl<'a> Repairs<'a> {
     }
 
     pub fn ejected(self, service: &ObjectName, endpoint: &Endpoint) -> Instructions {
-        let text = format!("Read the log of the backend at {endpoint}, or restart it. To check it");
+        let text =
+            format!("Check the log of the backend at {endpoint}, or restart it. To check it");
         Instructions {
             text,
             ..self.backend(service, endpoint, None)
@@ -238,7 +237,8 @@ impl<'a> Repairs<'a> {
     /// An endpoint accepts relayed connections, and then closes them.
     pub fn dropping(self, service: &ObjectName, endpoint: &Endpoint) -> Instructions {
         let text = format!(
-            "Read the log of the server at {endpoint}, and of any that it forwards to. To find it"
+            "Check the logs of the server at {endpoint} and any server that it forwards to. To \
+             find it"
         );
         if self.is_cluster() {
             return Instructions {
@@ -297,8 +297,8 @@ impl<'a> Repairs<'a> {
     pub fn provider(self, owner: &ObjectRef, prefix: &str, cause: OutageCause) -> Instructions {
         if matches!(cause, OutageCause::UnknownCa) {
             let action = format!(
-                "Add the CA of the provider to the trust store of the system and restart, or name \
-                 it with {prefix}-ca-secret"
+                "Add the provider's CA to the system trust store and restart, or specify it with \
+                 {prefix}-ca-secret"
             );
             let mut repair = self.edit(owner, &action);
             if self.mode() == Mode::Proxy {
@@ -312,7 +312,7 @@ impl<'a> Repairs<'a> {
         } else {
             format!("{prefix}-issuer and {prefix}-ca-secret")
         };
-        let check = "Check that the provider runs and the gateway can reach it";
+        let check = "Check that the provider is running and the gateway can reach it";
         self.edit(owner, &format!("{check}, or correct {options}"))
     }
 
@@ -332,13 +332,13 @@ impl<'a> Repairs<'a> {
             self.find_in_manifests("security.istio.io")
         };
         Instructions {
-            text: "Allow clients without a mesh identity in the policies of the backend".into(),
+            text: "Allow clients without a mesh identity in the backend's policies".into(),
             code,
         }
     }
 
     pub fn setting(self, key: &str) -> Instructions {
-        self.in_settings(&format!("Correct or remove the setting {key}"), key)
+        self.in_settings(&format!("Correct or remove the {key} setting"), key)
     }
 
     /// How to change the setting `key`, wherever it is set. `action` is a sentence without its full
@@ -348,7 +348,7 @@ impl<'a> Repairs<'a> {
             && let Some(field) = schema::field(key)
         {
             return Instructions {
-                text: format!("{action}, in the environment of the command"),
+                text: format!("{action}, in the command's environment"),
                 code: format!("{}=VALUE portcullis proxy HOST TARGET", field.env()),
             };
         }
@@ -392,7 +392,7 @@ impl<'a> Repairs<'a> {
     pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Instructions {
         match service {
             Some(service) if self.is_cluster() => Instructions {
-                text: "Read the log of the backend".into(),
+                text: "Check the backend's log".into(),
                 code: format!(
                     "kubectl -n {} logs service/{}",
                     quote(&service.namespace),
@@ -400,7 +400,7 @@ impl<'a> Repairs<'a> {
                 ),
             },
             _ => Instructions {
-                text: "Read the log of the backend. To see where requests go".into(),
+                text: "Check the backend's log. To see where requests go".into(),
                 code: self.command(&format!("explain {}", quote(&example_name(host)))),
             },
         }

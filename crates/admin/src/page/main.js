@@ -50,8 +50,8 @@ async function refresh() {
     showNotice("");
   } catch (error) {
     if (number !== latest) return;
-    const last = shown ? ` The page shows the state of ${exactClock(now)} UTC.` : "";
-    showNotice(`The gateway does not respond (${error instanceof Error ? error.message : error}).${last} Retrying.`);
+    const last = shown ? ` Showing data from ${exactClock(now)} UTC.` : "";
+    showNotice(`The gateway is not responding (${error instanceof Error ? error.message : error}).${last} Retrying.`);
   }
   // Continues in a hidden tab, whose icon shows the state.
   timer = window.setTimeout(refresh, REFRESH_MS);

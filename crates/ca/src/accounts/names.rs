@@ -118,8 +118,8 @@ impl AccountNames {
         tracing::warn!(
             id = %self.id,
             names = ?forbidden,
-            "the certificate lacks DNS names that the name constraints of the CA forbid: remove \
-             them, or use a signing certificate that permits them"
+            "the certificate omits DNS names that the CA's name constraints forbid: remove them, \
+             or use a signing certificate that permits them"
         );
         Ok(issued)
     }

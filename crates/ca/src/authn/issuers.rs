@@ -155,10 +155,11 @@ impl Issuers {
             match (&entry.options.keys, outcome) {
                 (KeySource::File(_), Err(error)) => return Err(error),
                 (KeySource::Url(_), Err(error)) if entry.keys.is_some() => {
-                    tracing::warn!(%error, "cannot fetch the keys of a token issuer; the last fetched keys stay in use");
+                    tracing::warn!(%error, "cannot fetch a token issuer's keys; the last fetched keys stay in use");
                 }
                 (KeySource::Url(_), Err(error)) => {
-                    tracing::warn!(%error, "cannot fetch the keys of a token issuer; its tokens are rejected until a retry succeeds")
+                    tracing::warn!(%error, "cannot fetch a token issuer's keys; its tokens are rejected until a \
+                         retry succeeds")
                 }
                 (_, Ok(_)) => {}
             }
@@ -205,7 +206,7 @@ impl Issuers {
                 match outcome {
                     Ok(new) => changed |= new,
                     Err(error) => {
-                        tracing::error!(%error, "cannot update the keys of a token issuer; the current keys stay in use")
+                        tracing::error!(%error, "cannot update a token issuer's keys; the current keys stay in use")
                     }
                 }
             }

@@ -24,7 +24,7 @@ pub enum TrustWarning {
     )]
     ListMissing(String),
     #[error(
-        "keeps the published revocation lists, because ca-crl.pem lacks them or has older ones: \
+        "keeps the published revocation lists, because they are missing or older in ca-crl.pem: \
          store current ones there"
     )]
     ListsInherited,
@@ -36,8 +36,8 @@ pub enum TrustWarning {
     )]
     NoRoot(String),
     #[error(
-        "still trusts the root {0}, which its files lack: when no workload needs it, run `portcullis \
-         ca trust --remove` with that fingerprint"
+        "still trusts the root {0}, which is missing from its files: when no workload needs it, \
+         run `portcullis ca trust --remove` with that fingerprint"
     )]
     RootNotInFiles(String),
     #[error(

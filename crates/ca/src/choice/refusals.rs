@@ -94,13 +94,13 @@ pub enum NoSigner {
     Unusable(Refusal),
     #[error(
         "there is no signing certificate, and the published roots are unknown ({0}): restore the \
-         Secret or the files of the CA. To start over, after which no running workload is trusted, \
-         delete the damaged file"
+         CA's Secret or files. To start over, after which no running workload is trusted, delete \
+         the damaged file"
     )]
     UnknownRoots(StoreError),
     #[error(
-        "{}there is no signing certificate for the published root {subject}: restore the Secret or \
-         the files of the CA. To start over, after which no running workload is trusted, run \
+        "{}there is no signing certificate for the published root {subject}: restore the CA's \
+         Secret or files. To start over, after which no running workload is trusted, run \
          `portcullis ca init --replace-root {fingerprint}` or set that fingerprint as \
          ca.replaceRoot in the chart",
         refusal.as_ref().map(|refusal| format!("{refusal}. So ")).unwrap_or_default()

@@ -69,13 +69,13 @@ pub enum SignerProblem {
     )]
     StandIn(String),
     #[error(
-        "the Secret or the files of the plugged-in CA were not found, so the CA's copy of the key \
-         signs: restore them, or name them with --ca-dir"
+        "the Secret or files of the user-provided CA were not found, so the CA signs with its \
+         copy of the key: restore them, or point to them with --ca-dir"
     )]
     PluggedInMissing,
     #[error(
-        "Secret {0} lacks the key that signs, so the CA's copy is used: `portcullis ca init` or a \
-         running CA writes it back"
+        "Secret {0} is missing the signing key, so the CA's copy is used: `portcullis ca init` or \
+         a running CA writes it back"
     )]
     OwnSecretOutdated(ObjectName),
     #[error("cannot write Secret {0}, which Citadel and earlier releases read: {1}")]

@@ -37,7 +37,7 @@ pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyT
 pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
     if rules.has_rule_for(EMAIL_DOMAIN) {
         return Some(format!(
-            "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such \
+            "{EMAIL_DOMAIN} is computed only for logins, and is not in tokens: use a claim such \
              as hd or tid."
         ));
     }

@@ -26,7 +26,7 @@ const MAX_INTERMEDIATES: usize = 4;
 pub(crate) enum ProviderError {
     #[error("The keys of the issuer cannot be fetched: {0}")]
     Url(#[from] UrlError),
-    #[error("The server of the issuer is not allowed: {0}")]
+    #[error("The issuer's server is not allowed: {0}")]
     Server(#[from] ExternalNameError),
     #[error("The name of the Secret {0}")]
     CaName(SecretNameError),

@@ -51,15 +51,15 @@ pub(crate) enum TokenError {
     )]
     Alias,
     #[error(
-        "The issuer cluster requires a Kubernetes source and the setting \
-         accept-service-account-tokens"
+        "The issuer named cluster requires a Kubernetes source and the \
+         accept-service-account-tokens setting"
     )]
     ClusterForbidden,
     #[error("The keys for ServiceAccount tokens cannot be read from the API server: {0}")]
     ClusterUnavailable(String),
     #[error(
-        "A token for this audience also gives access to the API server: name one for this \
-         application alone"
+        "A token for this audience also gives access to the API server: use an audience specific \
+         to this application"
     )]
     ClusterAudience,
     #[error(transparent)]

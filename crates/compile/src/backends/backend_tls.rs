@@ -28,7 +28,7 @@ pub(crate) fn without_client_auth(secret: &ObjectName, pair: &KeyPair) -> Option
         format!(
             "The extended key usage of the certificate in Secret {secret} lacks clientAuth, so \
              backends that verify client certificates reject it. Public CAs no longer include \
-             clientAuth: use a certificate of a private CA."
+             clientAuth: use a certificate from a private CA."
         )
     })
 }

@@ -16,13 +16,13 @@ use portcullis_snapshot::backends::clusters::Endpoint;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ExternalNameError {
-    #[error("it is disabled by the setting allow-external-name")]
+    #[error("it is disabled by the allow-external-name setting")]
     Off,
     #[error("{0}")]
     Host(#[from] HostNameError),
     #[error("a host name must not end with a number, because it could be read as an IP address")]
     Number,
-    #[error("it leads to the machine of the gateway, a metadata service or the API server")]
+    #[error("it points to the gateway's own machine, a metadata service or the API server")]
     Local,
     #[error("the port is missing")]
     Port,

@@ -133,8 +133,8 @@ impl ClosedBackends {
             }
         };
         let message = format!(
-            "STRICT also applies to clients of the public ports, which closes {named}{more}; \
-             to serve them, {advice}, or set PERMISSIVE for the port (portLevelMtls) of their \
+            "STRICT also applies to clients on the public ports, which blocks {named}{more}; to \
+             serve them, {advice}, or set PERMISSIVE for the port (portLevelMtls) of their \
              backends"
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);

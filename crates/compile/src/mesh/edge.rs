@@ -39,8 +39,9 @@ pub(super) fn compile_identity(
     let waypoint_id = of_waypoints.and_then(identity_of);
     if waypoint_id.is_some_and(|waypoint_id| waypoint_id.is_same_account(&id)) {
         let message = format!(
-            "mesh-edge-certificate is not used, because {id} is also the identity of the waypoint, \
-             whose rights public clients would get: use the certificate of another ServiceAccount"
+            "mesh-edge-certificate is not used, because {id} is also the waypoint's identity, so \
+             public clients would get its permissions: use a certificate for another \
+             ServiceAccount"
         );
         return Err(Finding::error(Reason::EdgeIdentityShared, message));
     }

@@ -194,7 +194,7 @@ pub(crate) fn compile_own_certificate(
                 Severity::Error,
                 "",
                 Reason::HboneCertificateMissing,
-                "hbone-port requires the setting hbone-certificate: without it, no tunnel can be \
+                "hbone-port requires the hbone-certificate setting: without it, no tunnel can be \
                  opened",
             )
         });

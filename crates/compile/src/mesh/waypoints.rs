@@ -483,9 +483,9 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
 
 fn closed_to_routes(service: &ObjectName) -> Diagnostic {
     let message = format!(
-        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service close \
-         instead of bypassing its waypoint: restrict them with annotations, then set the label to \
-         false on the Service"
+        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service fail \
+         closed instead of bypassing its waypoint: restrict them with annotations, then set the \
+         label to false on the Service"
     );
     let object = ObjectRef::new(Kind::Service, service);
     Diagnostic::new(

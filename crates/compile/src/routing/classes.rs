@@ -65,8 +65,8 @@ impl<'a> Classes<'a> {
             ),
             NotServed::Unknown => {
                 let mut message = format!(
-                    "The Ingress is not served: there is no IngressClass {class}. The class of \
-                     this gateway is {ours}."
+                    "The Ingress is not served: there is no IngressClass {class}. This gateway's \
+                     class is {ours}."
                 );
                 if !is_cluster
                     && let Class::Named(class) = &set.class
@@ -80,8 +80,7 @@ impl<'a> Classes<'a> {
             }
             NotServed::Classless => {
                 let message = format!(
-                    "The Ingress is not served: it has no class. The class of this gateway is \
-                     {ours}."
+                    "The Ingress is not served: it has no class. This gateway's class is {ours}."
                 );
                 Finding::info(Reason::NoIngressClass, message)
             }

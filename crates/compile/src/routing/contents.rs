@@ -78,7 +78,7 @@ fn check_snippets_allowed(
         && !settings.allow_snippet_annotations
     {
         let problem =
-            "The setting allow-snippet-annotations forbids snippets: remove the annotation";
+            "The allow-snippet-annotations setting forbids snippets: remove the annotation";
         return close(annotation, Reason::SnippetRefused, problem);
     }
     Ok(())
@@ -136,7 +136,7 @@ fn check_limit_zones(
     };
 
     let problem = format!(
-        "limit_req names the zone {zone:?}: the setting http-snippet needs a supported \
+        "limit_req names the zone {zone:?}: the http-snippet setting needs a supported \
          limit_req_zone for it"
     );
     close(annotation, Reason::SnippetRefused, problem)
@@ -231,7 +231,7 @@ fn add_api_keys(
     }
 
     let message = format!(
-        "{unusable} entries of the Secret are ignored as API keys: {}.",
+        "{unusable} entries in the Secret are ignored as API keys: {}.",
         api_keys::rule()
     );
     warn(API_KEY_SECRET, Reason::UnusableApiKeys, message)
@@ -250,7 +250,7 @@ fn add_users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RouteP
     }
 
     let message = format!(
-        "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported \
+        "{unusable} users in the Secret are ignored: docs/annotations.md lists the supported \
          password hashes."
     );
     warn(AUTH_SECRET, Reason::UnusableUsers, message)
@@ -394,8 +394,7 @@ fn check_shared_limits(
         } else {
             "limit-shared"
         };
-        let remedy = "if you run several, name a Valkey or Redis server in the setting \
-                      rate-limit-server";
+        let remedy = "if you run several, set rate-limit-server to a Valkey or Redis server";
         let message =
             format!("Each instance counts alone, although {annotation} is set: {remedy}.");
         return warn(annotation, Reason::LimitNotShared, message);
@@ -481,7 +480,7 @@ fn add_response_fields(
     };
     if let Some((name, _)) = fields.iter().find(|(name, _)| !is_allowed(name.as_str())) {
         let problem = format!(
-            "The setting global-allowed-response-headers does not list {name}: remove it from \
+            "The global-allowed-response-headers setting does not list {name}: remove it from \
              ConfigMap {config_map}"
         );
         return close("custom-headers", Reason::ForbiddenByOperator, problem);

@@ -40,7 +40,7 @@ const SERVER_SNIPPET: &str = "server-snippet";
 
 /// The consequence for the `server-snippet` of a guest.
 const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move \
-                       it to an object of the owner; otherwise use configuration-snippet";
+                       it to one of the owner's objects; otherwise use configuration-snippet";
 /// Like [`LIMITED`], for a snippet that forwards.
 const LIMITED_AND_OPEN: &str = "applies only to the paths of its own namespace and to free ones. A \
                                 location with proxy_pass has none of their annotations: to \
@@ -48,7 +48,7 @@ const LIMITED_AND_OPEN: &str = "applies only to the paths of its own namespace a
 /// The consequence for the TLS options of a guest that lack suites of the host.
 const REFUSES_SUITES: &str = "cannot change the handshake, which precedes the path. A client that \
                               negotiates another version or suite gets 503 for the paths of its \
-                              own namespace. Add it to an object of the owner, or remove it";
+                              own namespace. Add it to one of the owner's objects, or remove it";
 
 /// The options that apply to a whole host, or to all paths of one of its guests.
 #[derive(Default)]

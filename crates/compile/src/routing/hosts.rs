@@ -326,7 +326,7 @@ impl<'a> Hosts<'a> {
 
         for guest in ingresses.guests().filter(|set| requests_tls(set)) {
             let consequence = "redirects only the paths of its own namespace to HTTPS. For the \
-                               whole host, add spec.tls to an Ingress of the owner";
+                               whole host, add spec.tls to one of the owner's Ingresses";
             found.extend(ingresses.report(
                 guest,
                 "spec.tls".into(),

@@ -15,8 +15,8 @@ use portcullis_base::names::HostPattern;
 use portcullis_store::routes::Owner;
 
 /// Consequence of an annotation that cannot be limited to paths.
-pub(crate) const CLOSES: &str = "does not apply to the host, and the paths of its own namespace \
-                                 close. Move it to an object of the owner, or remove it";
+pub(crate) const CLOSES: &str = "does not apply to the host, and its own namespace's paths fail \
+                                 closed. Move it to one of the owner's objects, or remove it";
 
 /// What becomes of a guest's field, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -81,7 +81,7 @@ fn tcp_services(
     for service in &listed.services {
         if let Some(setting) = taken_by(settings, service.port) {
             let message = format!(
-                "Port {} is already used by the setting {setting}.",
+                "Port {} is already used by the {setting} setting.",
                 service.port
             );
             found.push(listed.about(
@@ -115,7 +115,7 @@ fn udp_services(
     for service in &listed.services {
         if settings.use_http3 && service.port == settings.https_port {
             let message = format!(
-                "UDP port {} serves HTTP/3: see the setting use-http3.",
+                "UDP port {} serves HTTP/3: see the use-http3 setting.",
                 service.port
             );
             found.push(listed.about(

@@ -375,7 +375,7 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
     match (&resolution.target, route, resolution.ignored.as_deref()) {
         (Err(ResolutionError::Loop), Some(route), _) => {
             let message = format!(
-                "The URL leads to {}, which needs the same subrequest or a chain of more than \
+                "The URL points to {}, which needs the same subrequest or a chain of more than \
                  {MAX_DEPTH}. {loop_repair}",
                 describe(route)
             );
@@ -390,8 +390,8 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
                 Err(_) => (Severity::Error, "The subrequest fails.".to_owned()),
             };
             let message = format!(
-                "The URL matches {}, which is in another namespace and younger than {}. {effect} \
-                 If you trust it, {}.",
+                "The URL matches {}, which is in another namespace and newer than {}. {effect} If \
+                 you trust it, {}.",
                 describe(ignored),
                 route.owner,
                 how_to_trust(ignored)
@@ -410,8 +410,8 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
             if matches!(purpose, Purpose::Login(_)) && has_fixed_success(route) =>
         {
             let message = format!(
-                "The URL leads to {}, whose fixed response would allow every client. \
-                 Point the URL to the authentication service.",
+                "The URL points to {}, whose fixed response would allow every client. Point the \
+                 URL to the authentication service.",
                 describe(route)
             );
             Some(Finding::error(Reason::SubrequestToFixedResponse, message))
@@ -430,7 +430,7 @@ fn diagnose_other_namespace(
         (&resolution.target, &resolution.ignored)
     {
         let message = format!(
-            "The URL matches {}, which is in another namespace and younger than {}. If the name \
+            "The URL matches {}, which is in another namespace and newer than {}. If the name \
              resolves to this gateway, the subrequest fails. If you trust that route, {}.",
             describe(ignored),
             route.owner,
@@ -449,7 +449,7 @@ fn diagnose_other_namespace(
         _ => return None,
     };
     let message = format!(
-        "The URL leads to {} in another namespace. {effect} If you trust that route, {}.",
+        "The URL points to {} in another namespace. {effect} If you trust that route, {}.",
         describe(route),
         how_to_trust(route)
     );
@@ -467,7 +467,7 @@ fn describe(route: &Route) -> String {
 
 fn how_to_trust(route: &Route) -> String {
     let namespace = &route.owner.namespace;
-    format!("add {namespace} to the setting subrequest-namespaces")
+    format!("add {namespace} to the subrequest-namespaces setting")
 }
 
 /// Reports an `auth-url` that a public route of the protected application answers, although no rule
@@ -498,9 +498,9 @@ fn about_application(visit: &Visit, next: &Visit, purpose: Purpose<'_>) -> Optio
     }
 
     let message = format!(
-        "The URL leads to the public path {} of {} {}, which serves the application. If that \
-         answers unknown paths with 200, every client is allowed. Add a rule for the path {} to \
-         the service that authenticates.",
+        "The URL points to the public path {} of {} {}, which serves the application. If the \
+         application answers unknown paths with 200, every client is allowed. Add a rule for the \
+         path {} to the authentication service.",
         Short(&route.path),
         route.kind,
         route.owner,

@@ -24,7 +24,7 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
     }
 
     let field = field_in(set, "enable-opentelemetry", settings);
-    let message = "enable-opentelemetry has no effect without the setting otlp-collector-host.";
+    let message = "enable-opentelemetry has no effect without the otlp-collector-host setting.";
     Some(
         set.warning(field, Reason::UnsupportedAnnotation, message)
             .with_effect(Effect::Ignored),

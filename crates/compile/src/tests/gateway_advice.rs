@@ -16,7 +16,7 @@ fn a_gateway_that_is_not_served_names_the_next_step() {
         (
             "listeners/0/port",
             json!(8081),
-            "add 8081 to the setting gateway-ports",
+            "add 8081 to the gateway-ports setting",
         ),
         (
             "listeners/0",

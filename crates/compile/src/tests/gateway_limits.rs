@@ -191,13 +191,13 @@ fn the_copies_on_many_listeners_are_added_up_for_a_file() {
         namespaces.map(|namespace| status(world, "h0.test", &format!("/{namespace}")))
     };
     assert_eq!(
-        (statuses(&world), refusals(&world, "of its file")),
+        (statuses(&world), refusals(&world, "in its file")),
         ([302, 302, 302, 503, 503], 2)
     );
     world.store.apply(file(2_000_000));
     world.compile();
     assert_eq!(
-        (statuses(&world), refusals(&world, "of its file")),
+        (statuses(&world), refusals(&world, "in its file")),
         ([302; 5], 0)
     );
 }

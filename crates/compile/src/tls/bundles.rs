@@ -209,8 +209,8 @@ fn diagnose(source: &Source, finding: BundleWarning) -> Option<Diagnostic> {
             Severity::Info,
             Reason::PinnedCertificate,
             format!(
-                "The certificate {name} is no CA, so it vouches only for itself, not for any that \
-                 it has signed."
+                "The certificate {name} is not a CA, so it vouches only for itself, not for \
+                 certificates that it has signed."
             ),
         ),
         // The expiry of the list has its own diagnostic.

@@ -50,7 +50,7 @@ impl Reporting {
     pub fn failed_writes(&self) -> impl Iterator<Item = Diagnostic> {
         self.failed_writes.iter().map(|FailedWrite { store, error }| {
             let message = format!(
-                "cannot write {}: {error}; the next start would lack this state: free space, or \
+                "cannot write {}: {error}; this state would be lost on restart: free up space, or \
                  correct the permissions",
                 store.display()
             );

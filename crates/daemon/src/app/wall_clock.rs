@@ -230,8 +230,8 @@ impl fmt::Display for WrongClock {
                 };
                 return write!(
                     f,
-                    "the clock is {minutes} minutes {relation} that of the API server: correct the \
-                     one that is wrong"
+                    "the clock is {minutes} minutes {relation} the API server's clock: correct \
+                     whichever is wrong"
                 );
             }
             Self::Before(time) => ("before", date(time)),

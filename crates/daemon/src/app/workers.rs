@@ -151,7 +151,7 @@ impl Workers {
                 drop(exit_notice);
             });
             let failure =
-                "cannot start a worker thread (lower the setting workers, or allow more processes)";
+                "cannot start a worker thread (lower the workers setting, or allow more processes)";
             self.threads.push(thread.context(failure)?);
         }
         Ok(())

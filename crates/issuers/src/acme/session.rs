@@ -127,7 +127,7 @@ fn registration_advice(
                               acme-eab-key-file, or these fields in acme-accounts";
     const BAD_BINDING: &str = "check acme-eab-key-id and acme-eab-key-file, or these fields in \
                                acme-accounts; replace a binding that is used or has expired";
-    const CONNECTION: &str = "check the settings of the account, and the connection to the CA";
+    const CONNECTION: &str = "check the account settings and the connection to the CA";
 
     if status.is_some_and(|status| status.is_server_error() || status.as_u16() == 429) {
         return None;

@@ -158,7 +158,7 @@ impl Lists {
         let url = match replacement {
             Some(url) => url.clone(),
             None => HttpUrl::parse(&scope.url)
-                .map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?,
+                .map_err(|error| format!("the CRL URL is not allowed: {error}"))?,
         };
 
         let list = Rc::new(List {

@@ -69,7 +69,9 @@ impl Content {
             diagnostic.reason = Reason::SettingsFile;
             diagnostic.effect = Effect::Ignored;
             diagnostic.detail =
-                "this is no manifest; its settings apply only if serve has it as --settings".into();
+                "this is not a manifest; its settings apply only if you pass it to serve with \
+                 --settings"
+                    .into();
         }
     }
 }

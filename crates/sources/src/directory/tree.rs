@@ -264,7 +264,8 @@ impl Tree {
     fn file_root(&mut self, root: usize, path: &Path) -> Option<Arc<Place>> {
         let unit = Unit::of(path);
         if unit.is_none() {
-            let message = "the name is not that of a manifest (.yaml, .yml, .json) or a PEM pair";
+            let message =
+                "the name does not indicate a manifest (.yaml, .yml, .json) or a PEM pair";
             self.folders.set_problem(
                 path,
                 file_error(Reason::NotAManifest, message.into()).with_effect(Effect::Ignored),

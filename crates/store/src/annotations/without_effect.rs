@@ -41,9 +41,9 @@ impl Treatment {
                 Finding::warning(
                     Reason::UnsupportedAnnotation,
                     format!(
-                        "{name} has no effect: attacks are not detected or logged. It closes no \
-                     route, because these rules deny no request. If the controller has a changed \
-                     modsecurity.conf that does, {FIREWALL}."
+                        "{name} has no effect: attacks are not detected or logged. No route fails \
+                     closed, because these rules do not deny any request. If the controller has a \
+                     modified modsecurity.conf that does, {FIREWALL}."
                     ),
                 )
                 .with_effect(Effect::Ignored),
@@ -83,7 +83,7 @@ impl Treatment {
     }
 }
 
-const FIREWALL: &str = "run the firewall beside the gateway, see docs/companions.md#a-firewall";
+const FIREWALL: &str = "run the firewall alongside the gateway, see docs/companions.md#a-firewall";
 
 /// Sorted by name.
 pub const WITHOUT_EFFECT: &[(&str, Treatment)] = &[

@@ -46,7 +46,7 @@ pub(super) fn check_operator_limits(
 }
 
 pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
-    let message = "The setting disable-catch-all forbids rules without a host, so they are not \
+    let message = "The disable-catch-all setting forbids rules without a host, so they are not \
                    served: add a host.";
     Diagnostic::new(
         Severity::Error,
@@ -65,7 +65,7 @@ pub(super) fn check_solver_label(ingress: &Ingress, object: &ObjectRef) -> Optio
     }
 
     let message = format!(
-        "The Ingress has the label {}, but its paths are ordinary routes to which all guards \
+        "The Ingress has the {} label, but its paths are ordinary routes to which all guards \
          apply. A solver has the path /.well-known/acme-challenge/TOKEN and a Service.",
         Metadata::SOLVER_LABEL
     );

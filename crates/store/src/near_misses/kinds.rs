@@ -89,7 +89,7 @@ pub fn untyped(document: &Element<'_>) -> String {
 
         if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
             return "the document has settings, not an object: move the file out of the folder, \
-                    and name it with --settings FILE"
+                    and pass it with --settings FILE"
                 .into();
         }
     }
@@ -100,7 +100,7 @@ pub fn untyped(document: &Element<'_>) -> String {
             Some((_, version)) => {
                 format!("the document has no apiVersion: add apiVersion: {version}")
             }
-            None => "the document has no apiVersion: add that of its kind".into(),
+            None => "the document has no apiVersion: add the one for its kind".into(),
         },
         (None, None) => "the document has no apiVersion and kind: add them, remove a --- inside \
                          an object, or move the file out of the folder"

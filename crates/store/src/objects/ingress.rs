@@ -341,7 +341,7 @@ fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&
     let host = field.text(diagnostics)?;
     let problem = match HostPattern::parse(host) {
         Ok(_) if !host.starts_with('[') && host.contains(':') => {
-            "a port is not allowed here: remove it, the settings http-port and https-port select \
+            "a port is not allowed here: remove it, the http-port and https-port settings select \
              the ports"
                 .to_owned()
         }
@@ -501,7 +501,7 @@ impl IngressBackend {
         let name = field.text(diagnostics)?;
         if !is_subdomain(name) {
             let message = format!(
-                "{} is not a valid name of a Service: for a host or a URL, name a Service of type \
+                "{} is not a valid Service name: for a host or a URL, use a Service of type \
                  ExternalName",
                 quoted(name)
             );
@@ -521,7 +521,7 @@ fn decode_backend_port(
     service: &Field<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Option<ServicePortRef> {
-    let missing = "the backend service has no port: add port: { number: PORT } beside its name";
+    let missing = "the backend service has no port: add port: { number: PORT } next to its name";
     let port = service.require("port", missing, diagnostics)?;
     if !matches!(port.element(), Element::Map(_)) {
         let message =

@@ -18,7 +18,7 @@ pub fn diagnostic(crash: Option<&Crash>, now: Timestamp) -> Option<Diagnostic> {
         Reason::GenerationCrashed,
         format!(
             "The gateway crashed at {} and was restarted ({reason}). Its open connections were \
-             lost. Read the log of that time; after signal 9, check the memory limit.",
+             lost. Check the log around that time; after signal 9, check the memory limit.",
             date(*at)
         ),
     ))

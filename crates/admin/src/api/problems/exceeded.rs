@@ -67,28 +67,28 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
     }
 
     match (status, cause.name()) {
-        (_, "upstream_cert_expired") => Some((
-            Reason::BackendTlsFailed,
-            "Renew it, or the certificate of its CA.",
-        )),
+        (_, "upstream_cert_expired") => {
+            Some((Reason::BackendTlsFailed, "Renew it, or its CA certificate."))
+        }
         (_, "upstream_cert_invalid") => Some((
             Reason::BackendTlsFailed,
             "The log names the certificate and the cause.",
         )),
         (_, "upstream_cert_not_pinned") => Some((
             Reason::BackendTlsFailed,
-            "The log has its fingerprint. If you have replaced the certificate, put that into \
-             proxy-ssl-fingerprint.",
+            "The log has its fingerprint. If you have replaced the certificate, put the new \
+             fingerprint in proxy-ssl-fingerprint.",
         )),
         (_, "upstream_cert_unknown_ca") => Some((
             Reason::BackendTlsFailed,
-            "If it was replaced, update the certificate or CA that you trust. Otherwise name its CA \
-             in proxy-ssl-secret or the BackendTLSPolicy, or let the backend send its \
+            "If it was replaced, update the certificate or CA that you trust. Otherwise add its \
+             CA to proxy-ssl-secret or the BackendTLSPolicy, or have the backend send its \
              intermediate certificates.",
         )),
         (_, "upstream_cert_wrong_name") => Some((
             Reason::BackendTlsFailed,
-            "Set proxy-ssl-name, or the hostname of the BackendTLSPolicy, to one that it has.",
+            "Set proxy-ssl-name, or the BackendTLSPolicy hostname, to a name that the certificate \
+             covers.",
         )),
         (_, "body_too_large") => Some((
             Reason::BodyTooLarge,
@@ -109,8 +109,8 @@ fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
             | "upstream_tls_protocol",
         ) => Some((
             Reason::BackendProtocol,
-            "Read the log of the backend. If it expects another protocol, set the annotation backend-protocol to HTTP, \
-             HTTPS or GRPC.",
+            "Check the backend's log. If it expects another protocol, set the backend-protocol \
+             annotation to HTTP, HTTPS or GRPC.",
         )),
         _ => None,
     }
@@ -128,8 +128,8 @@ fn repair_for_proxy(reason: Reason, cause: Cause) -> Option<&'static str> {
             }
             TlsFault::ServerName => "Set --target-name to a name that it serves.",
             TlsFault::CertificateRequired => {
-                "portcullis proxy presents none: write manifests with --save, and add \
-                 proxy-ssl-secret to them."
+                "portcullis proxy presents no client certificate: write manifests with --save, \
+                 and add proxy-ssl-secret to them."
             }
             TlsFault::CertificateRejected
             | TlsFault::Renegotiation
@@ -142,28 +142,28 @@ fn repair_for_proxy(reason: Reason, cause: Cause) -> Option<&'static str> {
 
     Some(match (reason, cause.name()) {
         (_, "upstream_cert_unknown_ca") => {
-            "--target-ca FILE must have its CA or its current certificate: if that was replaced, \
-             update the file and start the command again. Or pin it: pass its fingerprint from the \
-             log to --target-fingerprint."
+            "--target-ca FILE must contain its CA or its current certificate: if that was \
+             replaced, update the file and rerun the command. Or pin it: pass its fingerprint \
+             from the log to --target-fingerprint."
         }
         (_, "upstream_cert_expired" | "upstream_cert_invalid") => {
             "Replace the certificate, or pin it: pass its fingerprint from the log to \
              --target-fingerprint. Even then, an RSA key must have at least 2048 bits."
         }
         (_, "upstream_cert_not_pinned") => {
-            "The log has its fingerprint. If you have replaced the certificate, pass that to \
-             --target-fingerprint."
+            "The log has its fingerprint. If you have replaced the certificate, pass the new \
+             fingerprint to --target-fingerprint."
         }
         (_, "upstream_cert_wrong_name") => {
-            "Set --target-name to a name that it has: the log lists them. If none is a host name, \
-             pin it: pass its fingerprint from the log to --target-fingerprint."
+            "Set --target-name to a name that the certificate covers: the log lists them. If none \
+             is a host name, pin it: pass its fingerprint from the log to --target-fingerprint."
         }
         (Reason::BackendTimeout, _) => {
             "Find out why the target is slow, or raise PORTCULLIS_PROXY_READ_TIMEOUT or \
              PORTCULLIS_PROXY_SEND_TIMEOUT."
         }
         (Reason::BackendProtocol, _) => {
-            "Read the log of the target. If it expects another protocol, start the target with \
+            "Check the target's log. If it expects another protocol, start the target with \
              http:// or https://."
         }
         _ => return None,

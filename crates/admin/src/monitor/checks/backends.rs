@@ -168,7 +168,7 @@ impl Checks<'_> {
             FailureKind::Connect if relayed == Some(Transport::Udp) => "refuses datagrams",
             FailureKind::Connect => "accepts no connections",
             FailureKind::Check => "fails its health check",
-            FailureKind::Ejected => "is ejected: it fails requests that its peers serve",
+            FailureKind::Ejected => "is ejected: it fails requests that other endpoints serve",
         };
 
         let none_left = if all > 1 {
@@ -186,7 +186,7 @@ impl Checks<'_> {
             ),
         };
         let zone = if state == State::Degraded && cluster.has_lost_zone() {
-            " None is for the zone of this replica, so requests go to other zones."
+            " None is in this replica's zone, so requests go to other zones."
         } else {
             ""
         };
@@ -282,8 +282,10 @@ fn describe_connect_fault(fault: ConnectFault) -> &'static str {
         ConnectFault::NeverListened => {
             " It has refused every connection: the port is wrong, or the backend has not started."
         }
-        ConnectFault::StoppedListening => " It has accepted some before: the backend has stopped.",
-        ConnectFault::NoHandshake => " Its port is open, but answers no TLS handshake.",
+        ConnectFault::StoppedListening => {
+            " It accepted connections earlier: the backend has stopped."
+        }
+        ConnectFault::NoHandshake => " Its port is open, but does not answer TLS handshakes.",
         ConnectFault::Unreachable => " Its address does not answer at all.",
     }
 }

@@ -76,8 +76,8 @@ impl Checks<'_> {
             },
             object: None,
             message: sentence(&format!(
-                "This replica gets no changes of {name} from the API server, so it may use \
-                 outdated ones: {error}"
+                "This replica is not receiving updates to {name} from the API server, so its \
+                 copies may be outdated: {error}"
             )),
             repair: Repairs::api_server(),
             since: source.since.0,
@@ -104,7 +104,7 @@ impl Checks<'_> {
         Some(Problem {
             reason: Reason::Unreadable,
             object: None,
-            message: format!("Objects of {path} may be missing or outdated. {why}"),
+            message: format!("Objects from {path} may be missing or outdated. {why}"),
             repair: Repairs::unreadable(&path),
             since: self.now,
             ..*symptom

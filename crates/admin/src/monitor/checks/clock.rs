@@ -21,7 +21,7 @@ impl Checks<'_> {
                     object: None,
                     message: sentence(message),
                     repair: Instructions {
-                        text: "Check the clock of the machine that runs the gateway".into(),
+                        text: "Check the clock on the machine that runs the gateway".into(),
                         code: "timedatectl status".into(),
                     },
                     since: self.now,

@@ -133,7 +133,7 @@ impl Checks<'_> {
         }
         let mode = Mode::of(settings);
         if mode == Mode::Proxy && settings.acme_ask_url.is_none() {
-            let advice = "It is no host of portcullis proxy: add it with its target.";
+            let advice = "It is not one of the portcullis proxy hosts: add it with its target.";
             return NameStatus::missing("not_listed", advice);
         }
         if name.address().is_some() {
@@ -141,19 +141,19 @@ impl Checks<'_> {
         }
         if settings.acme_ask_url.is_some() && matches!(name, HostPattern::Exact(_)) {
             let advice = if mode == Mode::Cluster {
-                "It is not listed in spec.tls, and this replica remembers no request to \
+                "It is not listed in spec.tls, and this replica has no record of a request to \
                  acme-ask-url for it. Another replica may have asked: kubectl portcullis certs \
-                 NAME asks all. If none has, check its DNS record, and connect once."
+                 NAME queries all replicas. If none has, check its DNS record, and connect once."
             } else {
-                "It is not listed in spec.tls, and the gateway remembers no request to \
+                "It is not listed in spec.tls, and the gateway has no record of a request to \
                  acme-ask-url for it. Check its DNS record, and connect once."
             };
             return NameStatus::missing("never_asked", advice);
         }
         NameStatus::missing(
             "not_listed",
-            "Nothing requests a certificate for it: list it in spec.tls, without secretName, of \
-             an Ingress that has a rule for it. The rule needs no paths.",
+            "Nothing requests a certificate for it: in an Ingress that has a rule for it, list it \
+             in spec.tls without secretName. The rule needs no paths.",
         )
     }
 
@@ -289,7 +289,7 @@ fn describe(progress: &Progress, now: Timestamp) -> String {
             date(*retry_at)
         ),
         Progress::AskApproved { at } => format!(
-            "acme-ask-url approved it at {}, but no order has ended. {ASKS_AGAIN}",
+            "acme-ask-url approved it at {}, but no order has finished. {ASKS_AGAIN}",
             date(*at)
         ),
         Progress::AskRefused { status, at } => format!(

@@ -23,7 +23,7 @@ impl Checks<'_> {
             return None;
         };
 
-        let text = "Check that the server runs and the gateway can reach it, or correct \
+        let text = "Check that the server is running and the gateway can reach it, or correct \
                     rate-limit-server and its Secret";
         Some(Problem {
             state: State::Degraded,

@@ -52,34 +52,36 @@ impl Checks<'_> {
         let (policy, message) = match (policy, decision.reason) {
             (Some((_, name)), _) if is_peer_authentication(name) => (
                 None,
-                format!("A PeerAuthentication in STRICT mode closes {backend} to {clients}."),
+                format!(
+                    "A PeerAuthentication in STRICT mode blocks access to {backend} for {clients}."
+                ),
             ),
             (Some((policy, _)), Reason::Denied | Reason::NoneAllowed) => {
-                let message = format!("{policy} closes {backend} to {clients}.");
+                let message = format!("{policy} blocks access to {backend} for {clients}.");
                 (Some(policy), message)
             }
             (_, Reason::WaypointRequired) => (
                 None,
                 format!(
-                    "The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and \
-                     routes."
+                    "The istio.io/ingress-use-waypoint label blocks Ingresses and routes from \
+                     reaching {backend}."
                 ),
             ),
             _ => (
                 None,
-                format!("Policies close {backend} to {clients}: {decision}."),
+                format!("Policies block access to {backend} for {clients}: {decision}."),
             ),
         };
 
         let is_strict = decision.policy.is_some_and(is_peer_authentication);
         let repair = match &policy {
-            Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
+            Some(policy) => self.repairs.edit(policy, "Allow this host's clients"),
             None if decision.reason == Reason::WaypointRequired => self.repairs.edit(
                 &ObjectRef::new(Kind::Service, service),
                 "Restrict the routes with annotations, then set that label to false",
             ),
             None if is_strict && snapshot.edge.is_none() => self.repairs.in_settings(
-                "Give these clients an identity in the mesh with the setting mesh-edge-certificate",
+                "Give these clients a mesh identity with the mesh-edge-certificate setting",
                 "mesh-edge-certificate",
             ),
             None => self.repairs.policies(),

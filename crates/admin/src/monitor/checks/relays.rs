@@ -127,7 +127,7 @@ impl Checks<'_> {
             symptom: CLOSED_CONNECTION,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} closes connections without an answer."
+                "Endpoint {endpoint} of Service {service} closes connections without responding."
             ),
             repair: self.repairs.dropping(service, endpoint),
             since: self.now,

@@ -77,8 +77,8 @@ impl Checks<'_> {
 
         let HandshakeCounts { completed, failed } = minute;
         let message = format!(
-            "Clients reject the certificate in {secret} since its rotation on {}: {}. \
-             {failed} of {} full handshakes of the last minute ended with a certificate alert{}.",
+            "Clients reject the certificate in {secret} since its rotation on {}: {}. {failed} of \
+             {} full handshakes in the last minute ended with a certificate alert{}.",
             date(rotation.at),
             replacement(rotation, &secret.to_string(), &certificate.pair.serial),
             u64::from(completed) + u64::from(failed),

@@ -120,7 +120,7 @@ impl Checks<'_> {
             reason: Reason::ServerErrors,
             symptom: "5xx responses",
             object: Some(route.owner()),
-            message: format!("{errors}% of the requests of the last minute failed. {why}")
+            message: format!("{errors}% of requests in the last minute failed. {why}")
                 .trim_end()
                 .into(),
             repair: self
@@ -170,8 +170,8 @@ impl Checks<'_> {
             symptom: NO_RESPONSE,
             object: Some(route.owner()),
             message: format!(
-                "In {share}% of the requests of the last minute, the client gave up before \
-                 {} responded.",
+                "In {share}% of requests in the last minute, the client gave up before {} \
+                 responded.",
                 self.repairs.name_of(service)
             ),
             repair: self.repairs.responses(&host.pattern, Some(service)),
@@ -261,7 +261,7 @@ impl Checks<'_> {
         } else if share >= HANDSHAKES {
             (
                 State::Degraded,
-                format!("{share}% of the TLS handshakes of the last minute failed."),
+                format!("{share}% of TLS handshakes in the last minute failed."),
             )
         } else {
             return None;

@@ -37,7 +37,8 @@ impl Repairs<'_> {
     ) -> Instructions {
         match writer {
             CertificateWriter::Gateway => Instructions {
-                text: "The gateway renews this certificate itself. For errors of its issuer".into(),
+                text: "The gateway renews this certificate itself. To see its issuer's errors"
+                    .into(),
                 code: self.command("problems"),
             },
             CertificateWriter::File(file) => Instructions {
@@ -97,7 +98,8 @@ impl Repairs<'_> {
     /// Adds a warning if no state directory keeps the previous certificate.
     pub fn during_hold(self, mut repair: Instructions) -> Instructions {
         if self.mode() == Mode::Folder && self.settings().state_dir.is_none() {
-            let warning = "Without --state-dir, a stop loses the previous certificate. ";
+            let warning =
+                "Without --state-dir, the previous certificate is lost when the gateway stops. ";
             repair.text.insert_str(0, warning);
         }
         repair
@@ -204,7 +206,7 @@ impl Repairs<'_> {
                 ),
             },
             (Some(_), Mode::Cluster | Mode::Demo) => secret_entry(
-                "Name a Secret with a certificate for this host in its Ingress",
+                "Point the Ingress to a Secret with a certificate for this host",
                 host,
             ),
         }
@@ -217,15 +219,13 @@ impl Repairs<'_> {
                 self.no_certificate(host)
             }
             Mode::Proxy => Instructions {
-                text:
-                    "Remove the cause of this error; the gateway tries again. Pass a setting that \
-                       has no flag as a variable, such as PORTCULLIS_ACME_DNS. To check"
-                        .into(),
+                text: "Fix the cause of this error; the gateway will retry. If a setting has no \
+                       flag, use an environment variable such as PORTCULLIS_ACME_DNS. To check"
+                    .into(),
                 code: self.command("certs"),
             },
             _ => secret_entry(
-                "Remove the cause of this error, or name a Secret with a certificate in the \
-                 Ingress",
+                "Fix the cause of this error, or point the Ingress to a Secret with a certificate",
                 host,
             ),
         }
@@ -247,7 +247,7 @@ impl Repairs<'_> {
                 .iter()
                 .map(|folder| format!(" --state-dir {}", quote(&folder.to_string_lossy())));
             return Instructions {
-                text: "Install the root of the local CA, so that clients trust it".into(),
+                text: "Install the local CA's root certificate so that clients trust it".into(),
                 code: format!("portcullis trust{}", folder.collect::<String>()),
             };
         }
@@ -259,7 +259,7 @@ impl Repairs<'_> {
             _ => format!("{name}:443"),
         };
         let text = match self.mode() {
-            Mode::Demo => "Give clients ca.crt from the folder of the demo. To see the chain",
+            Mode::Demo => "Give clients the ca.crt from the demo folder. To see the chain",
             _ => "Check that the chain is complete and that clients trust its CA",
         };
         let address = quote(&address);

@@ -81,7 +81,7 @@ fn the_problem_starts_at_once_and_ends_a_minute_after_the_last_rejection() {
     let (mut gateway, _) = after_a_bad_rotation();
     let expected = format!(
         "Clients reject the certificate in Secret default/h1 since its rotation on {}: serial 22 replaced serial 11. \
-         100 of 100 full handshakes of the last minute ended with a certificate alert (alert_unknown_ca).",
+         100 of 100 full handshakes in the last minute ended with a certificate alert (alert_unknown_ca).",
         problem::date(gateway.now)
     );
     assert_eq!(gateway.messages_after(0), expected);

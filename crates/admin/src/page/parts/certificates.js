@@ -61,7 +61,7 @@ function otherRow({ kind, object, subject, issuer, not_before, expires, warning_
 function term(certificate) {
   const days = (Date.parse(certificate.expires) - now) / DAY_MS;
   if (isInvalid(certificate)) return "Not valid";
-  if (certificate.fallback) return "Not as in their Secret";
+  if (certificate.fallback) return "Different from their Secret";
   if (days < 7) return "Within 7 days";
   return days < 30 ? "Within 30 days" : "Later";
 }
@@ -110,7 +110,7 @@ function timeLeft({ not_before, expires, soon }) {
 function fallbackNote({ fallback, held }) {
   if (!fallback) return null;
   const cause = FALLBACKS[fallback.kind] + (held ? ` (${held})` : "");
-  const outlook = fallback.kept ? "a new replica keeps this" : "a new replica would differ";
+  const outlook = fallback.kept ? "new replicas serve it too" : "new replicas would not serve it";
   return h("span", { class: fallback.kept ? "warn" : "bad" }, `${cause}; ${outlook}`);
 }
 

@@ -80,8 +80,8 @@ function roundUp(value) {
 export function charts(traffic) {
   drawn = traffic;
   const samples = stepsOf(traffic);
-  const period = samples < MAX_SAMPLES ? "Since the start " : "Last 15 minutes ";
-  const title = [period, samples > 0 && traffic.marks.length > 0 && small("dots are changes")];
+  const period = samples < MAX_SAMPLES ? "Since startup " : "Last 15 minutes ";
+  const title = [period, samples > 0 && traffic.marks.length > 0 && small("dots mark changes")];
   if (samples === 0) {
     return h("section", { id: "charts" }, titleBar(title, null), empty(`The first sample takes ${traffic.step} s.`));
   }

@@ -53,8 +53,8 @@ export function hostTable({ hosts, counts, rows }, place) {
 /** @param {Place["query"]} query */
 function noHosts({ q, broken, cause }) {
   if (q) return empty(`No host matches “${q}”.`);
-  if (cause) return empty("No host has this problem now.");
-  if (broken) return empty("No host is broken.");
+  if (cause) return empty("No hosts have this problem right now.");
+  if (broken) return empty("No broken hosts.");
   const fields = ["ingressClassName", "parentRefs", "--watch-namespace"].map(code);
   return empty("No Ingress or route belongs to this gateway. Check ", commas(fields), ".");
 }

@@ -13,11 +13,11 @@ const PURPOSES = {
   "http-port": "Hosts",
   "https-port": "Hosts",
   "use-http3": "Hosts",
-  "mesh-port": "Hosts, for clients of the mesh",
-  "hbone-port": "Tunnels of the mesh",
+  "mesh-port": "Hosts, for mesh clients",
+  "hbone-port": "Mesh tunnels",
   "admin-port": "This page, metrics and probes",
   "ca-port": "The workload CA",
-  "ca-bundle-port": "The roots of the workload CA",
+  "ca-bundle-port": "Workload CA root certificates",
   "validating-webhook": "The admission webhook",
 };
 
@@ -36,7 +36,7 @@ function row(port) {
     isSpecific && [" ", small(`on ${address}`)],
     h("p", { class: "phone faint" }, commas([port.protocol, setting ?? listener ?? object])),
   );
-  const repair = [since && ["Since ", when(since), ". "], h("a", { href: link("problems") }, "Repair")];
+  const repair = [since && ["Since ", when(since), ". "], h("a", { href: link("problems") }, "How to fix")];
   return h(
     "tr",
     {},

@@ -16,7 +16,7 @@ const ENDPOINT_STATES = {
   unreachable: ["fails", "accepts no connections"],
   unhealthy: ["fails", "fails its health check"],
   ejected: ["fails", "ejected for errors or timeouts"],
-  denied: ["fails", "closed by a policy"],
+  denied: ["fails", "blocked by a policy"],
 };
 
 /** @param {Route[]} routes */

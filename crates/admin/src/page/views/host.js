@@ -27,9 +27,9 @@ export async function hostView({ name, query }) {
   const evidence = [
     section("What happens to a URL", urlForm(url), explainedSteps(explanation, problems)),
     section("Routes", routeList(host.routes), listeners),
-    section("Last errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
-    section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No client was denied recently.")),
-    diagnostics.length > 0 && section("Other problems of its objects", diagnostics.map(diagnosticArticle)),
+    section("Recent errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
+    section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No recent denials.")),
+    diagnostics.length > 0 && section("Other configuration problems", diagnostics.map(diagnosticArticle)),
     negotiated &&
       section("TLS handshakes", h("p", {}, countedSince(negotiated, negotiated.since)), negotiatedTable(negotiated)),
   ];
@@ -37,7 +37,7 @@ export async function hostView({ name, query }) {
   return [
     h("div", { class: "lead" }, h("h1", {}, host.host), verdict, worst && precedingChange(worst.preceded_by)),
     // Always present, so that the elements after it keep their place, and their focus, when the state changes.
-    h("div", {}, worst && columns(section("Repair", repairBox(worst.repair), others.map(problemArticle)), changes)),
+    h("div", {}, worst && columns(section("How to fix", repairBox(worst.repair), others.map(problemArticle)), changes)),
     charts(host.traffic),
     columns(evidence, [certificates.map(certificateSection), !worst && changes]),
   ];

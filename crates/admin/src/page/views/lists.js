@@ -25,7 +25,7 @@ const KINDS = {
 export async function portsView(place) {
   const { bind_addresses: addresses, ports, rows } = await read("ports", { offset: place.query.offset, limit: ROWS });
   const bound = addresses.map((address) => (address === "::" ? "all addresses" : address)).join(", ");
-  const note = faint(`Ports without an address of their own listen on ${bound}.`);
+  const note = faint(`Ports without their own address listen on ${bound}.`);
   return [h("h1", {}, "Ports"), h("section", {}, portTable(ports), pages(place, rows), note)];
 }
 
@@ -36,7 +36,7 @@ export async function problemsView() {
     h("h1", {}, "Problems"),
     unready && empty(`The gateway is not ready: ${unready}.`),
     !unready && problems.length + diagnostics.length === 0 && empty("No problems."),
-    problems.length > 0 && section("Problems of hosts and ports", problems.map(problemArticle)),
+    problems.length > 0 && section("Host and port problems", problems.map(problemArticle)),
     diagnostics.length > 0 && section("Other errors and warnings", diagnostics.map(diagnosticArticle)),
     more > 0 && empty(`${whole(more)} more. Search to find one.`),
   ];
@@ -46,7 +46,7 @@ export async function problemsView() {
 export async function certificatesView(place) {
   const query = { offset: place.query.offset, limit: ROWS };
   const { weeks, weeks_soon, certificates, rows, others } = await read("expiry", query);
-  const histogram = section("Valid certificates by week of expiry", weekHistogram(weeks, weeks_soon));
+  const histogram = section("Valid certificates by expiry week", weekHistogram(weeks, weeks_soon));
   const rest = others.length > 0 && otherTable(others);
   return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows), rest];
 }

@@ -97,7 +97,7 @@ impl Inquiry<'_> {
             if kind == "Service" || group.contains('.') && !kind.eq_ignore_ascii_case("Gateway") {
                 return Ok(Enforcer::Elsewhere);
             }
-            return Err("the parent is no Gateway. Correct its kind and group".into());
+            return Err("the parent is not a Gateway. Correct its kind and group".into());
         };
 
         let (kind, name) = &key;

@@ -132,7 +132,7 @@ impl Check<'_> {
             })?;
         let message = format!(
             "The {} for host {} does not cover {}, which has a wider hostname and also serves \
-             this one. Give that the same access rules, or add a rule for the prefix / here.",
+             this one. Add the same access rules there, or add a rule for the prefix / here.",
             guard.name(),
             self.pattern,
             self.rule(winner.route)

@@ -9,7 +9,7 @@ use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
 
-pub(crate) const SAME_RULES: &str = "Give that the same access rules, or change one of the two";
+pub(crate) const SAME_RULES: &str = "Add the same access rules there, or change one of the two";
 
 /// A host of Ingresses or of one listener, with the ports on which its guards are meant to apply.
 pub(crate) struct GuardedHost {

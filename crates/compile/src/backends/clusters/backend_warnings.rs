@@ -48,7 +48,7 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
         .find_map(|endpoint| Some((endpoint, own_port(endpoint, settings)?)))?;
     let message = format!(
         "With these settings, {endpoint} is the gateway itself, so requests come back to it. \
-         Correct the port of the backend, or change the setting {setting}."
+         Correct the backend's port, or change the {setting} setting."
     );
     let problem = BackendProblem {
         finding: Finding::warning(Reason::BackendIsGateway, message),

@@ -98,7 +98,7 @@ fn external_endpoint(
     );
     Err(BackendProblem::error(
         Reason::ExternalNameRefused,
-        "the externalName of the Service is not allowed",
+        "the Service's externalName is not allowed",
         message,
     ))
 }

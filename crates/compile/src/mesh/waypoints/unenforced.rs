@@ -47,7 +47,7 @@ impl TargetedObjects<'_> {
         self.report_policies(&[Target::Service(service.clone())], || {
             match store.service(service) {
                 Some(_) => format!(
-                    "Service {service} has no waypoint: set the label {}",
+                    "Service {service} has no waypoint: set the {} label",
                     super::USE_WAYPOINT
                 ),
                 None => format!("Service {service} does not exist: correct the target"),

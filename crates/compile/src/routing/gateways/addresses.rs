@@ -236,7 +236,7 @@ fn shared_sites(
         String::new()
     };
     Err(format!(
-        "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, \
+        "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the gateway-ports setting, \
          or {USE_SERVICES}"
     ))
 }
@@ -249,7 +249,7 @@ fn local_sites(
     settings: &Settings,
 ) -> Result<Vec<SiteKey>, String> {
     if let (PortProtocol::Tcp, Some(setting)) = (transport, taken_by(settings, port)) {
-        return Err(format!("the setting {setting} uses the local port {port}"));
+        return Err(format!("the {setting} setting uses the local port {port}"));
     }
     if let Some(listed) = store.stream_services(transport)
         && listed.services.iter().any(|service| service.port == port)

@@ -332,9 +332,9 @@ impl GatewayState {
     pub(super) fn oversize(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
         if self.fan_out.refuses(&route.key()) {
             let message = format!(
-                "The routes of its namespace with more than {FREE_LISTENERS} listeners or \
+                "The routes in its namespace with more than {FREE_LISTENERS} listeners or \
                  {FREE_HOSTNAMES} hostnames exceed the limit of {MAX_NAMESPACE_ROUTES} routes \
-                 (matches times listeners times hostnames), so its hosts close for that \
+                 (matches times listeners times hostnames), so its hosts fail closed for that \
                  namespace. Select listeners by sectionName, or use a wildcard instead of many \
                  names."
             );
@@ -345,10 +345,10 @@ impl GatewayState {
 
         if let Some(file) = self.fan_out.full_file(&route.key()) {
             let message = format!(
-                "With this route, those of its file with more than {FREE_LISTENERS} listeners or \
-                 {FREE_HOSTNAMES} hostnames exceed the limit of {} routes (matches times \
-                 listeners times hostnames), so its hosts close for its namespace. Select \
-                 listeners by sectionName, or split the file.",
+                "Including this route, the routes in its file with more than {FREE_LISTENERS} \
+                 listeners or {FREE_HOSTNAMES} hostnames exceed the limit of {} routes (matches \
+                 times listeners times hostnames), so its hosts fail closed for its namespace. \
+                 Select listeners by sectionName, or split the file.",
                 file.limit(MAX_NAMESPACE_ROUTES)
             );
             return Some(
@@ -366,9 +366,9 @@ impl GatewayState {
         }
         let message = format!(
             "Its matches times backends times hostnames times listeners exceed the limit of \
-             {MAX_ROUTES} routes, or its hostnames times listeners that of {MAX_ATTACHMENTS}, so \
-             the routes of its namespace close on its hosts. Select listeners by sectionName, \
-             or split the route."
+             {MAX_ROUTES} routes, or its hostnames times listeners exceed {MAX_ATTACHMENTS}, so \
+             its namespace's routes fail closed on its hosts. Select listeners by sectionName, or \
+             split the route."
         );
         Some(GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE))
     }
@@ -416,7 +416,7 @@ fn check_combinations(
 
     let message = format!(
         "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of \
-         {MAX_COMBINATIONS}, so the routes of its namespace close on its hosts. Split the route."
+         {MAX_COMBINATIONS}, so its namespace's routes fail closed on its hosts. Split the route."
     );
     Err(GatewayProblem::new(Reason::OverBudget, message).with_effect(Effect::UNAVAILABLE))
 }

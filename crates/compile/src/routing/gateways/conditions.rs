@@ -157,7 +157,7 @@ impl GatewayState {
             ));
         }
         if listener.overlaps {
-            let message = "The hostname overlaps with that of another listener on the port. \
+            let message = "The hostname overlaps with another listener's on the same port. \
                            Requests on a connection for the other listener get 421.";
             conditions.push(Condition::notice(
                 "OverlappingTLSConfig",
@@ -173,7 +173,7 @@ impl GatewayState {
             ));
         } else if let Some(rival) = &listener.contested_by {
             let message =
-                format!("The younger listener {rival} conflicts with this one, and is not served.");
+                format!("The newer listener {rival} conflicts with this one, and is not served.");
             conditions.push(Condition::notice(
                 HOST_CONFLICT,
                 Reason::HostContested,

@@ -301,7 +301,7 @@ impl GatewayCompiler<'_> {
         let name = closure.cause.name();
         let gateway = closure.object;
         let message =
-            format!("The annotation {name} of {gateway} requires HTTP: use another Gateway.");
+            format!("The {name} annotation on {gateway} requires HTTP: use another Gateway.");
         Some(
             Diagnostic::new(
                 Severity::Error,

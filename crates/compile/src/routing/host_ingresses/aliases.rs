@@ -134,8 +134,8 @@ impl<'a> Aliases<'a, '_> {
         {
             let consequence = if origin.is_some() && !ingresses.is_guest(set) {
                 format!(
-                    "has only the paths of its own namespace. For the others, add the alias {alias} to an \
-                     Ingress of the owner"
+                    "has only the paths of its own namespace. For the others, add the alias \
+                     {alias} to one of the owner's Ingresses"
                 )
             } else {
                 format!("has no effect: add rules for {alias} instead")

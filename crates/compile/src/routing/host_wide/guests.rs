@@ -16,9 +16,9 @@ use portcullis_store::routes::RouteSet;
 use super::HostWide;
 use crate::routing::ownership::{GuestOutcome, Ownership};
 
-const STILL_RESTRICTED: &str = "does not lift the restrictions in the server-snippet of the \
-                                owner, as it can in ingress-nginx. To admit more clients, change \
-                                that snippet";
+const STILL_RESTRICTED: &str = "does not lift the restrictions in the owner's server-snippet, as \
+                                it can in ingress-nginx. To admit more clients, change that \
+                                snippet";
 
 impl HostWide {
     pub(super) fn is_guest(&self, object: &ObjectName) -> bool {
@@ -76,8 +76,8 @@ impl HostWide {
                 .flat_map(|entry| &entry.rules);
             for rule in rules.filter(|rule| is_taken(&rule.path)) {
                 let consequence = format!(
-                    "is not served: a location in the server-snippet of the owner gets the \
-                     requests for {}. Use a more specific path",
+                    "is not served: a location in the owner's server-snippet gets the requests \
+                     for {}. Use a more specific path",
                     quoted(&rule.path)
                 );
                 found.extend(ownership.report(

@@ -24,9 +24,9 @@ use crate::tls::host_policy;
 const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
 /// The consequence for a guest.
-const NEEDS_HOST: &str = "would take all TLS connections from the owner, and the paths of its own \
-                          namespace close. Create the older Ingresses of the host again to make \
-                          it the owner, or replace it with backend-protocol: HTTPS";
+const NEEDS_HOST: &str = "would take all TLS connections from the owner, and its own namespace's \
+                          paths fail closed. Re-create the host's older Ingresses to make it the \
+                          owner, or replace it with backend-protocol: HTTPS";
 
 /// Reports the annotation if passthrough is disabled.
 pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
@@ -34,8 +34,8 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
         return None;
     }
 
-    let mut message = "It has no effect without the flag --enable-ssl-passthrough (setting \
-                       enable-ssl-passthrough): the gateway terminates TLS."
+    let mut message = "It has no effect without the --enable-ssl-passthrough flag (the \
+                       enable-ssl-passthrough setting): the gateway terminates TLS."
         .to_owned();
     if has_tls_backend(set, settings) {
         message +=

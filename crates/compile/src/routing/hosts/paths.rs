@@ -149,7 +149,7 @@ fn literal(
     match canonical_path(path) {
         Ok(canonical) => {
             if !set.is_canary()
-                && let Some(message) = literal_path(path, "set the annotation use-regex")
+                && let Some(message) = literal_path(path, "set the use-regex annotation")
             {
                 report(Severity::Warning, Reason::LiteralPath, message);
             }

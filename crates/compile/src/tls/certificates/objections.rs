@@ -153,7 +153,7 @@ impl RenewalGate<'_> {
             (Standing::Rejected, _) => {
                 let flaw = self.own_flaw(pair)?;
                 let message = format!(
-                    "the certificate of {} {}, so {name} uses that of {}",
+                    "the certificate of {} {}, so {name} uses the one from {}",
                     self.source_of(offer),
                     flaw.predicate(),
                     self.store.source_of(used)
@@ -329,8 +329,8 @@ impl RenewalGate<'_> {
             Hold::Moving => {
                 let (object, field) = requester?;
                 let message = format!(
-                    "neither a file nor the default certificate covers {name}, so it keeps that of \
-                     {} until {until}: provide one, or delete the old certificate",
+                    "neither a file nor the default certificate covers {name}, so it keeps the \
+                     one from {} until {until}: provide one, or delete the old certificate",
                     self.store.source_of(secret)
                 );
                 Finding::warning(Reason::AwaitingCertificate, message).at(object, field)

@@ -98,8 +98,8 @@ impl Builder<'_> {
                 continue;
             };
 
-            let consequence = "requires client certificates for the paths of the owner too. If \
-                               that is intended, move it to an object of the owner; otherwise add \
+            let consequence = "requires client certificates for the owner's paths too. If that is \
+                               intended, move it to one of the owner's objects; otherwise add \
                                auth-tls-scope: paths";
             self.report_guest(guest, AUTH_TLS_SECRET, GuestOutcome::Limited, consequence);
             return Some(HostRule::of(guest, ClientAuth::Checked(check)));

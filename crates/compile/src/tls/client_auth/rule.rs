@@ -82,7 +82,7 @@ impl Builder<'_> {
 
         // It would send the clients of the owner to a page of the guest.
         if self.ownership.is_guest(&set.owner) {
-            let consequence = "has no effect: move it to an object of the owner";
+            let consequence = "has no effect: move it to one of the owner's objects";
             self.report_guest(
                 set,
                 "auth-tls-error-page",
@@ -188,7 +188,7 @@ impl Builder<'_> {
 
         if authorities.has_expired_list(now) {
             let message = format!(
-                "A revocation list of Secret {secret} has expired: clients with certificates of \
+                "A revocation list of Secret {secret} has expired: clients with certificates from \
                  its issuer are rejected."
             );
             warn(Severity::Error, Reason::RevocationListExpired, message);

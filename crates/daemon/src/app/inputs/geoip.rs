@@ -204,7 +204,7 @@ fn write_copy(path: &Path, version: Option<FileVersion>, copy: &StateFile) -> Op
 fn read(path: &Path, room: u64) -> io::Result<(Arc<Database>, u64)> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() {
-        return Err(io::Error::other("it is no file"));
+        return Err(io::Error::other("it is not a file"));
     }
     if metadata.len() > room {
         return Err(io::Error::other(

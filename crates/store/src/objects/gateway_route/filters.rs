@@ -369,7 +369,7 @@ fn decode_redirect(
     };
     let port = number::<u16>(&redirect.member("port"))?;
     if port == Some(0) {
-        return Err("the port of the redirect is 0".into());
+        return Err("the redirect port is 0".into());
     }
 
     Ok(RedirectFilter {
@@ -407,7 +407,7 @@ fn decode_path(
         (Some("ReplaceFullPath"), full, None) => Ok(Some(PathFilter::Full(checked(full)?))),
         (Some("ReplacePrefixMatch"), None, _) if context.has_pattern => Err(
             "ReplacePrefixMatch needs a PathPrefix match: for a regular expression, use the \
-                 annotation portcullis.dev/rewrite-target"
+                 portcullis.dev/rewrite-target annotation"
                 .into(),
         ),
         (Some("ReplacePrefixMatch"), None, prefix) => {

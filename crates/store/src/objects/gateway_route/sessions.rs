@@ -92,7 +92,7 @@ fn cookie(
     lifetime: Option<u32>,
 ) -> Result<SessionCookie, Unsupported> {
     // The names of cookies and of header fields are both tokens.
-    HeaderName::try_from(name).map_err(|_| "the name of the cookie is invalid")?;
+    HeaderName::try_from(name).map_err(|_| "the cookie name is invalid")?;
 
     let path = text(options, "path").unwrap_or("/");
     // A semicolon would start another attribute of `Set-Cookie`.
@@ -101,7 +101,7 @@ fn cookie(
             .bytes()
             .any(|byte| byte == b';' || !byte.is_ascii_graphic())
     {
-        return Err("the path of the cookie is invalid".into());
+        return Err("the cookie path is invalid".into());
     }
 
     let max_age = match text(options, "lifetimeType").unwrap_or("Session") {

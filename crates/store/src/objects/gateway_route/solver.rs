@@ -22,7 +22,7 @@ pub(super) fn is_solver(
     }
 
     let message = format!(
-        "the route has the label {}, but is an ordinary route to which all guards apply: a solver \
+        "the route has the {} label, but is an ordinary route to which all guards apply: a solver \
          has only the path /.well-known/acme-challenge/TOKEN, one backend and no filters",
         Metadata::SOLVER_LABEL
     );

@@ -321,7 +321,7 @@ fn has_options_of_its_type(filter: &Element<'_>) -> Option<String> {
     for (kind, key) in FILTER_FIELDS {
         if (kind == given) != filter.get(key).is_some() {
             return Some(format!(
-                "a filter of type {kind} and the field {key} require each other"
+                "a filter of type {kind} and the {key} field require each other"
             ));
         }
     }

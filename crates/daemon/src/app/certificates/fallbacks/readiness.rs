@@ -105,7 +105,9 @@ impl Readiness {
             && let Some(cause) = self.regressions.values().next().cloned()
             && self.may_better_replica_be_ready(shared, now)
         {
-            self.obstacle = Some(format!("waiting for a repaired certificate file. {cause}"));
+            self.obstacle = Some(format!(
+                "waiting for the certificate file to be fixed. {cause}"
+            ));
             return;
         }
 
@@ -189,8 +191,8 @@ impl Readiness {
         let reported = self.regressions.iter().take(MAX_REPORTED);
         reported.map(move |(serial, cause)| {
             let message = format!(
-                "{cause}. {consequence}. Repair the file, or add {serial} to accept-certificates \
-                 if the change is intended."
+                "{cause}. {consequence}. Fix the file, or add {serial} to accept-certificates if \
+                 the change is intended."
             );
             Diagnostic::general(Severity::Error, "", Reason::MountedFileWorse, message)
         })

@@ -88,8 +88,8 @@ fn lost_holds(all: &BTreeMap<ObjectName, String>, store: &Store) -> Option<Diagn
     };
 
     let message = format!(
-        "A new process would not serve the previous certificate of {secret}{others}: \
-         {cause}. Repair the held renewals before the next start.",
+        "A new process would not serve the previous certificate of {secret}{others}: {cause}. Fix \
+         the held renewals before the next start.",
         secret = store.source_of(secret)
     );
     Some(Diagnostic::general(
