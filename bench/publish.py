@@ -80,7 +80,8 @@ def image(summary: Summary) -> str:
 
 
 def overview(summary: Summary) -> str:
-    lines = [["Lower is better", TITLES["portcullis"], TITLES["release"], "best peer"], ["---", "--:", "--:", "---"]]
+    header = ["Metric (lower is better)", "Portcullis image", "`cargo install` build", "Best competitor"]
+    lines = [header, ["---", "--:", "--:", "---"]]
     for heading, key in HIGHLIGHTS.items():
         row = summary.row(*key)
         _, best = min((value, target) for target, value in row.medians.items() if target in PEERS)
