@@ -16,29 +16,29 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the tables in crates/settings/src/schema/: cargo xtask generate pages -->
 
-Settings can be set by flags of `portcullis serve`, by environment variables, in the settings file (`--settings FILE`)
-or in the ConfigMap of the setting `configmap`, in this order of precedence. Not every setting has a flag. The
-ConfigMap cannot contain the settings that are needed to read it: `source`, `manifests`, `kubeconfig`,
+You can configure the gateway with `portcullis serve` flags, environment variables, a settings file (`--settings FILE`)
+or the ConfigMap named in the `configmap` setting, in that order of precedence. Not every setting has a flag. The
+ConfigMap can't contain the settings that the gateway needs in order to read it: `source`, `manifests`, `kubeconfig`,
 `watch-namespace` and `configmap`.
 
-The settings file is a flat YAML or JSON map, or a ConfigMap manifest with the settings in `data`. It is encoded in
-UTF-8, or in UTF-16 with a byte-order mark. Changes apply while the gateway runs. Unknown keys and invalid values are
-errors; after an invalid change, the last valid settings stay in use.
+The settings file is a flat YAML or JSON map, or a ConfigMap manifest with the settings under `data`. Save it as UTF-8,
+or as UTF-16 with a byte-order mark. You can edit it while the gateway is running. Unknown keys and invalid values are
+errors, and after an invalid edit the last valid settings stay in effect.
 
 - **Dynamic** settings apply immediately, without closing connections. **Restart-requiring** settings start a new
-  generation on the same sockets (see the setting `restart`). `portcullis diff OLD NEW` shows the effect of a change.
-- Durations: `500ms`, `6s`, `1m`, `2h`, `7d`, `1h30m`, or a number of seconds. Sizes: `512`, `8k`, `1m` or `1g`. Lists:
-  a YAML list, or text separated by commas or spaces.
-- In a ConfigMap or its manifest, an unknown key is ignored, and a setting with an invalid value keeps its last value.
-  After a stop and start, and in a new pod, it has its default.
-  Both are reported in the log, in `/api/v1/diagnostics` and as an Event of the ConfigMap.
-- All ConfigMap keys of ingress-nginx are known. Those with the same effect have the same name. Keys for nginx internals
-  have no effect; other unsupported keys cause a warning.
-- If a key restricts access and cannot be enforced (ModSecurity rules that block, an `http-snippet` with `deny`, or
-  `block-cidrs` with an invalid network at the start), all routes are closed: see
+  generation on the same sockets (see the `restart` setting). Run `portcullis diff OLD NEW` to preview a change.
+- Write durations as `500ms`, `6s`, `1m`, `2h`, `7d`, `1h30m` or a number of seconds, and sizes as `512`, `8k`, `1m` or
+  `1g`. A list can be a YAML list, or text separated by commas or spaces.
+- In a ConfigMap or a ConfigMap manifest, an unknown key is ignored, and a setting with an invalid value keeps its
+  previous value. It reverts to its default in a new pod, or when you stop and start the gateway. Both mistakes are
+  reported in the log, in `/api/v1/diagnostics` and as an Event on the ConfigMap.
+- The gateway recognizes every ingress-nginx ConfigMap key. Settings with the same effect have the same name. Keys for
+  nginx internals have no effect, and other unsupported keys cause a warning.
+- If a key restricts access but can't be enforced, all routes fail closed. Examples are ModSecurity rules that block, an
+  `http-snippet` with `deny`, and an invalid network in `block-cidrs` at startup. See
   [`unenforced-restrictions`](#unenforced-restrictions).
-- Empty environment variables count as not set. Unknown variables that start with `PORTCULLIS_` are reported, except
-  those that Kubernetes sets for a Service named `portcullis…`.
+- An empty environment variable counts as unset. Unknown variables that start with `PORTCULLIS_` are reported, except
+  the ones that Kubernetes sets for a Service named `portcullis…`.
 - Kubernetes never updates files that are mounted with `subPath`. Mount the folder instead.
 
 ";
@@ -109,7 +109,7 @@ fn anchor(heading: &str) -> String {
 
 fn markdown() -> String {
     let topics = topics();
-    let mut page = INTRODUCTION.to_owned() + "The topics:\n\n";
+    let mut page = INTRODUCTION.to_owned() + "Topics:\n\n";
     for (heading, _) in &topics {
         writeln!(page, "- [{heading}](#{})", anchor(heading)).unwrap();
     }

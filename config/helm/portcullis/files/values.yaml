@@ -1,17 +1,17 @@
 # Generated from config/helm/portcullis/values.yaml by `cargo xtask generate copies`. Do not edit.
-# Values have the same names as in the chart of ingress-nginx, so its values files work with this chart. The notes
-# after the installation list unknown and unsupported values.
+# Values have the same names as in the ingress-nginx chart, so your existing values files work with this chart. The
+# post-install notes list any unknown or unsupported values.
 #
-# Templates such as {{ .Release.Name }} are expanded where that chart expands them: in config, tcp, udp, annotations of
-# the Services for clients, affinity, topologySpreadConstraints, hostAliases, extraInitContainers, and extraVolumes of
-# defaultBackend.
+# Templates such as {{ .Release.Name }} are expanded in the same places as in that chart: config, tcp, udp, the
+# annotations on client-facing Services, affinity, topologySpreadConstraints, hostAliases, extraInitContainers, and
+# defaultBackend's extraVolumes.
 
 nameOverride: ""
 fullnameOverride: ""
-# Default: the namespace of the release.
+# Default: the release namespace.
 namespaceOverride: ""
-# Set by ingress-nginx.yaml. Where the same values have another effect in the chart of ingress-nginx, they have that
-# effect: see docs/migrating-from-ingress-nginx.md.
+# Set by ingress-nginx.yaml. Where a value behaves differently in the ingress-nginx chart, this selects that chart's
+# behavior. See docs/migrating-from-ingress-nginx.md.
 ingressNginxDefaults: false
 # Registry for all images, without a trailing slash.
 global:
@@ -26,13 +26,13 @@ controller:
   image:
     registry: ""
     image: portcullis
-    # Replaces registry and image.
+    # Overrides registry and image.
     repository: ""
-    # Default: the appVersion of the chart.
+    # Default: the chart's appVersion.
     tag: ""
     digest: ""
     pullPolicy: IfNotPresent
-    # With null, the cluster or the image selects them. On OpenShift, 65532 counts as null.
+    # Set these to null to let the cluster or the image choose. On OpenShift, 65532 is treated as null.
     runAsUser: 65532
     runAsGroup: 65532
     seccompProfile: null
@@ -41,16 +41,16 @@ controller:
   # Deployment or DaemonSet.
   kind: Deployment
   replicaCount: 2
-  # Ports of the process. Ports below 1024 add the capability NET_BIND_SERVICE. Further entries only declare a port,
-  # such as that of the setting redirect-port.
+  # Ports that the process listens on. A port below 1024 adds the NET_BIND_SERVICE capability. Extra entries only
+  # declare a port, such as the one in the redirect-port setting.
   containerPort:
     http: 8080
     https: 8443
-  # For these four, see docs/bare-metal.md.
+  # See docs/bare-metal.md for the next four values.
   hostNetwork: false
-  # With hostNetwork, a new pod serves on the ports of the node before the old one stops.
+  # With hostNetwork, lets a new pod start serving on the node's ports before the old one stops.
   sharePorts: false
-  # Serves the admin API to other hosts also with hostNetwork, and where metrics are exposed.
+  # Serves the admin API to other hosts even with hostNetwork, or where metrics are exposed.
   remoteAdmin: false
   hostPort:
     enabled: false
@@ -58,19 +58,19 @@ controller:
       http: 80
       https: 443
   dnsPolicy: ClusterFirst
-  # With hostNetwork, the address of the admin port and the default host of the probes. Default: all addresses.
+  # With hostNetwork, the admin port's address and the default host for probes. Default: all addresses.
   healthCheckHost: ""
 
-  # Settings: see docs/settings.md. ConfigMap keys of ingress-nginx with the same meaning have the same name.
+  # Gateway settings: see docs/settings.md. Settings that match an ingress-nginx ConfigMap key have the same name.
   config: {}
   configAnnotations: {}
   tcp: { annotations: {} }
   udp: { annotations: {} }
-  # Headers for all responses, and for all requests to backends.
+  # Headers to add to all responses, and to all backend requests.
   addHeaders: {}
   proxySetHeaders: {}
 
-  # Served value of the annotation kubernetes.io/ingress.class. Default: ingressClassResource.name.
+  # Value of the kubernetes.io/ingress.class annotation to serve. Default: ingressClassResource.name.
   ingressClass: ""
   # Serves an IngressClass with this name regardless of its controller.
   ingressClassByName: false
@@ -80,42 +80,42 @@ controller:
     enabled: true
     name: portcullis
     default: false
-    # Default: that of the class if it exists. Otherwise portcullis.dev/ingress-controller, followed by -NAME unless the
-    # name is portcullis, so that two releases do not serve each other's Ingresses.
+    # Default: the existing class's controller, if there is one. Otherwise portcullis.dev/ingress-controller, with -NAME
+    # appended unless the name is portcullis, so that two releases don't serve each other's Ingresses.
     controllerValue: ""
     annotations: {}
     parameters: {}
-    # Names of further classes with the same controller.
+    # Names of additional classes with the same controller.
     aliases: []
 
-  # GatewayClass, created if the cluster has the Gateway API, and never deleted. The setting gateway-controller is its
-  # controller name, by default portcullis.dev/gateway-controller with the same rules as for controllerValue.
+  # The GatewayClass is created if the cluster has the Gateway API, and is never deleted. Its controller name comes from
+  # the gateway-controller setting. Default: portcullis.dev/gateway-controller, with the same rules as controllerValue.
   gatewayClassResource:
     enabled: true
     name: portcullis
     annotations: {}
 
-  # Name of the Lease for leader election. Default: the release name with -leader.
+  # Name of the Lease for leader election. Default: the release name followed by -leader.
   electionID: ""
 
   publishService:
     enabled: true
-    # Another Service, as namespace/name.
+    # Publishes another Service instead, given as namespace/name.
     pathOverride: ""
   # Publishes internal instead of external node addresses, if publishService is disabled.
   reportNodeInternalIp: false
-  # Prefers the endpoints that EndpointSlices assign to the zone of a pod: see docs/backends.md.
+  # Prefers the endpoints that EndpointSlices assign to the pod's zone. See docs/backends.md.
   enableTopologyAwareRouting: false
 
-  # Watches a single namespace. Default: that of the release. IngressClasses are then not available: see
+  # Watches a single namespace, by default the release namespace. IngressClasses aren't available in this mode. See
   # docs/install.md.
   scope:
     enabled: false
     namespace: ""
-    # Label selector of the watched namespaces, if scope is disabled.
+    # Label selector for the namespaces to watch, if scope is disabled.
     namespaceSelector: ""
 
-  # Arguments of `portcullis serve` without dashes, such as { workers: 4 }. Flags of ingress-nginx are accepted.
+  # Flags for `portcullis serve`, without the dashes, such as { workers: 4 }. ingress-nginx flags are accepted too.
   extraArgs: {}
   extraEnvs: []
   extraVolumes: []
@@ -125,7 +125,7 @@ controller:
   labels: {}
   podAnnotations: {}
   podLabels: {}
-  # Fields of these two replace the defaults of the same name, which satisfy the restricted Pod Security Standard.
+  # Fields in these two values override the matching defaults, which meet the restricted Pod Security Standard.
   podSecurityContext: {}
   containerSecurityContext: {}
   sysctls: {}
@@ -141,24 +141,24 @@ controller:
     kubernetes.io/os: linux
   tolerations: []
   affinity: {}
-  # Default: spread across nodes and zones. Give your own constraints `matchLabelKeys: [pod-template-hash]`, or a
-  # rollout can put all new pods on one node.
+  # Default: spread across nodes and zones. If you write your own constraints, add
+  # `matchLabelKeys: [pod-template-hash]`, or a rollout can put all the new pods on one node.
   topologySpreadConstraints: []
 
-  # Default: a Deployment starts a new pod first, unless it uses ports of the node without sharePorts.
+  # Default: a Deployment starts the new pod first, unless it binds the node's ports without sharePorts.
   updateStrategy: {}
-  # With the webhook, 0 means 3.
+  # If the webhook is enabled, 0 means 3.
   minReadySeconds: 0
   progressDeadlineSeconds: 0
-  # Must exceed the sum of preStopSleepSeconds and the setting worker-shutdown-timeout.
+  # Must be greater than preStopSleepSeconds plus the worker-shutdown-timeout setting.
   terminationGracePeriodSeconds: 270
-  # Time in which a terminating pod keeps serving, until load balancers have removed it. If it exceeds the grace
-  # period, half of that period applies.
+  # How long a terminating pod keeps serving, so that load balancers have time to remove it. If this exceeds the grace
+  # period, half the grace period is used instead.
   preStopSleepSeconds: 15
-  # Hooks of the container. The image has no shell: of a preStop command with one, only `sleep N` is kept. A preStop
-  # hook replaces preStopSleepSeconds.
+  # Container lifecycle hooks. The image has no shell, so if a preStop command uses one, only its `sleep N` is kept. A
+  # preStop hook replaces preStopSleepSeconds.
   lifecycle: {}
-  # The chart sets the path and the port of a probe. null removes the probe.
+  # The chart sets each probe's path and port. Set a probe to null to remove it.
   startupProbe: {}
   livenessProbe:
     periodSeconds: 10
@@ -168,15 +168,15 @@ controller:
     periodSeconds: 5
     timeoutSeconds: 1
     failureThreshold: 3
-  # With `limits.memory`, the gateway sheds load from half of that limit: see docs/limits.md. Without one, set
-  # `memory-limit` in `config`, or it may use the memory of the node.
+  # If you set `limits.memory`, the gateway starts to shed load at half that limit. See docs/limits.md. Otherwise, set
+  # `memory-limit` in `config`, or the gateway may use all of the node's memory.
   resources:
     requests:
       cpu: 100m
       memory: 128Mi
   resizePolicy: []
 
-  # PodDisruptionBudget, with more than one replica: set one of these.
+  # PodDisruptionBudget, created if there is more than one replica. Set one of these.
   minAvailable: ""
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: ""
@@ -191,9 +191,9 @@ controller:
     behavior:
       scaleDown:
         stabilizationWindowSeconds: 600
-  # Further metrics of the HorizontalPodAutoscaler.
+  # Additional metrics for the HorizontalPodAutoscaler.
   autoscalingTemplate: []
-  # A ScaledObject of KEDA, instead of autoscaling.
+  # Creates a KEDA ScaledObject. Use it instead of autoscaling.
   keda:
     enabled: false
     minReplicas: 1
@@ -218,18 +218,18 @@ controller:
     loadBalancerClass: ""
     loadBalancerSourceRanges: []
     allocateLoadBalancerNodePorts: null
-    # Empty: Cluster, but `helm upgrade` keeps the policy of a Service that exists.
+    # Empty means Cluster, but `helm upgrade` keeps an existing Service's policy.
     externalTrafficPolicy: Local
     healthCheckNodePort: 0
     trafficDistribution: ""
-    # Declares the protocols http and https of the ports, which some load balancers use for health checks.
+    # Declares the ports' protocols as http and https, which some load balancers use for health checks.
     appProtocol: false
     sessionAffinity: ""
     ipFamilyPolicy: PreferDualStack
     ipFamilies: []
     enableHttp: true
     enableHttps: true
-    # With use-http3 in controller.config, adds a UDP port with the numbers of https.
+    # If use-http3 is set in controller.config, adds a UDP port with the same port numbers as https.
     enableHttp3: true
     ports:
       http: 80
@@ -241,18 +241,18 @@ controller:
     nodePorts:
       http: ""
       https: ""
-      # By port number in `tcp` or `udp`.
+      # Keyed by the port number in `tcp` or `udp`.
       tcp: {}
       udp: {}
     external:
-      # With false, the Service above is not created, and the addresses of the internal one are published.
+      # If false, the Service above isn't created, and the internal Service's addresses are published instead.
       enabled: true
       labels: {}
-    # A second Service for the same pods. Empty values of type, externalTrafficPolicy, ipFamilyPolicy, ports and
-    # targetPorts are taken from above.
+    # A second Service for the same pods. If you leave type, externalTrafficPolicy, ipFamilyPolicy, ports or targetPorts
+    # empty, the value above is used.
     internal:
       enabled: false
-      # A load balancer is only created with annotations or a class, which must make it internal.
+      # A load balancer is created only if you set annotations or a class. Make sure that they mark it as internal.
       annotations: {}
       loadBalancerClass: ""
       labels: {}
@@ -277,14 +277,14 @@ controller:
   metrics:
     enabled: false
     port: 10254
-    # In the Service. The port of the container is named admin.
+    # Port name in the Service. The container port is named admin.
     portName: metrics
     service:
       enabled: true
       annotations: {}
       labels: {}
       servicePort: 10254
-      # Headless, unless it has another type or external addresses.
+      # The Service is headless unless you give it another type or external addresses.
       type: ClusterIP
       clusterIP: ""
       externalIPs: []
@@ -320,29 +320,29 @@ controller:
 
   networkPolicy:
     enabled: false
-    # Clients with access to the admin port, which has no authentication.
+    # Clients that may reach the admin port, which has no authentication.
     adminFrom:
     - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } }
 
-  # Shared session ticket keys. The gateway creates the first one, and a CronJob rotates them. Not in the chart of
-  # ingress-nginx.
+  # Shared session ticket keys. The gateway creates the first key, and a CronJob rotates them. The ingress-nginx chart
+  # doesn't have this value.
   sessionTickets:
     enabled: false
     schedule: "17 */6 * * *"
     keep: 3
 
-  # Memory for OCSP staples and the object cache, which is used if the API server is unavailable at the start: a few
-  # kilobytes per Secret and Ingress. Not in the chart of ingress-nginx.
+  # Memory for OCSP staples and the object cache, which is used if the API server is unavailable at startup. Allow a few
+  # kilobytes per Secret and Ingress. The ingress-nginx chart doesn't have this value.
   stateSizeLimit: 128Mi
 
   # Validates Ingresses on creation and update. The gateway issues the certificate itself, without cert-manager.
   admissionWebhooks:
     enabled: false
     port: 9443
-    # "Fail" rejects all changes of Ingresses while no gateway is available.
+    # "Fail" rejects all Ingress changes while no gateway is available.
     failurePolicy: Ignore
     timeoutSeconds: 10
-    # Also reviews TLS Secrets, so that kubectl warns about a certificate that will be held. It never denies one.
+    # Also checks TLS Secrets, so that kubectl warns you about a certificate that will be held. It never rejects one.
     secrets: false
     annotations: {}
     namespaceSelector: {}
@@ -358,18 +358,19 @@ controller:
       loadBalancerIP: ""
       loadBalancerSourceRanges: []
 
-# Backend for requests without a route and for `custom-http-errors`. Without an image, the gateway responds itself.
+# Backend for requests that match no route, and for `custom-http-errors`. If you set no image, the gateway responds
+# itself.
 defaultBackend:
   enabled: false
   image:
     registry: ""
     image: ""
-    # Replaces registry and image.
+    # Overrides registry and image.
     repository: ""
     tag: latest
     digest: ""
     pullPolicy: IfNotPresent
-    # On OpenShift, 65534 counts as null.
+    # On OpenShift, 65534 is treated as null.
     runAsUser: 65534
     runAsGroup: null
     runAsNonRoot: true
@@ -397,7 +398,7 @@ defaultBackend:
   runtimeClassName: ""
   labels: {}
   podSecurityContext: {}
-  # Replaces the security fields of `image`.
+  # Overrides the security fields under `image`.
   containerSecurityContext: {}
   livenessProbe: { initialDelaySeconds: 30, timeoutSeconds: 5 }
   readinessProbe: { periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6 }
@@ -435,20 +436,20 @@ portNamePrefix: ""
 # The workload CA: see docs/ca.md.
 ca:
   enabled: false
-  # Deployment: in pods of its own. Gateway: in the pods of the gateway.
+  # Deployment runs the CA in its own pods. Gateway runs it in the gateway's pods.
   mode: Deployment
-  # Namespace of the root, the Lease, the Services and the Deployment. Before you change it, copy the Secret
-  # istio-ca-secret there. `helm upgrade` fails without it, because the CA would create another root.
+  # Namespace for the root, the Lease, the Services and the Deployment. Before you change it, copy the istio-ca-secret
+  # Secret to the new namespace. Otherwise `helm upgrade` fails, because the CA would create a different root.
   namespace: istio-system
-  # Creates it if it is missing, with a Job that runs before the installation. It is never deleted. Requires rbac.create.
+  # Creates the namespace if it's missing, using a pre-install Job. It's never deleted. Requires rbac.create.
   createNamespace: true
-  # Services with the ports 8060 and 15012. Add istio-citadel after you have deleted the Service of Citadel.
+  # Services that expose ports 8060 and 15012. Add istio-citadel once you have deleted Citadel's own Service.
   services: [istio-ca]
   clusterDomain: cluster.local
-  # With false, only namespaces with the label ca.istio.io/override=true or ca.istio.io/env get Secrets.
+  # If false, only namespaces labeled ca.istio.io/override=true or ca.istio.io/env get Secrets.
   enableNamespacesByDefault: true
-  # SHA-256 fingerprint of a published root to give up, after which no running workload is trusted. The CA names it
-  # when it waits for its Secret. Remove it afterwards.
+  # SHA-256 fingerprint of a published root to abandon. Once it's abandoned, no running workload is trusted. The CA
+  # reports the fingerprint while it waits for its Secret. Remove this value afterwards.
   replaceRoot: ""
   # Additional names in Secrets, as account.namespace:name.
   customDnsNames: []
@@ -462,43 +463,44 @@ ca:
   # Serves the roots to other trust domains as a SPIFFE bundle, on port 8061 of the Services.
   bundleEndpoint:
     enabled: false
-  # The following values apply to the mode Deployment.
+  # The following values apply in Deployment mode.
   replicaCount: 2
-  # Namespaces to which Secrets, ConfigMaps and the permissions for them are limited. Default: all.
+  # Limits Secrets, ConfigMaps and the permissions for them to these namespaces. Default: all.
   listenedNamespaces: []
-  # Flags of `portcullis ca serve`, such as `workload-cert-ttl: 2160h`.
+  # Flags for `portcullis ca serve`, such as `workload-cert-ttl: 2160h`.
   extraArgs: {}
   resources: {}
   nodeSelector: {}
   tolerations: []
   affinity: {}
 
-# The mesh port (15443) and the HBONE port (15008) of the gateway: see docs/mesh.md.
+# The gateway's mesh port (15443) and HBONE port (15008). See docs/mesh.md.
 mesh:
   enabled: false
   # Experimental: the CA sends pods, Services and policies to Istio's ztunnel, in place of istiod. Implies ca.enabled,
   # mesh.enabled and an admission webhook for policies. See docs/ztunnel.md.
   ztunnel:
     enabled: false
-  # Also that of the CA.
+  # The CA uses this trust domain too.
   trustDomain: cluster.local
   rootNamespace: istio-system
-  # Secret (namespace/name) with the identity of the gateway. Default: its pod certificate with
-  # ca.podCertificates.enabled in the mode Deployment, otherwise the Secret that the CA writes for its account.
+  # Secret (namespace/name) with the gateway's identity. Default: its pod certificate if ca.podCertificates.enabled is
+  # set in Deployment mode, otherwise the Secret that the CA writes for its ServiceAccount.
   certificate: ""
-  # The identity with which clients of the public ports reach pods, so that STRICT allows them. See docs/mesh.md.
+  # The identity that the gateway uses on behalf of clients on the public ports, so that STRICT lets them reach pods.
+  # See docs/mesh.md.
   edgeIdentity:
-    # Creates the ServiceAccount FULLNAME-edge, without permissions, and uses the Secret that the CA writes for it.
+    # Creates a FULLNAME-edge ServiceAccount with no permissions, and uses the Secret that the CA writes for it.
     enabled: false
-    # Secret (namespace/name) to use instead of that ServiceAccount. It must not have the identity of the waypoint.
+    # Secret (namespace/name) to use instead of that ServiceAccount. It must not have the waypoint's identity.
     certificate: ""
 
 rbac:
   create: true
-  # With controller.scope, grants the permissions in a Role instead of a ClusterRole, without the Gateway API.
+  # With controller.scope, grants permissions through a Role instead of a ClusterRole. The Gateway API is left out.
   scope: false
-  # all: the gateway may read every Secret of the watched namespaces. granted: only its own, and those that a namespace
-  # grants with a RoleBinding. Before you switch, see docs/secret-grants.md.
+  # With all, the gateway can read every Secret in the watched namespaces. With granted, it can read only its own and
+  # the ones that a namespace grants with a RoleBinding. Read docs/secret-grants.md before you switch.
   secretAccess: all
 
 serviceAccount:

@@ -637,35 +637,36 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from crates/admin/src/metrics/families.rs: cargo xtask generate pages -->
 
-`/metrics` on the admin port, in the Prometheus text format.
+The admin port serves metrics at `/metrics`, in the Prometheus text format.
 
-- Metrics that ingress-nginx also has keep its names and labels (`nginx_ingress_controller_…`), so that its dashboards
-  and alerts continue to work. They also have `controller_class` and, in a pod, `controller_namespace` and
+- Metrics that also exist in ingress-nginx keep their names (`nginx_ingress_controller_…`) and labels, so your
+  dashboards and alerts keep working. They also carry `controller_class` and, in a pod, `controller_namespace` and
   `controller_pod`.
-- `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, or empty.
-- `status` is the 5xx of a failed backend even if an error page has a lower one, so that
+- `service` is the Service that handled the request. `canary` is `namespace-service-port` for a canary, and otherwise
+  empty.
+- When a backend fails, `status` is its 5xx even if an error page responds with a lower status, so that
   [canary releases](progressive-delivery.md) see the failure.
-- `host` is a host of an Ingress, `_` for rules without a host, and `_unknown` for requests to any other host. `path`
+- `host` is the host in the Ingress, `_` for rules without a host, or `_unknown` for requests to any other host. `path`
   is the path in the Ingress.
-- The number of series depends only on the configuration, not on clients: unusual methods count as `OTHER`, and after
-  24 combinations of method and status on one route, further ones count as `OTHER` with a status class (`4xx`).
-- A route has series from its first request until it is deleted. With thousands of routes, omit histograms with
-  [`exclude-socket-metrics`](settings.md#exclude-socket-metrics).
-- Histograms of requests have no `status` and `method` labels; `nginx_ingress_controller_requests` has both.
-- With the workload CA enabled, there are also metrics with the names of Istio's CA.
+- The number of series depends only on your configuration, not on clients. Unusual methods count as `OTHER`. Once a
+  route has seen 24 combinations of method and status, new ones count as `OTHER` with a status class (`4xx`).
+- A route's series appear with its first request and last until the route is deleted. If you have thousands of routes,
+  omit the histograms with [`exclude-socket-metrics`](settings.md#exclude-socket-metrics).
+- Request histograms have no `status` or `method` label. `nginx_ingress_controller_requests` has both.
+- If you enable the workload CA, you also get its metrics, under the same names as in Istio's CA.
 
-The connection states `reading`, `writing`, `waiting` and `handled` of ingress-nginx have no equivalent.
+There is no equivalent for ingress-nginx's `reading`, `writing`, `waiting` and `handled` connection states.
 
 ## As in ingress-nginx
 
-With the controller class of ingress-nginx, or [`nginx-metrics: on`](settings.md#nginx-metrics), the series of requests
-differ from the descriptions on this page:
+With the ingress-nginx controller class or [`nginx-metrics: on`](settings.md#nginx-metrics), request metrics differ from
+the descriptions on this page:
 
-- `service` of a canary is that of its main Ingress.
-- Histograms have `status` and `method`, except `connect_duration_seconds`. A route has at most 29 combinations. Their
-  bounds are [settings](settings.md#time-buckets).
-- `response_duration_seconds` ends with the body, and sizes include the head.
-- Requests for unknown hosts are not counted.
+- For a canary, `service` is the main Ingress's Service.
+- All histograms except `connect_duration_seconds` have `status` and `method` labels, with at most 29 combinations per
+  route. You can [configure their buckets](settings.md#time-buckets).
+- `response_duration_seconds` runs until the end of the body, and sizes include the headers.
+- Requests for unknown hosts aren't counted.
 
 ## Failed TLS handshakes
 
@@ -673,15 +674,16 @@ differ from the descriptions on this page:
 portcullis_tls_handshake_failures_total{reason=\"failed\",cause=\"alert_unknown_ca\",host=\"shop.example.com\"} 12
 ```
 
-`host` is the host of an Ingress or a route that the server name matches, such as `*.example.com`. It is `_unknown` if
-none matches or the name was not read. The causes `alert_…` are what clients claim: any client can send an alert.
-[Troubleshooting](troubleshooting.md#tls-handshakes-fail) has the repairs.
+`host` is the Ingress or route host that matches the server name, such as `*.example.com`. It's `_unknown` if nothing
+matches or the name wasn't read. The `alert_…` causes are only what the client claims, since any client can send any
+alert. See [Troubleshooting](troubleshooting.md#tls-handshakes-fail) for the fixes.
 ";
 
 fn handshake_causes() -> String {
     let mut text = format!(
-        "At most {MAX_SERIES} series name a host; further failures count as host `_other`. At that limit, series \
-         without a failure for an hour are removed. So are those of a deleted host.\n\n\
+        "At most {MAX_SERIES} series are labeled with a host, and any further failures count as `_other`. At that \
+         limit, series that haven't seen a failure for an hour are removed. A deleted host's series are \
+         removed too.\n\n\
          | `cause` | `reason` | meaning |\n|---|---|---|\n"
     );
     for cause in HandshakeCause::ALL {
@@ -705,7 +707,7 @@ Counter. Requests for OCSP responses by result. Labels: `result`.
 
 ### portcullis_ocsp_fetch_duration_seconds
 
-Histogram. Time of a request for an OCSP response, including name resolution.
+Histogram. Time to fetch an OCSP response, including name resolution.
 
 ### portcullis_revocation_fetches_total
 

@@ -1,25 +1,25 @@
 //! Status and logs.
 
 super::generate::topic! {
-    /// Writes addresses to the status of Ingresses.
+    /// Writes the gateway's addresses to each Ingress's status.
     update_status: bool = true,
         Dynamic, None, "false";
-    /// Address for the status of Ingresses. Takes precedence over `publish-service`.
+    /// Address to publish in the Ingress status. Takes precedence over `publish-service`.
     publish_status_address: Option<String> = None,
         Dynamic, None, "203.0.113.7";
-    /// Service (namespace/name) whose addresses are written to the status of Ingresses. Default:
-    /// the addresses of the nodes.
+    /// Service (namespace/name) whose addresses are published in the Ingress status. Default: the
+    /// node addresses.
     publish_service: Option<ObjectName> = None,
         Dynamic, None, "ingress/portcullis";
-    /// Writes the internal instead of the external addresses of the nodes, unless one of the two
-    /// settings above is set.
+    /// Publishes the nodes' internal addresses instead of their external ones. Has no effect if
+    /// `publish-status-address` or `publish-service` is set.
     report_node_internal_ip_address: bool = false,
         Dynamic, None, "true";
-    /// Name of the Lease for leader election, in the namespace of the gateway. Several gateways in
-    /// one namespace need different names.
+    /// Name of the Lease for leader election, in the gateway's namespace. If you run several
+    /// gateways in one namespace, give each a different name.
     election_id: String = "portcullis-leader".into(),
         Restart("leader election starts with the process"), None, "edge-leader";
-    /// Removes the addresses from the status of Ingresses when the last replica stops.
+    /// Removes the addresses from the Ingress status when the last replica stops.
     update_status_on_shutdown: bool = false,
         Dynamic, None, "true";
     /// Minimum severity of log lines: `error`, `warn`, `info`, `debug` or `trace`.
@@ -31,20 +31,20 @@ super::generate::topic! {
     /// Logs every request, with [these fields](rules/monitoring.md#the-access-log).
     access_log: bool = true,
         Dynamic + NotCompiled, None, "false";
-    /// Custom access log format with nginx variables, such as `$remote_addr` and
-    /// `$http_user_agent`. See [all variables](rules/monitoring.md#the-access-log). With the
-    /// controller class of ingress-nginx, it is read as a string of nginx in single quotes: escapes
-    /// are resolved, and `' '` joins two strings.
+    /// Custom access log format, using [nginx variables](rules/monitoring.md#the-access-log) such
+    /// as `$remote_addr` and `$http_user_agent`. With the ingress-nginx controller class, the value
+    /// is parsed as a single-quoted nginx string: escapes are resolved, and `' '` joins two
+    /// strings.
     log_format_upstream: Option<LogLineFormat> = None,
         Dynamic + NotCompiled, None, "$remote_addr \"$request\" $status";
-    /// Escapes values in `log-format-upstream` for JSON strings.
+    /// Escapes values in `log-format-upstream` for use in JSON strings.
     log_format_escape_json: bool = false,
         Dynamic + NotCompiled, None, "true";
-    /// Does not escape quotes and backslashes in `log-format-upstream`.
+    /// Leaves quotes and backslashes in `log-format-upstream` unescaped.
     log_format_escape_none: bool = false,
         Dynamic + NotCompiled, None, "true";
-    /// Does not log requests with these paths (including the query). Each is compared as text, as a
-    /// regular expression after `~`, or as one that ignores case after `~*`.
+    /// Request paths (including the query) to leave out of the access log. Each entry is literal
+    /// text, a regular expression prefixed with `~`, or a case-insensitive one prefixed with `~*`.
     skip_access_log_urls: Vec<MapPattern> = Vec::new(),
         Dynamic + NotCompiled, None, "/healthz, ~^/static/";
 }

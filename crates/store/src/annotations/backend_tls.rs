@@ -69,43 +69,44 @@ pub(super) fn available<T>(
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Secret for TLS connections to backends (`backend-protocol` `HTTPS` or `GRPCS`): `tls.crt`
-    /// and `tls.key` contain the client certificate of the gateway, `ca.crt` the CA for
+    /// Secret for TLS connections to backends, when `backend-protocol` is `HTTPS` or `GRPCS`.
+    /// `tls.crt` and `tls.key` hold the gateway's client certificate, and `ca.crt` holds the CA for
     /// `proxy-ssl-verify`. Each part is optional. Changes apply to new connections. If the Secret
-    /// is missing or invalid, requests get 503. In a folder of manifests, the name can also be that
-    /// of a CA file, such as `backends.crt`.
+    /// is missing or invalid, requests get 503. In a folder of manifests, you can also name a CA
+    /// file, such as `backends.crt`.
     "proxy-ssl-secret": CA_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
         Ignored, "no client certificate", "shop/backend-tls", VerifiesBackend;
-    /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of
-    /// `proxy-ssl-secret`, or without it by a public CA or one of the machine, and contain the name
-    /// in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it must contain a valid revocation
-    /// list for every CA in the chain. If the verification fails, the client gets 502.
+    /// Verifies backend certificates. A certificate must contain the name in `proxy-ssl-name` and
+    /// be issued by a CA in the `ca.crt` of `proxy-ssl-secret` or, if there is none, by a public or
+    /// system CA. If the Secret also has a `ca.crl`, that must contain a valid revocation list for
+    /// every CA in the chain. If verification fails, the client gets 502.
     "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = on,
         Narrows {
             apply: |stated| stated.route.backend.tls().verify = true,
             consequence: "Backends are verified until the value is corrected",
         }, "`off`", "on", VerifiesBackend;
-    /// Pins the certificates of backends: the gateway accepts only these, even if they have expired
-    /// or lack the name. This replaces the checks of `proxy-ssl-verify`. With any other certificate,
-    /// the client gets 502. Colons between the digits are optional. Like all `proxy-ssl-*`
-    /// annotations, it has no effect on a Service with a BackendTLSPolicy.
+    /// Pins backend certificates. The gateway accepts only these certificates, even if they have
+    /// expired or don't contain the expected name. This replaces the `proxy-ssl-verify` checks. If
+    /// a backend presents any other certificate, the client gets 502. Colons between the digits are
+    /// optional. Like all `proxy-ssl-*` annotations, this has no effect on a Service with a
+    /// BackendTLSPolicy.
     "proxy-ssl-fingerprint": PINS => |stated, pins| stated.route.backend.tls().pins = pins,
         Closes, "no pinned certificate", "5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8", VerifiesBackend;
-    /// Maximum number of intermediate certificates in the chain of a backend, if `proxy-ssl-secret`
-    /// has a `ca.crt`.
+    /// Maximum number of intermediate certificates in a backend's chain. Applies if
+    /// `proxy-ssl-secret` has a `ca.crt`.
     "proxy-ssl-verify-depth": COUNT => |stated, depth| stated.route.backend.tls().depth = Some(depth),
         Ignored, "`1`", "2";
-    /// Name that the certificate of the backend must contain. The gateway also sends it as SNI.
-    /// Write an IPv6 address in brackets.
+    /// Name that the backend's certificate must contain. The gateway also sends it as SNI. Put IPv6
+    /// addresses in brackets.
     "proxy-ssl-name": NAME => |stated, name| stated.route.backend.tls().name = Some(name),
-        Ignored, "the host of the request, as the backend gets it", "backend.example.com", VerifiesBackend;
-    /// Sends the name as SNI.
+        Ignored, "the request's host, as sent to the backend", "backend.example.com", VerifiesBackend;
+    /// Sends the name from `proxy-ssl-name` as SNI.
     "proxy-ssl-server-name": ON_OFF => |stated, on| stated.route.backend.tls().hides_name = !on,
         Ignored, "`on`", "off";
     /// TLS versions for connections to backends.
     "proxy-ssl-protocols": VERSIONS => |stated, versions| stated.route.backend.tls().versions = versions,
         Ignored, "both", "TLSv1.3";
-    /// TLS 1.2 cipher suites for connections to backends. Those of TLS 1.3 are always enabled.
+    /// TLS 1.2 cipher suites for connections to backends. TLS 1.3 suites are always enabled.
     "proxy-ssl-ciphers": CIPHERS => |stated, ciphers| stated.route.backend.tls().ciphers = ciphers,
         Ignored, "all supported suites", "HIGH:!aNULL:!MD5";
 };

@@ -67,7 +67,7 @@ const SECONDS: Reader<Duration> = Reader {
 };
 
 const NEXT_UPSTREAM: Reader<Box<[NextUpstream]>> = Reader {
-    expects: "causes such as `error`, `timeout` or `http_503`, separated by blanks",
+    expects: "conditions such as `error`, `timeout` or `http_503`, separated by spaces",
     read: |value| {
         let causes = value
             .text
@@ -80,86 +80,87 @@ const NEXT_UPSTREAM: Reader<Box<[NextUpstream]>> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Protocol of the endpoints, not case-sensitive: `HTTP` (HTTP/1.1), `HTTPS`, `GRPC` (HTTP/2
-    /// without TLS), `GRPCS`, or `AUTO_HTTP` (the scheme in `X-Forwarded-Proto`; with the
-    /// controller class of ingress-nginx, that of the connection). `FCGI` [needs a web
-    /// server](companions.md#fastcgi): requests get 503.
+    /// Protocol that the endpoints speak (case-insensitive): `HTTP` (HTTP/1.1), `HTTPS`, `GRPC`
+    /// (HTTP/2 without TLS), `GRPCS` or `AUTO_HTTP`. `AUTO_HTTP` follows the scheme in
+    /// `X-Forwarded-Proto` or, with the ingress-nginx controller class, the connection's scheme.
+    /// `FCGI` [needs a web server](companions.md#fastcgi), so requests get 503.
     "backend-protocol": PROTOCOL => |stated, protocol| stated.route.backend.protocol = Some(protocol),
         Ignored, "`HTTP`", "GRPC";
-    /// `close` opens a new connection to the backend for each request. WebSockets work with every
+    /// `close` opens a new connection to the backend for each request. WebSockets work with any
     /// value.
     "connection-proxy-header": CONNECTION => |stated, persistence| stated.route.backend.persistence = persistence,
         Ignored, "`keep-alive`", "close";
     /// `1.0` sends HTTP/1.0 requests, each on a new connection. Requests that need HTTP/1.1 still
     /// use it: WebSockets, bodies of unknown length and `Expect: 100-continue`.
     "proxy-http-version": VERSION => |stated, version| stated.route.backend.version = Some(version),
-        Ignored, "the setting `proxy-http-version`", "1.0";
-    /// Mutual TLS with workloads of the mesh (`HTTP` becomes `HTTPS`, and `GRPC` becomes `GRPCS`):
-    /// the gateway presents its own certificate (setting `ca-gateway-account`, or else
-    /// `hbone-certificate`) and accepts only certificates of the mesh from its trust domain.
-    /// For clients of the public ports, `mesh-edge-certificate` takes precedence. Without any of
-    /// these settings, requests fail.
+        Ignored, "the `proxy-http-version` setting", "1.0";
+    /// Uses mutual TLS with mesh workloads, so `HTTP` becomes `HTTPS` and `GRPC` becomes `GRPCS`.
+    /// The gateway presents its own certificate, from the `ca-gateway-account` setting or else
+    /// `hbone-certificate`, and accepts only mesh certificates from its trust domain. For clients
+    /// on the public ports, `mesh-edge-certificate` takes precedence. If none of these is set,
+    /// requests fail.
     "backend-mtls": SWITCH => |stated, on| stated.route.backend.mtls = on,
         Ignored, "`false`", "true";
-    /// Sends requests to the cluster IP of the Service instead of its endpoints, for a mesh or
-    /// network that balances the load. The gateway then does not know which endpoints are ready.
-    /// Headless Services are reached through their endpoints. If mesh policies could apply to the
-    /// pods, requests get 403, because the gateway cannot know which pod would respond.
+    /// Sends requests to the Service's cluster IP instead of its endpoints. Use it when a mesh or
+    /// the network does the load balancing. The gateway then can't tell which endpoints are ready.
+    /// Headless Services are still reached through their endpoints. If mesh policies could apply to
+    /// the pods, requests get 403, because the gateway can't know which pod would respond.
     "service-upstream": SWITCH => |stated, on| stated.route.backend.by_service = Some(on),
-        Ignored, "the setting `service-upstream`", "true";
-    /// Forwards TLS connections for the hosts of the Ingress to the backend of the path `/`, which
-    /// terminates TLS with its own certificate. Requires the setting `enable-ssl-passthrough`. See
-    /// [the rules](rules/protocols.md#tls-pass-through) for the annotations that apply to such
-    /// connections, and for the requests that are not passed through.
+        Ignored, "the `service-upstream` setting", "true";
+    /// Forwards TLS connections for the Ingress's hosts to the backend for `/`, which terminates
+    /// TLS with its own certificate. Requires the `enable-ssl-passthrough` setting. See [the
+    /// rules](rules/protocols.md#tls-pass-through) for which annotations apply to these connections
+    /// and which requests aren't passed through.
     "ssl-passthrough": SWITCH => |stated, on| stated.is_passed_through = on,
         Ignored, "`false`", "true";
-    /// Version of the PROXY protocol header that backends receive with `ssl-passthrough`. It
-    /// contains the client address.
+    /// PROXY protocol version to use with `ssl-passthrough`. The header passes the client address
+    /// to the backend.
     "proxy-protocol": PROXY_VERSION => |stated, version| stated.passthrough.proxy_header = Some(version),
         Ignored, "no header", "v2";
-    /// The workload CA (setting `ca`) issues and renews the Secrets in the `tls` section. This
-    /// annotation exists only under the prefix `portcullis.dev`. Secrets that the CA did not issue
-    /// are not changed.
+    /// Has the workload CA (see the `ca` setting) issue and renew the Secrets in the `tls` section.
+    /// The CA never changes a Secret that it didn't issue. This annotation works only with the
+    /// `portcullis.dev` prefix.
     "issue-certificate": SWITCH => |_, _| {},
         Ignored, "`false`", "true";
-    /// Maximum size of a request body, in bytes or with `k`, `m` or `g`. Larger ones get 413. `0`
-    /// means no limit.
+    /// Maximum size of a request body, in bytes or with a `k`, `m` or `g` suffix. Larger requests
+    /// get 413. `0` means no limit.
     "proxy-body-size": BODY_SIZE => |stated, size| stated.route.policy.max_body = Some(size),
-        Ignored, "the setting `proxy-body-size`", "8m";
-    /// `on` [buffers request bodies](rules/backends.md#request-buffering), so that slow clients do not
-    /// occupy the backend and each body has a `Content-Length`. `off` forwards them as they arrive.
+        Ignored, "the `proxy-body-size` setting", "8m";
+    /// `on` [buffers request bodies](rules/backends.md#request-buffering), so that slow clients
+    /// don't tie up the backend and every body has a `Content-Length`. `off` forwards bodies as
+    /// they arrive.
     "proxy-request-buffering": ON_OFF => |stated, on| stated.route.policy.buffers_body = Some(on),
-        Ignored, "the setting `proxy-request-buffering`", "off";
-    /// `on` [buffers responses](rules/backends.md#response-buffering), so that slow clients do not occupy
-    /// the backend. Data is still sent as soon as the client takes it.
+        Ignored, "the `proxy-request-buffering` setting", "off";
+    /// `on` [buffers responses](rules/backends.md#response-buffering), so that slow clients don't
+    /// tie up the backend. Data is still sent as soon as the client can accept it.
     "proxy-buffering": ON_OFF => |stated, on| stated.route.policy.buffers_response = Some(on),
-        Ignored, "the setting `proxy-buffering`", "on";
-    /// Size of the file for one buffered response. The rest is forwarded at the speed of the
-    /// client.
+        Ignored, "the `proxy-buffering` setting", "on";
+    /// Maximum size of the temporary file for one buffered response. The rest is forwarded at the
+    /// client's pace.
     "proxy-max-temp-file-size": FILE_SIZE => |stated, size| stated.route.policy.max_response_file = Some(size),
-        Ignored, "the setting `proxy-max-temp-file-size`", "64m";
+        Ignored, "the `proxy-max-temp-file-size` setting", "64m";
     /// Timeout for connecting to an endpoint, in seconds.
     "proxy-connect-timeout": SECONDS => |stated, time| stated.route.policy.connect_timeout = Some(time),
-        Ignored, "the setting `proxy-connect-timeout`", "5";
-    /// Timeout for the response of an endpoint and for pauses within it, in seconds. For WebSockets
-    /// and bidirectional streams, the maximum time without data.
+        Ignored, "the `proxy-connect-timeout` setting", "5";
+    /// How long to wait for an endpoint's response, and how long it can pause, in seconds. For
+    /// WebSockets and bidirectional streams, this is the maximum time without data.
     "proxy-read-timeout": SECONDS => |stated, time| stated.route.policy.read_timeout = Some(time),
-        Ignored, "the setting `proxy-read-timeout`", "3600";
-    /// Timeout for pauses while a request is sent to an endpoint, in seconds.
+        Ignored, "the `proxy-read-timeout` setting", "3600";
+    /// Timeout for pauses while sending a request to an endpoint, in seconds.
     "proxy-send-timeout": SECONDS => |stated, time| stated.route.policy.send_timeout = Some(time),
-        Ignored, "the setting `proxy-send-timeout`", "3600";
-    /// Causes for a retry at another endpoint: `error`, `timeout` (of connecting), `http_500`,
-    /// `http_502`, `http_503`, `http_504`, `http_403`, `http_404`, `http_429`, `non_idempotent` or
-    /// `off`. A request is not repeated after more than 64 KiB of its body were read, unless that
-    /// is buffered; [HTTP/2 allows more](rules/backends.md#retries).
+        Ignored, "the `proxy-send-timeout` setting", "3600";
+    /// When to retry a request on another endpoint: `error`, `timeout` (while connecting),
+    /// `http_500`, `http_502`, `http_503`, `http_504`, `http_403`, `http_404`, `http_429`,
+    /// `non_idempotent` or `off`. A request isn't retried once more than 64 KiB of its body has
+    /// been read, unless the body is buffered. [HTTP/2 allows more](rules/backends.md#retries).
     "proxy-next-upstream": NEXT_UPSTREAM => |stated, causes| stated.route.backend.retries().causes = Some(causes),
-        Ignored, "the setting `proxy-next-upstream`", "error timeout http_503";
-    /// Attempts for one request; 0 means one for every endpoint.
+        Ignored, "the `proxy-next-upstream` setting", "error timeout http_503";
+    /// Maximum number of attempts per request. 0 means one per endpoint.
     "proxy-next-upstream-tries": WHOLE => |stated, tries| stated.route.backend.retries().tries = Some(tries),
-        Ignored, "the setting `proxy-next-upstream-tries`", "2";
+        Ignored, "the `proxy-next-upstream-tries` setting", "2";
     /// Time limit for retries, in seconds; 0 means no limit.
     "proxy-next-upstream-timeout": WHOLE => |stated, seconds| {
             stated.route.backend.retries().timeout = Some(Duration::from_secs(seconds.into()));
         },
-        Ignored, "the setting `proxy-next-upstream-timeout`", "10";
+        Ignored, "the `proxy-next-upstream-timeout` setting", "10";
 };

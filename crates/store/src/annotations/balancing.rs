@@ -15,16 +15,16 @@ use super::service_row::{ServiceAnnotation, problem};
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
         name: "eject-endpoints",
-        doc: "[Ejects](rules/backends.md#ejection) endpoints of the Service that time out or respond \
-              with 502 to 504 while their peers succeed.",
+        doc: "[Ejects](rules/backends.md#ejection) the Service's endpoints if they time out or \
+              respond with 502 to 504 while their peers succeed.",
         expects: "`true` or `false`",
-        default: "the setting `eject-endpoints`",
+        default: "the `eject-endpoints` setting",
         example: "false",
     },
     ServiceAnnotation {
         name: "slow-start",
-        doc: "Seconds in which an endpoint that is new or has recovered [reaches its full \
-              share](rules/backends.md#slow-start) of the requests.",
+        doc: "How long a new or recovered endpoint takes to [ramp up to its full \
+              share](rules/backends.md#slow-start) of requests, in seconds.",
         expects: "a whole number of seconds, at least 1",
         default: "new endpoints get their full share immediately",
         example: "60",

@@ -45,28 +45,29 @@ const TAKES_NO_PATH: OnInvalid = OnInvalid::ClosesWith(|stated| {
 });
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// `true`: the Ingress is a canary. Its backends get a share of the requests for the same paths
-    /// of another Ingress, the main Ingress, as set by the annotations below. The main Ingress must
-    /// have the same host, path, path type and namespace. If a path has several canaries, the
-    /// oldest one applies. All other options, including TLS, come from the main Ingress: other
-    /// annotations of a canary have no effect, except `affinity` if `affinity-canary-behavior` is
-    /// `legacy`. A path with the same Service and port as in the main Ingress is no canary.
+    /// Marks the Ingress as a canary. Its backends get a share of the requests for the same paths
+    /// in the main Ingress, according to the annotations below. The main Ingress must have the same
+    /// host, path, path type and namespace. If a path has several canaries, the oldest wins. All
+    /// other options, including TLS, come from the main Ingress. The canary's other annotations
+    /// have no effect, except for `affinity` when `affinity-canary-behavior` is `legacy`. A path
+    /// with the same Service and port as in the main Ingress isn't treated as a canary.
     "canary": SWITCH => |stated, on| stated.canary.is_enabled = on,
         TAKES_NO_PATH, "`false`", "true";
-    /// Request header that selects the canary (`always`) or the main backend (`never`). With other
-    /// values, `canary-by-cookie` and `canary-weight` apply. `canary-by-header-value` or
-    /// `canary-by-header-pattern` replaces these two values.
+    /// Request header that selects the canary (`always`) or the main backend (`never`). For any
+    /// other value, `canary-by-cookie` and `canary-weight` decide. To match different values
+    /// instead, set `canary-by-header-value` or `canary-by-header-pattern`.
     "canary-by-header": FIELD => |stated, name| stated.canary.header = Some(name),
         Ignored, "no header", "X-Canary";
-    /// Requests with this value in the header `canary-by-header` go to the canary.
+    /// Sends a request to the canary if the header named in `canary-by-header` has this value.
     "canary-by-header-value": FIELD_VALUE => |stated, value| stated.canary.value = Some(value),
         Ignored, "`always` and `never`", "beta";
-    /// Requests whose header `canary-by-header` matches this regular expression go to the canary.
-    /// Ignored if `canary-by-header-value` is set. Lookaround and backreferences are not supported.
+    /// Sends a request to the canary if the header named in `canary-by-header` matches this regular
+    /// expression. Ignored if `canary-by-header-value` is set. Lookaround and backreferences aren't
+    /// supported.
     "canary-by-header-pattern": PATTERN => |stated, pattern| stated.canary.pattern = Some(pattern),
         Ignored, "`always` and `never`", "^beta-[0-9]+$";
-    /// Cookie that selects the canary (`always`) or the main backend (`never`). With other values,
-    /// `canary-weight` applies.
+    /// Cookie that selects the canary (`always`) or the main backend (`never`). For any other
+    /// value, `canary-weight` decides.
     "canary-by-cookie": COOKIE => |stated, name| stated.canary.cookie = Some(name),
         Ignored, "no cookie", "canary";
     /// Share of requests that go to the canary, relative to `canary-weight-total`. A canary without
@@ -76,9 +77,10 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Total for `canary-weight`, at least 100.
     "canary-weight-total": WHOLE => |stated, total| stated.canary.total = total,
         Ignored, "100", "1000";
-    /// For a main Ingress with `affinity`. `sticky`: a session stays with the canary or the main
-    /// backend on which it started; this precedes all other rules. `legacy`: the rules select the
-    /// backend for each request, and the canary uses its own `affinity` annotations.
+    /// Applies when the main Ingress uses `affinity`. With `sticky`, a session stays where it
+    /// started, on the canary or the main backend, regardless of all other rules. With `legacy`,
+    /// the rules pick the backend for each request, and the canary uses its own `affinity`
+    /// annotations.
     "affinity-canary-behavior": LEGACY => |stated, is_legacy| stated.canary.is_legacy = is_legacy,
         Ignored, "`sticky`", "legacy";
 };

@@ -67,46 +67,48 @@ const ERROR_PAGE: Reader<Location> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Requires a client certificate for the hosts of the Ingress, issued by a CA in `ca.crt` of
-    /// this Secret. If the Secret also has [revocation lists](client-certificates.md#revocation),
+    /// Requires a client certificate for the Ingress's hosts, issued by a CA in this Secret's
+    /// `ca.crt`. If the Secret also has [revocation lists](client-certificates.md#revocation),
     /// every issuer needs a current one. Requests without a valid certificate get 400. Backends
     /// receive the result in `ssl-client-verify`, `ssl-client-subject-dn` and
-    /// `ssl-client-issuer-dn`. It applies to all routes of the host, including those of other
-    /// Ingresses, unless `auth-tls-scope` limits it. If the Secret is missing or has no usable CA,
-    /// every request that it covers gets 403. Plain HTTP is redirected to HTTPS, or
-    /// gets 403 if `ssl-redirect` is `false`. See [client-certificates.md](client-certificates.md),
-    /// and [shared-hosts.md](shared-hosts.md) for a host of another namespace. In a folder of
-    /// manifests, the name can also be that of a CA file, such as `clients.crt`.
+    /// `ssl-client-issuer-dn`. The requirement covers every route on the host, including routes
+    /// from other Ingresses, unless you narrow it with `auth-tls-scope`. If the Secret is missing
+    /// or has no usable CA, every covered request gets 403. Plain HTTP is redirected to HTTPS, or
+    /// gets 403 if `ssl-redirect` is `false`. In a folder of manifests, you can also name a CA
+    /// file, such as `clients.crt`. See [client certificates](client-certificates.md), and [shared
+    /// hosts](shared-hosts.md) if another namespace owns the host.
     "auth-tls-secret": CA_SECRET => |stated, secret| stated.host.client_certificates.secret = Some(secret),
         Ignored, "no client certificate is requested", "shop/client-ca", Guard;
-    /// With `paths`, the other `auth-tls-*` annotations apply only to the paths of this object, and
-    /// replace the host's rule there. Use it to require a certificate for `/admin` alone, or with
-    /// `auth-tls-verify-client: "off"` to exempt `/health`. Without `auth-tls-secret`, the CA is the
-    /// host's. See [the rules](rules/client-certificates.md#which-annotations-apply).
+    /// With `paths`, the other `auth-tls-*` annotations apply only to this object's paths, where
+    /// they replace the host's rule. Use it to require a certificate for `/admin` alone, or with
+    /// `auth-tls-verify-client: "off"` to exempt `/health`. If you don't set `auth-tls-secret`, the
+    /// host's CA is used. See [the rules](rules/client-certificates.md#which-annotations-apply).
     "auth-tls-scope": SCOPE => |stated, is_for_paths| stated.host.client_certificates.is_for_own_paths = is_for_paths,
         Ignored, "`host`", "paths";
-    /// `on` requires a valid certificate. `optional` also allows clients without a certificate.
-    /// `optional_no_ca` also allows certificates of unknown CAs, which only prove that the client
-    /// has the private key. `off` requests no certificate.
+    /// `on` requires a valid certificate. `optional` also allows clients without one.
+    /// `optional_no_ca` also allows certificates from unknown CAs, which prove only that the client
+    /// has the private key. `off` doesn't request a certificate.
     "auth-tls-verify-client": VERIFY => |stated, verify| stated.host.client_certificates.verify = Some(verify),
         Narrows {
             apply: |stated| stated.host.client_certificates.has_invalid_verify = true,
             consequence: "It counts as `on` wherever a CA applies",
         }, "`on` if `auth-tls-secret` is set", "optional", Guard;
-    /// Maximum number of intermediate certificates in the chain of a client, up to 10. Those in
-    /// `ca.crt` do not count.
+    /// Maximum number of intermediate certificates in a client's chain, up to 10. Intermediates in
+    /// `ca.crt` don't count.
     "auth-tls-verify-depth": COUNT => |stated, depth| stated.host.client_certificates.depth = Some(depth),
         Ignored, "`1`", "2";
-    /// Allows only clients whose subject matches; others get 403. The pattern can match any part of
-    /// the subject, such as `CN=web,O=Shop,C=DE`, and is case-sensitive: `CN=web` also matches
-    /// `CN=website` and `O=CN=web`, but `^CN=web(,|$)` does not. Lookaround and backreferences are
-    /// not supported. If the pattern is invalid, every request that it covers gets 403.
+    /// Allows only clients whose subject matches this pattern. All others get 403. The pattern is
+    /// case-sensitive and can match anywhere in a subject such as `CN=web,O=Shop,C=DE`. For
+    /// example, `CN=web` also matches `CN=website` and `O=CN=web`, but `^CN=web(,|$)` doesn't.
+    /// Lookaround and backreferences aren't supported. If the pattern is invalid, every request it
+    /// covers gets 403.
     "auth-tls-match-cn": SUBJECT => |stated, subject| stated.host.client_certificates.subject = Some(subject),
         Ignored, "all subjects are allowed", "^CN=(web|app)(,|$)", Guard;
-    /// Allows only clients whose valid certificate has one of these subject alternative names;
-    /// others get 403. Whole names are compared. The wildcards are `DNS:*.example.com` for one
-    /// label, `URI:spiffe://example.com/ns/shop/*` for the rest of a path, and
-    /// `email:*@example.com`. If an entry is invalid, every request that it covers gets 403.
+    /// Allows only clients with a valid certificate that has one of these subject alternative
+    /// names. All others get 403. Names must match in full. You can use three kinds of wildcard:
+    /// `DNS:*.example.com` for one label, `URI:spiffe://example.com/ns/shop/*` for the rest of a
+    /// path, and `email:*@example.com`. If an entry is invalid, every request that this annotation
+    /// covers gets 403.
     "auth-tls-match-san": NAMES => |stated, names| stated.host.client_certificates.names = Some(names),
         Ignored, "all names are allowed", "DNS:web.example.com, email:*@example.com", Guard;
     /// Sends a valid client certificate to backends in the standard `Client-Cert` header (RFC
@@ -121,5 +123,5 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Redirects clients without a valid certificate to this page (302) instead of responding
     /// with 400. Requests for the page itself still get 400.
     "auth-tls-error-page": ERROR_PAGE => |stated, page| stated.host.client_certificates.error_page = Some(page),
-        Ignored, "the response 400", "https://www.example.com/no-certificate";
+        Ignored, "a 400 response", "https://www.example.com/no-certificate";
 };

@@ -36,12 +36,12 @@ const NO_ORIGIN: OnInvalid = OnInvalid::Narrows {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Enables CORS: the gateway answers preflight requests, even over plain HTTP with
-    /// `ssl-redirect`, and replaces the `Access-Control-*` headers of the backend. The annotations
-    /// `cors-*` set which cross-origin requests are allowed.
+    /// `ssl-redirect`, and replaces the backend's `Access-Control-*` headers. Use the `cors-*`
+    /// annotations to choose which cross-origin requests are allowed.
     "enable-cors": SWITCH => |stated, on| stated.cors.is_enabled = on,
         Ignored, "`false`", "true";
     /// Allowed origins. `https://*.example.com` matches one additional label. `*` allows all
-    /// origins, but browsers then send no cookies.
+    /// origins, but then browsers don't send cookies.
     "cors-allow-origin": ORIGINS => |stated, origins| stated.cors.rules.origins = origins,
         NO_ORIGIN, "`*`", "https://shop.example.com, https://*.example.com";
     /// Allowed methods.

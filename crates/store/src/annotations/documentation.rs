@@ -18,11 +18,11 @@ pub fn documentation() -> String {
     );
     let _ = writeln!(
         page,
-        "Annotations of an Ingress have the prefix `{NGINX_PREFIX}/`, like in ingress-nginx (setting \
-        `annotations-prefix`), or `{OWN_PREFIX}/`, which takes precedence. Empty values count as not set. \
-        Invalid values are ignored unless documented otherwise, and reported as `InvalidAnnotation`; unknown \
-        names are reported as `UnknownAnnotation`. An access annotation that is misspelled, empty or incomplete \
-        [is reported, or closes its routes](troubleshooting.md#a-restriction-has-no-effect).\n"
+        "Ingress annotations take either of two prefixes: `{NGINX_PREFIX}/`, as in ingress-nginx (see the \
+        `annotations-prefix` setting), or `{OWN_PREFIX}/`, which takes precedence. An empty value counts as unset. \
+        Invalid values are reported as `InvalidAnnotation`, and ignored unless noted otherwise. Unknown names are \
+        reported as `UnknownAnnotation`. If an access annotation is misspelled, empty or incomplete, \
+        [it's reported or its routes fail closed](troubleshooting.md#a-restriction-has-no-effect).\n"
     );
 
     for (heading, rows) in TOPICS {
@@ -34,7 +34,7 @@ pub fn documentation() -> String {
 
     let _ = writeln!(
         page,
-        "## Annotations of Services\n\nThese annotations exist only under the prefix `{OWN_PREFIX}/`.\n"
+        "## Annotations of Services\n\nThese annotations work only with the `{OWN_PREFIX}/` prefix.\n"
     );
     for ServiceAnnotation {
         name,
@@ -70,25 +70,25 @@ type List = (fn(&Treatment) -> bool, &'static str);
 const LISTS: [List; 5] = [
     (
         |treatment| matches!(treatment, Treatment::NoEffect),
-        "No effect, because they configure nginx internals. Not reported:",
+        "These configure nginx internals, so they have no effect and aren't reported:",
     ),
     (
         |treatment| matches!(treatment, Treatment::Removed),
-        "Removed from ingress-nginx. Reported as the warning `UnknownAnnotation`:",
+        "These were removed from ingress-nginx, and cause an `UnknownAnnotation` warning:",
     ),
     (
         |treatment| matches!(treatment, Treatment::Unsupported | Treatment::Detection),
-        "Not supported. Reported as the warning `UnsupportedAnnotation`:",
+        "These aren't supported, and cause an `UnsupportedAnnotation` warning:",
     ),
     (
         |treatment| matches!(treatment, Treatment::Code),
-        "Rules that are never executed. If they [can deny requests](snippets.md#modsecurity), requests to the Ingress get\n\
-        **503**, with the error `SnippetRefused`. Otherwise reported as the warning `UnsupportedAnnotation`:",
+        "These rules never run. If they [could deny requests](snippets.md#modsecurity), requests to the Ingress get\n\
+        **503**, with a `SnippetRefused` error. Otherwise, they cause an `UnsupportedAnnotation` warning:",
     ),
     (
         |treatment| matches!(treatment, Treatment::UnrelatedCode),
-        "nginx configuration that does not affect routes. Never executed, and reported as the \
-         error `SnippetRefused`:",
+        "This nginx configuration doesn't affect routes. It never runs, and causes a \
+         `SnippetRefused` error:",
     ),
 ];
 

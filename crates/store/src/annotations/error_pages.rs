@@ -27,23 +27,23 @@ fn is_replaceable(status: StatusCode) -> bool {
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Service that receives the requests while the Service of the path has no endpoints. It must
-    /// be in the namespace of the Ingress; its first port is used. It also provides the pages for
+    /// Service that receives requests when the path's own Service has no endpoints. It must be in
+    /// the Ingress's namespace, and the gateway uses its first port. It also serves the pages for
     /// `custom-http-errors`.
     "default-backend": SERVICE => |stated, service| stated.route.backend.fallback = Some(service),
-        Ignored, "requests get 503, and errors go to the setting `default-backend-service`", "sorry";
-    /// Replaces responses with these status codes by a response of `default-backend`. The default
-    /// backend receives a request for `/` without a body and with the headers `X-Code` (the
-    /// status), `X-Format` (`Accept` of the client), `X-Original-URI`, `X-Namespace`,
+        Ignored, "requests get 503, and errors go to the `default-backend-service` setting", "sorry";
+    /// Replaces responses that have these status codes with a response from `default-backend`. The
+    /// default backend receives a request for `/` with no body and these headers: `X-Code` (the
+    /// status), `X-Format` (the client's `Accept`), `X-Original-URI`, `X-Namespace`,
     /// `X-Ingress-Name`, `X-Service-Name`, `X-Service-Port` and `X-Request-ID`. Its response is
-    /// sent unchanged, so it must set the status itself. If it does not respond, the client gets
-    /// the original status with a text from the gateway. This also applies to errors of the gateway
-    /// itself if the default backend is the backend of the route, and whenever it is [protected
-    /// from the client](rules/http.md#error-pages-of-an-application). Responses to gRPC clients
-    /// are not replaced.
+    /// sent unchanged, so it must set the status itself. If it doesn't respond, the client gets the
+    /// original status with the gateway's own message. The same happens for the gateway's own
+    /// errors if the default backend is also the route's backend, and whenever the default backend
+    /// is [protected from the client](rules/http.md#error-pages-of-an-application). Responses to
+    /// gRPC clients aren't replaced.
     "custom-http-errors": STATUSES => |stated, statuses| stated.route.errors.statuses = Some(statuses),
-        Ignored, "the setting `custom-http-errors`", "404,502,503";
-    /// Replaces only errors of the gateway, such as 502 and 503, but no responses of backends.
+        Ignored, "the `custom-http-errors` setting", "404,502,503";
+    /// Replaces only the gateway's own errors, such as 502 and 503, and not backend responses.
     "disable-proxy-intercept-errors": SWITCH => |stated, on| stated.route.errors.keeps_backend = Some(on),
-        Ignored, "the setting `disable-proxy-intercept-errors`", "true";
+        Ignored, "the `disable-proxy-intercept-errors` setting", "true";
 };

@@ -154,8 +154,7 @@ const METHOD: Reader<Method> = Reader {
 };
 
 const FIELDS: Reader<Box<[HeaderName]>> = Reader {
-    expects: "header names, separated by commas, except `Host` and those for framing and the \
-              connection",
+    expects: "header names, separated by commas, except `Host` and framing or connection headers",
     read: |value| entries(value.text)?.map(identity_field).collect(),
 };
 
@@ -213,28 +212,28 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
 const OF_AUTH_URL: Access = Access::OptionOf(&["auth-url"]);
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// URL of a service that authenticates each request. It receives the request headers without
-    /// the body. A 2xx response allows the request. With 401, `auth-signin` applies; 403 is sent to
-    /// the client. With any other status or without a response, the request gets 500. See [external
+    /// URL of a service that authenticates each request. The service receives the request headers
+    /// but not the body. A 2xx response allows the request, a 401 triggers `auth-signin`, and a 403
+    /// is passed on to the client. Any other status, or no response, results in 500. See [external
     /// authentication](external-authentication.md).
     "auth-url": AUTH_URL => |stated, (url, server)| {
             stated.login.server = server;
             stated.login.url = Some(url);
         },
         Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth", Guard;
-    /// Redirects clients that are not authenticated to this page (302) instead of responding
-    /// with 401. Unless the URL already contains it, the parameter `rd` with the URL of the request
-    /// is added.
+    /// Redirects unauthenticated clients to this page (302) instead of responding with 401. The
+    /// gateway adds the original request URL as the `rd` parameter, unless that parameter is
+    /// already there.
     "auth-signin": SIGN_IN => |stated, (url, own)| (stated.login.sign_in, stated.login.variables) = (Some(url), own),
-        Ignored, "the response 401", "https://$host/oauth2/start?rd=$escaped_request_uri", OF_AUTH_URL;
-    /// Parameter of `auth-signin` for the URL of the request.
+        Ignored, "a 401 response", "https://$host/oauth2/start?rd=$escaped_request_uri", OF_AUTH_URL;
+    /// Query parameter that passes the original request URL to `auth-signin`.
     "auth-signin-redirect-param": PARAMETER => |stated, name| stated.login.sign_in_parameter = Some(name),
         Ignored, "`rd`", "redirect_to", OF_AUTH_URL;
-    /// Method of requests to `auth-url`.
+    /// HTTP method for requests to `auth-url`.
     "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
         Ignored, "`GET`", "HEAD", OF_AUTH_URL;
-    /// Headers from the response of `auth-url` that are sent to the backend. They replace those of
-    /// the client. `Host` and fields for framing and the connection are not allowed.
+    /// Headers to copy from the `auth-url` response into the backend request, replacing any that
+    /// the client sent. You can't list `Host`, or framing or connection headers.
     "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
         Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email", OF_AUTH_URL;
     /// ConfigMap with headers for requests to `auth-url`. Values can contain
@@ -245,17 +244,17 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Value of `X-Auth-Request-Redirect`.
     "auth-request-redirect": TEXT => |stated, text| stated.login.request_redirect = Some(text),
         Ignored, "the path and query of the request", "https://$host$request_uri", OF_AUTH_URL;
-    /// Caches the responses of `auth-url` under this key, for each host and route
-    /// ([cache](external-authentication.md#cache)).
+    /// [Caches](external-authentication.md#cache) responses from `auth-url` under this key,
+    /// separately for each host and route.
     "auth-cache-key": TEXT => |stated, key| stated.login.cache_key = Some(key),
         Ignored, "no cache", "$remote_user$http_authorization", OF_AUTH_URL;
     /// Cache duration by response status.
     "auth-cache-duration": LIFETIMES => |stated, lifetimes| stated.login.cache_lifetimes = Some(lifetimes),
         Ignored, "`200 202 401 5m`", "200 202 401 5m, 403 1m", OF_AUTH_URL;
-    /// Sends the cookies of `auth-url` to the client for all response statuses.
+    /// Passes cookies from `auth-url` on to the client, whatever the response status.
     "auth-always-set-cookie": SWITCH => |stated, on| stated.login.always_set_cookie = on,
         Ignored, "only with status 200, 201, 204, 206 or a redirect", "true", OF_AUTH_URL;
-    /// Applies the setting `global-auth-url` to the routes.
+    /// Applies the `global-auth-url` setting to these routes.
     "enable-global-auth": SWITCH => |stated, on| stated.route.global_login = Some(on),
         Ignored, "`true`", "false";
 };

@@ -46,15 +46,15 @@ const MEDIA_TYPE: Reader<HeaderValue> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// The gateway responds with this status instead of forwarding requests, for example with a
-    /// maintenance page. The rules [need no backend](rules/backends.md#rules-without-a-backend). Access
-    /// control applies first, and `permanent-redirect` and `temporal-redirect` take precedence. A
-    /// request for `auth-url` never gets a 2xx status from it.
+    /// Responds with this status instead of forwarding requests, for example to show a maintenance
+    /// page. The rules [don't need a backend](rules/backends.md#rules-without-a-backend). Access
+    /// control applies first, and `permanent-redirect` and `temporal-redirect` take precedence. An
+    /// `auth-url` request never gets a 2xx status from a fixed response.
     "fixed-response-status": STATUS => |stated, status| stated.response.status = Some(status),
         Closes, "200 if `fixed-response-body` is set, otherwise requests are forwarded", "503", Guard;
 
-    /// Body of the fixed response, without white space at its start and end. Variables are not
-    /// replaced.
+    /// Body of the fixed response. Leading and trailing whitespace is trimmed, and variables aren't
+    /// expanded.
     "fixed-response-body": BODY => |stated, body| stated.response.body = Some(body),
         Closes, "empty", "<h1>Back soon</h1>";
 

@@ -20,13 +20,13 @@ const MAX_PATH_LENGTH: usize = 1024;
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
         name: PATH,
-        doc: "Enables active health checks: the gateway sends `GET` requests for this path to \
-              each endpoint of the Service. A check succeeds with a 2xx or 3xx response within 5 \
+        doc: "Enables active health checks: the gateway sends `GET` requests for this path to each \
+              of the Service's endpoints. A check succeeds with a 2xx or 3xx response within 5 \
               seconds. After three consecutive failures, the endpoint gets no requests until a \
-              check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the port \
-              of the Service has `appProtocol: https` or the Ingress has `backend-protocol: \
-              HTTPS`; gRPC backends are not checked. Only for manifests in a folder: in a \
-              cluster, the readiness of the pods applies, and the annotation is reported as \
+              check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the Service \
+              port has `appProtocol: https` or the Ingress has `backend-protocol: HTTPS`. gRPC \
+              backends aren't checked. This works only for manifests in a folder. In a cluster, \
+              pod readiness applies instead, and the annotation is reported as \
               `UnsupportedAnnotation`.",
         expects: "a path that starts with `/`, optionally with a query",
         default: "no health checks",

@@ -33,8 +33,8 @@ const WINDOW: Reader<Duration> = Reader {
 };
 
 const KEY: Reader<LimitKey> = Reader {
-    expects: "text with variables of the request such as `$remote_addr` or `$http_NAME`, or one \
-              of `identity:claim:NAME`, `identity:login`, `identity:api-key`, `identity:user` and \
+    expects: "text with request variables such as `$remote_addr` or `$http_NAME`, or one of \
+              `identity:claim:NAME`, `identity:login`, `identity:api-key`, `identity:user` and \
               `identity:certificate`",
     read: |value| match value.text.split_once(':') {
         Some((start, name)) if start.eq_ignore_ascii_case("identity") => {
@@ -66,49 +66,52 @@ const OF_LIMIT: Access = Access::OptionOf(&["limit-rps", "limit-rpm", "limit-con
 const OF_GLOBAL_RATE: Access = Access::OptionOf(&["global-rate-limit"]);
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Maximum requests per second of one client to all routes of the Ingress, plus a burst
-    /// (`limit-burst-multiplier`). Further requests get **503** (setting `limit-req-status-code`).
-    /// See `whitelist-source-range` for the client address; IPv6 addresses share a limit per /64.
-    /// Each replica of the gateway counts separately, unless `limit-shared` is set.
+    /// Maximum requests per second from one client, across all of the Ingress's routes, plus a
+    /// burst (`limit-burst-multiplier`). Excess requests get **503**, which you can change with the
+    /// `limit-req-status-code` setting. See `whitelist-source-range` for how the client address is
+    /// determined. IPv6 addresses in the same /64 share a limit. Each gateway replica counts
+    /// separately unless you set `limit-shared`.
     "limit-rps": LIMIT => |stated, number| stated.limits.per_second = number,
         Closes, "no limit", "10", Guard;
     /// Maximum requests per minute, like `limit-rps`. If both are set, both apply.
     "limit-rpm": LIMIT => |stated, number| stated.limits.per_minute = number,
         Closes, "no limit", "300", Guard;
-    /// Maximum concurrent requests of one client, including WebSockets. Further requests get
-    /// **503** (setting `limit-conn-status-code`).
+    /// Maximum concurrent requests from one client, including WebSockets. Excess requests
+    /// get **503**, which you can change with the `limit-conn-status-code` setting.
     "limit-connections": LIMIT => |stated, number| stated.limits.connections = number,
         Closes, "no limit", "20", Guard;
     /// Burst size for `limit-rps` and `limit-rpm`, as a multiple of the limit.
     "limit-burst-multiplier": FACTOR => |stated, factor| stated.limits.burst_multiplier = factor,
         Ignored, "`5`", "1", OF_RATE;
-    /// The [key](rate-limits.md#keys) by which `limit-rps` and `limit-rpm` distinguish clients.
+    /// The [key](rate-limits.md#keys) that `limit-rps` and `limit-rpm` use to tell clients apart.
     "limit-key": KEY => |stated, key| stated.limits.key = key,
         Closes, "the client address", "identity:api-key", OF_RATE;
-    /// All replicas [count together](rate-limits.md#replicas) for `limit-rps` and `limit-rpm`.
+    /// Makes all replicas [share their counts](rate-limits.md#replicas) for `limit-rps` and
+    /// `limit-rpm`.
     "limit-shared": SWITCH => |stated, on| stated.limits.is_shared = on,
         Closes, "`false`", "true";
-    /// Maximum rate of each response, in KiB per second.
+    /// Maximum transfer rate for each response, in KiB per second.
     "limit-rate": LIMIT => |stated, rate| stated.route.downloads.rate = Some(rate),
-        Ignored, "the setting `limit-rate`", "500";
-    /// First part of a response that `limit-rate` does not limit, in KiB.
+        Ignored, "the `limit-rate` setting", "500";
+    /// How much of a response is sent before `limit-rate` applies, in KiB.
     "limit-rate-after": LIMIT => |stated, after| stated.route.downloads.after = Some(after),
-        Ignored, "the setting `limit-rate-after`", "1024";
+        Ignored, "the `limit-rate-after` setting", "1024";
     /// Client addresses that are exempt from `limit-rps`, `limit-rpm` and `limit-connections`.
     "limit-whitelist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
         Ignored, "none", NETWORKS_EXAMPLE, OF_LIMIT;
     /// Same as `limit-whitelist`, but takes precedence.
     "limit-allowlist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
         Ignored, "none", NETWORKS_EXAMPLE, OF_LIMIT;
-    /// Requests of one client in `global-rate-limit-window`, which all replicas [count
-    /// together](rate-limits.md#replicas). They may arrive at once. Further requests get **429**
-    /// (setting `global-rate-limit-status-code`) with `Retry-After`.
+    /// Maximum requests from one client per `global-rate-limit-window`, [counted across all
+    /// replicas](rate-limits.md#replicas). A client can send them all at once. Excess requests
+    /// get **429** with `Retry-After`. You can change the status with the
+    /// `global-rate-limit-status-code` setting.
     "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = Some(number),
         Closes, "no limit", "100", Guard;
-    /// Time in which a client regains all requests of `global-rate-limit`, which requires it.
+    /// How long it takes a client to regain its full allowance. Required with `global-rate-limit`.
     "global-rate-limit-window": WINDOW => |stated, window| stated.limits.global.window = Some(window),
         Closes, "none", "1m";
-    /// The [key](rate-limits.md#keys) by which `global-rate-limit` distinguishes clients.
+    /// The [key](rate-limits.md#keys) that `global-rate-limit` uses to tell clients apart.
     "global-rate-limit-key": KEY => |stated, key| stated.limits.global.key = key,
         Closes, "the client address", "$http_x_tenant", OF_GLOBAL_RATE;
     /// Client addresses that are exempt from `global-rate-limit`.

@@ -21,20 +21,20 @@ const TARGET: Reader<(Location, LoginServer)> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Sends a copy of each request to this URL, after access control. It is
-    /// [reached](rules/authentication.md#reaching-the-service) like `auth-url`. Responses are
-    /// ignored. Requests are not mirrored [under load](limits.md#memory).
+    /// Sends a copy of each request to this URL, after access control. The gateway [reaches
+    /// it](rules/authentication.md#reaching-the-service) the same way as `auth-url`, and ignores
+    /// the response. Requests aren't mirrored [under load](limits.md#memory).
     "mirror-target": TARGET => |stated, target| stated.mirror.target = Some(target),
         Ignored, "none", "https://test.example.com$request_uri";
-    /// Includes the request body in copies. Unless the body is
-    /// [buffered](rules/backends.md#request-buffering), a copy is aborted if its server falls more than 1
-    /// MiB behind.
+    /// Includes the body in mirrored requests. Unless the body is
+    /// [buffered](rules/backends.md#request-buffering), a mirrored request is aborted if the mirror
+    /// falls more than 1 MiB behind.
     "mirror-request-body": ON_OFF => |stated, on| stated.mirror.is_without_body = !on,
         Ignored, "`on`", "off";
-    /// The `Host` of copies.
+    /// `Host` header for mirrored requests.
     "mirror-host": TEXT => |stated, host| stated.mirror.host = Some(host),
         Ignored, "the host of `mirror-target`", "$host";
-    /// Writes the requests to the access log.
+    /// Writes requests to the access log.
     "enable-access-log": SWITCH => |stated, on| stated.route.policy.is_logged = Some(on),
         Ignored, "`true`", "false";
 };

@@ -138,44 +138,45 @@ const PAGE: Reader<Box<str>> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Requires a [login](login.md) at this OpenID Connect provider. It must equal `issuer` in the
-    /// provider's discovery document. Browsers without a session are redirected to the provider,
-    /// and other clients get **401**. Needs `oidc-secret` and `oidc-allow`.
+    /// Requires users to [log in](login.md) with this OpenID Connect provider. The value must match
+    /// `issuer` in the provider's discovery document. Browsers without a session are redirected to
+    /// the provider, and other clients get **401**. You must also set `oidc-secret` and
+    /// `oidc-allow`.
     "oidc-issuer": ISSUER => |stated, issuer| stated.route.oidc().issuer = Some(issuer),
         Closes, "no login", "https://id.example.com/realms/staff", Guard;
     /// Secret with the keys `client-id`, `client-secret` and `cookie-secret`, and optionally
     /// `previous-cookie-secret`. If it is missing or incomplete, all requests get 503.
     "oidc-secret": OWN_SECRET => |stated, secret| stated.route.oidc().secret = Some(secret),
         Closes, "none", "login", Guard;
-    /// The users who may use the routes; others get **403**. `email` and `email_domain` stand for
-    /// an address that the provider has verified. `sub` alone allows every account of the provider.
+    /// Users to allow. All others get **403**. `email` and `email_domain` match only addresses that
+    /// the provider has verified. `sub` on its own allows every account at the provider.
     "oidc-allow": CLAIM_RULES => |stated, rules| stated.route.oidc().rules = Some(rules),
         Closes, "none", "email_domain = example.com, groups = admins or support", Guard;
-    /// Scopes that are requested besides `openid`.
+    /// Scopes to request in addition to `openid`.
     "oidc-scopes": SCOPES => |stated, scopes| stated.route.oidc().options.scopes = Some(scopes),
         Closes, "`email profile`", "email profile groups";
-    /// Time from a login, or from the last renewal, to the end of the session.
+    /// How long a session lasts after login or its last renewal.
     "oidc-session-lifetime": LIFETIME => |stated, lifetime| stated.route.oidc().lifetime = Some(lifetime),
         Closes, "`8h`", "1h";
-    /// [Renews sessions](login.md#renewal) by a refresh token. A user whom the provider disables
-    /// loses access within this time, and an active one stays logged in.
+    /// How often to [renew sessions](login.md#renewal) with a refresh token. Active users stay
+    /// logged in, and a user who is disabled at the provider loses access within this interval.
     "oidc-renew-interval": INTERVAL => |stated, interval| stated.route.oidc().options.renewal = Some(interval),
         Closes, "no renewal", "5m";
-    /// The backend gets the [access token](login.md#the-access-token) in this header; in
-    /// `Authorization`, after `Bearer`.
+    /// Header that passes the [access token](login.md#the-access-token) to the backend. In
+    /// `Authorization`, the token follows `Bearer`.
     "oidc-access-token-header": TOKEN_FIELD => |stated, name| stated.route.oidc().options.token_field = Some(name),
         Closes, "the gateway keeps no access token", "Authorization";
-    /// Further parameters for the login page of the provider.
+    /// Extra parameters for the provider's login page.
     "oidc-parameters": PARAMETERS => |stated, query| stated.route.oidc().options.parameters = Some(query),
         Closes, "none", "audience=orders-api";
-    /// The page that users see after a logout. Register it at the provider.
+    /// Page that users see after logging out. Register it with the provider.
     "oidc-logout-redirect": PAGE => |stated, page| stated.route.oidc().after_logout = Some(page),
-        Ignored, "a page of the provider", "https://www.example.com/";
-    /// The backend gets all values of this claim in `X-Auth-Request-Groups`. The cookie grows with
-    /// them.
+        Ignored, "the provider's own page", "https://www.example.com/";
+    /// Passes all values of this claim to the backend in `X-Auth-Request-Groups`. The more values
+    /// there are, the larger the cookie gets.
     "oidc-pass-groups": CLAIM => |stated, claim| stated.route.oidc().options.passed_groups = Some(claim),
         Closes, "the values of `groups` that `oidc-allow` names on the host", "groups";
-    /// Secret whose `ca.crt` verifies the certificate of the provider.
+    /// Secret whose `ca.crt` is used to verify the provider's certificate.
     "oidc-ca-secret": CA_SECRET => |stated, secret| stated.route.oidc().ca_secret = Some(secret),
         Closes, "the public root certificates", "provider-ca";
 };

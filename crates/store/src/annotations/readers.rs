@@ -111,7 +111,7 @@ pub const SWITCH: Reader<bool> = Reader {
 };
 
 pub const COUNT: Reader<usize> = Reader {
-    expects: "a whole number from 1",
+    expects: "a whole number, at least 1",
     read: |value| count(value.text),
 };
 
@@ -135,15 +135,15 @@ pub const TEXT: Reader<RequestText> = Reader {
 };
 
 pub const TEXT_WITH_GROUPS: Reader<RequestText> = Reader {
-    expects: "text, with variables such as `$request_uri` or `$http_NAME`, or `$1` to `$9` for \
-              groups of the path",
+    expects: "text, with variables such as `$request_uri` or `$http_NAME`, or `$1` to `$9` for the \
+              path's capture groups",
     read: |value| Ok(RequestText::parse_in_snippet(value.text, value.variables)?),
 };
 
 /// `compile` reports invalid names and closes the routes.
 pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
-    expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the \
-              setting `allow-cross-namespace-resources`",
+    expects: "the name of a Secret in the Ingress's namespace, or `NAMESPACE/NAME` with the \
+              `allow-cross-namespace-resources` setting",
     read: |value| {
         let secret = named_object(&value.owner.namespace, value.text, value.namespaces());
         value.references.extend(secret.iter().map(secret_of_routes));
@@ -170,8 +170,8 @@ fn secret_of_routes(name: &ObjectName) -> Reference {
 }
 
 pub const CONFIG_MAP: Reader<ObjectName> = Reader {
-    expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with \
-              the setting `allow-cross-namespace-resources`",
+    expects: "the name of a ConfigMap in the Ingress's namespace, or `NAMESPACE/NAME` with the \
+              `allow-cross-namespace-resources` setting",
     read: |value| {
         let name = named_object(&value.owner.namespace, value.text, value.namespaces())
             .map_err(|_| Invalid::Value)?;

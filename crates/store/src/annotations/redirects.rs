@@ -27,36 +27,37 @@ const STATUS: Reader<StatusCode> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Redirects plain HTTP to HTTPS if an Ingress of the host has a `tls` section.
+    /// Redirects plain HTTP to HTTPS if any Ingress for the host has a `tls` section.
     "ssl-redirect": SWITCH => |stated, on| stated.route.https.redirect = Some(on),
-        Ignored, "the setting `ssl-redirect`", "false";
-    /// Redirects plain HTTP to HTTPS even if no Ingress of the host has a `tls` section, for
-    /// example if a load balancer terminates TLS. Takes precedence over `ssl-redirect`.
+        Ignored, "the `ssl-redirect` setting", "false";
+    /// Redirects plain HTTP to HTTPS even if no Ingress for the host has a `tls` section, such as
+    /// when a load balancer terminates TLS. Takes precedence over `ssl-redirect`.
     "force-ssl-redirect": SWITCH => |stated, on| stated.route.https.force_redirect = Some(on),
-        Ignored, "the setting `force-ssl-redirect`", "true";
-    /// Redirects to HTTPS lead to `https://HOST/` instead of `https://HOST`. Trailing slashes of
-    /// longer paths are always preserved.
+        Ignored, "the `force-ssl-redirect` setting", "true";
+    /// Makes HTTPS redirects point to `https://HOST/` instead of `https://HOST`. Longer paths
+    /// always keep their trailing slash.
     "preserve-trailing-slash": SWITCH => |stated, on| stated.route.policy.preserve_trailing_slash = Some(on),
         Ignored, "`false`", "true";
-    /// Redirects to HTTPS contain the port in the setting `https-port`, unless it is 443.
+    /// Includes the port from the `https-port` setting in redirects to HTTPS, unless it's 443.
     "use-port-in-redirects": SWITCH => |stated, on| stated.route.policy.port_in_redirects = Some(on),
-        Ignored, "the setting `use-port-in-redirects`", "true";
-    /// Redirects all requests to this URL. Redirects to other sites are sent before the redirect to
-    /// HTTPS, those to a path or with `$scheme` after it. Path and query can contain all
-    /// [variables](snippets.md#variables), scheme and host only those that are named there.
+        Ignored, "the `use-port-in-redirects` setting", "true";
+    /// Redirects all requests to this URL. A redirect to another site happens before the HTTPS
+    /// redirect. A redirect to a path, or one that uses `$scheme`, happens after it. You can use
+    /// any [variable](snippets.md#variables) in the path and query, but only a few, listed on that
+    /// page, in the scheme and host.
     "permanent-redirect": LOCATION => |stated, location| stated.redirects.permanent = Some(location),
         Ignored, "none", "https://new.example.com$request_uri";
     /// Status code for `permanent-redirect`.
     "permanent-redirect-code": STATUS => |stated, status| stated.redirects.permanent_status = Some(status),
         Ignored, "301", "308";
-    /// Same as `permanent-redirect`, but temporary. Takes precedence over it.
+    /// Like `permanent-redirect`, but temporary. If you set both, this one takes precedence.
     "temporal-redirect": LOCATION => |stated, location| stated.redirects.temporary = Some(location),
         Ignored, "none", "https://elsewhere.example.com";
     /// Status code for `temporal-redirect`.
     "temporal-redirect-code": STATUS => |stated, status| stated.redirects.temporary_status = Some(status),
         Ignored, "302", "307";
-    /// Sends the path of `permanent-redirect`, `temporal-redirect` and `proxy-redirect-to` without
-    /// adding scheme and host.
+    /// Sends the paths in `permanent-redirect`, `temporal-redirect` and `proxy-redirect-to` as they
+    /// are, without adding a scheme and host.
     "relative-redirects": SWITCH => |stated, on| {
             stated.redirects.relative = on;
             stated.route.policy.completes_location = on.then_some(false);
@@ -65,11 +66,11 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Redirects requests for `/` to this path (302) if the Ingress serves `/`.
     "app-root": PATH => |stated, path| stated.redirects.app_root = Some(path),
         Ignored, "none", "/shop";
-    /// Redirects `www.HOST` to `HOST` for each host of the Ingress, or `HOST` to `www.HOST` if the
-    /// Ingress serves the latter. The status comes from the setting `http-redirect-code`. Paths for
-    /// which an Ingress has a rule are not redirected. The other name uses the certificate of the
-    /// host if that covers it. If the gateway issues the certificate of the host, it also issues
-    /// one for the other name.
+    /// Redirects `www.HOST` to `HOST` for each host in the Ingress, or `HOST` to `www.HOST` if
+    /// that's the name the Ingress serves. The `http-redirect-code` setting determines the status.
+    /// Paths that have their own Ingress rule aren't redirected. The redirected name uses the
+    /// host's certificate if it covers that name. If the gateway issues the host's certificate, it
+    /// issues one for the redirected name too.
     "from-to-www-redirect": SWITCH => |stated, on| stated.redirects.from_to_www = on,
         Ignored, "`false`", "true";
 };

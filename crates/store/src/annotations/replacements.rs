@@ -36,7 +36,7 @@ const FROM: Reader<Option<Search>> = Reader {
 };
 
 const TO: Reader<Option<RequestText>> = Reader {
-    expects: "`off`, or a text with the variables of `auth-cache-key` and `$1` to `$9`",
+    expects: "`off`, or text with the same variables as `auth-cache-key`, plus `$1` to `$9`",
     read: |value| {
         unless_off(value.text, |text| {
             RequestText::parse_in_snippet(text, value.variables).ok()
@@ -53,22 +53,22 @@ fn unless_off<T>(text: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Start of the URLs in `Location` and `Refresh` headers of the backend that
-    /// `proxy-redirect-to` replaces. `~` starts a regular expression, `~*` one that ignores case; a
-    /// match replaces the whole URL.
+    /// URL prefix to replace with `proxy-redirect-to` in the backend's `Location` and `Refresh`
+    /// headers. Start the value with `~` for a regular expression, or `~*` for a case-insensitive
+    /// one. When a regular expression matches, the whole URL is replaced.
     "proxy-redirect-from": FROM => |stated, from| stated.replacements.redirect_from = Some(from),
-        Ignored, "the setting `proxy-redirect-from`", "http://";
-    /// Replacement for `proxy-redirect-from`. `$1` to `$9` are the groups of its regular
+        Ignored, "the `proxy-redirect-from` setting", "http://";
+    /// Replacement for `proxy-redirect-from`. `$1` to `$9` are the capture groups of its regular
     /// expression.
     "proxy-redirect-to": TO => |stated, to| stated.replacements.redirect_to = to,
         Ignored, "no replacement", "https://";
-    /// Replaces the `Domain` of cookies that the backend sets. Supports the regular expressions and
-    /// variables of `proxy-redirect-from` and `proxy-redirect-to`.
+    /// Replaces the `Domain` in cookies that the backend sets. Supports the same regular
+    /// expressions and variables as `proxy-redirect-from` and `proxy-redirect-to`.
     "proxy-cookie-domain":
         DOMAIN => |stated, domain| stated.replacements.cookies.push((ResponsePart::CookieDomain, domain)),
-        Ignored, "the setting `proxy-cookie-domain`", "shop.internal $host";
-    /// Replaces the start of the `Path` of cookies that the backend sets, like
+        Ignored, "the `proxy-cookie-domain` setting", "shop.internal $host";
+    /// Replaces the `Path` prefix in cookies that the backend sets. Works like
     /// `proxy-cookie-domain`.
     "proxy-cookie-path": PATH => |stated, path| stated.replacements.cookies.push((ResponsePart::CookiePath, path)),
-        Ignored, "the setting `proxy-cookie-path`", "/ /shop/";
+        Ignored, "the `proxy-cookie-path` setting", "/ /shop/";
 };

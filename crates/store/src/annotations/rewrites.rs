@@ -121,58 +121,60 @@ const CLOSES_BOTH_SYNTAXES: OnInvalid = OnInvalid::ClosesWith(|stated| {
 });
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Paths are regular expressions. Like in ingress-nginx, this applies to all paths of the
-    /// hosts, including those of other Ingresses, which get the warning `PathsArePatterns`. On a
-    /// host of [another namespace](shared-hosts.md), it applies only within its own. A path matches
-    /// if the request path starts with a match, regardless of case and `pathType`. If several paths
-    /// match, the longest one applies; if they are equally long, the last one in alphabetical
-    /// order. The expression is compared with the canonical path: ASCII, with escapes such as
-    /// `%2F`. Up to four look-aheads work. Look-behind and backreferences are not supported; paths
-    /// that use them are reported (`InvalidPattern`) and not served.
+    /// Treats paths as regular expressions. As in ingress-nginx, this affects every path on the
+    /// Ingress's hosts, including paths in other Ingresses, which get a `PathsArePatterns` warning.
+    /// On a host owned by [another namespace](shared-hosts.md), it affects only your own namespace.
+    /// Patterns match from the start of the request path, ignoring case and `pathType`. If several
+    /// patterns match, the longest wins, and ties go to the last in alphabetical order. Patterns
+    /// are matched against the canonical path, which is ASCII with escapes such as `%2F`. You can
+    /// use up to four lookaheads. Lookbehind and backreferences aren't supported: paths that use
+    /// them are reported (`InvalidPattern`) and not served.
     "use-regex": SWITCH => |stated, on| stated.host.paths = if on { PathSyntax::Patterns } else { PathSyntax::Plain },
         BOTH_SYNTAXES, "`false`", "true";
-    /// Replaces the request path for the backend. `$1` to `$9` are the groups of the path. The
-    /// query is kept and added to that of the target. Paths that differ from this value become
-    /// regular expressions, see `use-regex`. Requests whose result would contain `.` or `..`
-    /// segments get 400. A URL redirects the client instead (302). Both can contain
+    /// Rewrites the request path before it's sent to the backend. `$1` to `$9` are the path's
+    /// capture groups. The request's query is kept and appended to the target's. Rule paths that
+    /// differ from this value become regular expressions (see `use-regex`). If the rewritten path
+    /// would contain `.` or `..` segments, the request gets 400. If you give a URL instead of a
+    /// path, the client is redirected (302). Either form can contain
     /// [variables](snippets.md#variables).
     "rewrite-target": TARGET => |stated, target| match target {
             RewriteTarget::Path(path) => stated.route.rewriting.target = Some(Arc::new(path)),
             RewriteTarget::Url(url) => stated.route.rewriting.redirect = Some(Arc::new(url)),
         },
         CLOSES_BOTH_SYNTAXES, "none", "/$2";
-    /// Sets the header `X-Forwarded-Prefix` for the backend. `$1` to `$9` are the groups of the
-    /// path.
+    /// Sets the `X-Forwarded-Prefix` header for the backend. `$1` to `$9` are the path's capture
+    /// groups.
     "x-forwarded-prefix": TEMPLATE => |stated, prefix| stated.route.rewriting.prefix = Some(Arc::new(prefix)),
-        Ignored, "the header of the client", "/shop";
-    /// ConfigMap with response headers, which replace those of the backend. Values can contain
+        Ignored, "the client's header", "/shop";
+    /// ConfigMap with response headers, which override the backend's. Values can contain
     /// [variables](snippets.md#variables).
     "custom-headers": FIELD_MAP => |stated, (name, variables)| {
             stated.route.policy.response_fields = Some(name);
             stated.route.response_variables = variables;
         },
         Ignored, "none", "security-headers";
-    /// Replaces the Host header for the backend. It is also used as SNI. It can contain
-    /// [variables](snippets.md#variables); `$service_port` requires that the Ingress sets the port
-    /// by number.
+    /// Replaces the Host header sent to the backend, and is also used for SNI. It can contain
+    /// [variables](snippets.md#variables). To use `$service_port`, the Ingress must specify the
+    /// port by number.
     "upstream-vhost": HOST => |stated, host| match host {
             VirtualHost::OfRule(host) => stated.route.rewriting.host = Some(host),
             VirtualHost::OfRequest(host) => stated.route.rewriting.variable_host = Some(host),
         },
-        Ignored, "the Host header of the client", "$service_name.$namespace.svc.cluster.local";
-    /// Additional names for the hosts of the Ingress, with the same routes, including those of
-    /// other Ingresses. Wildcards cover one label; regular expressions (`~…`) are reported and
-    /// ignored. A name is not used if it has its own rules or if an older Ingress uses it as alias
-    /// of another host. If several Ingresses of a host set aliases, those of the oldest one apply
-    /// (`AliasConflict`). The certificate comes from a `tls` entry for the alias, or from the host
-    /// if its certificate covers the alias. Only the [owner of a host](shared-hosts.md) can define
-    /// aliases, and younger rules of other namespaces do not replace them.
-/// Aliases times paths have a [limit](limits.md#sizes).
+        Ignored, "the client's Host header", "$service_name.$namespace.svc.cluster.local";
+    /// Additional names for the Ingress's hosts. An alias serves the same routes as its host,
+    /// including routes from other Ingresses. Wildcards cover one label, and regular expressions
+    /// (`~…`) are reported and ignored. A name is skipped if it has its own rules or an older
+    /// Ingress already uses it as an alias for another host. If several Ingresses set aliases for
+    /// one host, the oldest wins (`AliasConflict`). The certificate comes from a `tls` entry for
+    /// the alias, or from the host if its certificate covers the alias. Only the [host's
+    /// owner](shared-hosts.md) can define aliases, and newer rules from other namespaces don't
+    /// replace them. There's a [limit](limits.md#sizes) on the number of aliases multiplied by the
+    /// number of paths.
     "server-alias": ALIASES => |stated, hosts| stated.host.aliases = hosts.into(),
         Ignored, "none", "shop.example.org, *.shop.example.org";
-    /// Lets HTTPRoutes and GRPCRoutes serve the hosts of this Ingress even if they are younger.
-    /// Hosts without such a route in the namespace that owns them are not affected. See [Migrating
-    /// to the Gateway API](migrating-to-gateway-api.md).
+    /// Lets HTTPRoutes and GRPCRoutes serve this Ingress's hosts even if the routes are newer. A
+    /// host is affected only if the namespace that owns it has such a route. See [Migrating to the
+    /// Gateway API](migrating-to-gateway-api.md).
     "prefer-gateway-api": SWITCH => |stated, on| stated.host.prefers_gateway_api = on,
         Ignored, "`false`", "true";
 };

@@ -65,39 +65,37 @@ const SAME_SITE: Reader<SameSite> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed,
-    /// as few requests as possible move to another one. `affinity` takes precedence. With the
-    /// controller class of ingress-nginx, a value has [the same endpoint as
-    /// there](migrating-from-ingress-nginx.md#sessions).
+    /// Sends requests with the same value to the same endpoint. When an endpoint is added or
+    /// removed, as few requests as possible move. `affinity` takes precedence. With the
+    /// ingress-nginx controller class, each value maps to [the same endpoint as in
+    /// ingress-nginx](migrating-from-ingress-nginx.md#sessions).
     "upstream-hash-by": TEXT_WITH_GROUPS => |stated, key| stated.sessions.hash_by = Some(key),
         Ignored, "round robin", "$http_x_tenant";
-    /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at
-    /// random.
+    /// Maps each `upstream-hash-by` value to several endpoints and picks one of them at random.
     "upstream-hash-by-subset": SWITCH => |stated, on| stated.sessions.has_subsets = on,
         Ignored, "`false`", "true";
     /// Number of endpoints for `upstream-hash-by-subset`.
     "upstream-hash-by-subset-size": COUNT => |stated, size| stated.sessions.subset_size = Some(size),
         Ignored, "`3`", "2";
-    /// Load balancing algorithm: `round_robin`; `ewma` selects the endpoint with the lower response
-    /// time of two; `least_conn` selects the one with the fewest open requests. `affinity` and
-    /// `upstream-hash-by` take precedence.
+    /// Load balancing algorithm. `round_robin` takes endpoints in turn, `ewma` compares two and
+    /// picks the one with the lower response time, and `least_conn` picks the one with the fewest
+    /// open requests. `affinity` and `upstream-hash-by` take precedence.
     "load-balance": ALGORITHM => |stated, algorithm| stated.route.policy.balance = Some(algorithm),
-        Ignored, "the setting `load-balance`", "ewma";
-    /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It
-    /// contains no address, and all replicas of the gateway interpret it in the same way. If the
-    /// endpoint is removed, the session moves to another one; if it is unreachable, another one
-    /// responds. With the controller class of ingress-nginx, both gateways [read the same
+        Ignored, "the `load-balance` setting", "ewma";
+    /// `cookie` enables session affinity (sticky sessions). The cookie identifies the endpoint
+    /// without containing its address, and works on every gateway replica. If the endpoint is
+    /// removed, the session moves to another one. If it's unreachable, another one responds. With
+    /// the ingress-nginx controller class, Portcullis and ingress-nginx [read the same
     /// cookie](migrating-from-ingress-nginx.md#sessions).
     "affinity": COOKIE => |stated, ()| stated.sessions.by_cookie = true,
         Ignored, "round robin", "cookie";
-    /// `balanced`: a new endpoint takes over some of the sessions. `persistent`: a session stays
-    /// with its endpoint until that is removed. The cookie then contains a hash of the Service name
-    /// and the endpoint address, so a client that knows the name can find the address by trying all
-    /// of them.
+    /// With `balanced`, a new endpoint takes over some existing sessions. With `persistent`, a
+    /// session stays on its endpoint until the endpoint is removed. The cookie then contains a hash
+    /// of the Service name and the endpoint address, so a client that knows the name can find the
+    /// address by brute force.
     "affinity-mode": MODE => |stated, mode| stated.sessions.mode = mode,
         Ignored, "`balanced`", "persistent";
-    /// Name of the session cookie. Services with the same host and cookie path need different
-    /// names.
+    /// Name of the session cookie. Services that share a host and cookie path need different names.
     "session-cookie-name": NAME => |stated, name| stated.sessions.cookie.name = name,
         Ignored, "`INGRESSCOOKIE`", "route";
     /// Lifetime of the session cookie in seconds (`Max-Age`).
@@ -109,24 +107,25 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "`session-cookie-max-age`, otherwise the end of the browser session", "172800";
     /// `Path` of the session cookie.
     "session-cookie-path": PATH => |stated, path| stated.sessions.cookie.path = Some(path),
-        Ignored, "the path of the rule", "/shop";
+        Ignored, "the rule's path", "/shop";
     /// `Domain` of the session cookie. Subdomains share the cookie.
     "session-cookie-domain": DOMAIN => |stated, domain| stated.sessions.cookie.domain = Some(domain),
-        Ignored, "the host of the request only", "example.com";
+        Ignored, "the request's host only", "example.com";
     /// `SameSite` of the session cookie. Browsers accept `None` only with `Secure`.
     "session-cookie-samesite": SAME_SITE => |stated, same_site| stated.sessions.cookie.same_site = Some(same_site),
         Ignored, "not set", "Lax";
-    /// Omits `SameSite=None` for browsers that do not support it and would reject the cookie or
-    /// treat it as `Strict`: Chrome 40 to 69, iOS 12, and Safari on macOS 10.14.
+    /// Omits `SameSite=None` for browsers that would reject the cookie or treat it as `Strict`:
+    /// Chrome 40 to 69, iOS 12, and Safari on macOS 10.14.
     "session-cookie-conditional-samesite-none":
         SWITCH => |stated, on| stated.sessions.cookie.conditional_same_site_none = on,
         Ignored, "`false`", "true";
-    /// Sets the attribute `Secure` of the session cookie. With the controller class of
-    /// ingress-nginx, `false` has no effect.
+    /// Sets the session cookie's `Secure` attribute. With the ingress-nginx controller class,
+    /// `false` has no effect.
     "session-cookie-secure": SWITCH => |stated, on| stated.sessions.cookie.secure = Some(on),
         Ignored, "`true` if the client uses TLS, to the gateway or to a trusted load balancer", "true";
-    /// If the endpoint of a session does not respond and another one does: `true` moves the session
-    /// to the other endpoint, `false` tries the old one first for the next request.
+    /// What happens when a session's endpoint doesn't respond and another one does. `true` moves
+    /// the session to the other endpoint. `false` tries the original endpoint first on the next
+    /// request.
     "session-cookie-change-on-failure": SWITCH => |stated, on| stated.sessions.change_on_failure = on,
         Ignored, "`false`", "true";
 };

@@ -224,19 +224,20 @@ fn for_route(stated: &mut Stated, owned: Owned) {
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// nginx configuration for all routes of the hosts of the Ingress, also those of other
-    /// Ingresses. [snippets.md](snippets.md) lists the supported directives and variables. With any
-    /// other that may restrict access, requests get 503, and the diagnostic names each with an
-    /// alternative. Does not apply to ACME challenges. On a host of [another
-    /// namespace](shared-hosts.md), it applies only to the paths of its own namespace. The setting
-    /// `allow-snippet-annotations` can forbid all snippet annotations.
+    /// nginx configuration for every route on the Ingress's hosts, including routes from other
+    /// Ingresses. See the [supported directives and variables](snippets.md). If you use an
+    /// unsupported one that might restrict access, requests get 503, and the diagnostic names it
+    /// and suggests an alternative. The snippet doesn't apply to ACME challenges. On a host owned
+    /// by [another namespace](shared-hosts.md), it applies only to your own namespace's paths. The
+    /// `allow-snippet-annotations` setting can forbid all snippet annotations.
     "server-snippet": OF_SERVER => for_server,
         CLOSES_HOSTS, "none", "location = /internal { deny all; }", Guard;
-    /// nginx configuration for the routes of the Ingress, see [snippets.md](snippets.md).
+    /// nginx configuration for the Ingress's routes. See [nginx snippets](snippets.md).
     "configuration-snippet": OF_ROUTE => for_route,
         Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";", Guard;
-    /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`,
-    /// `auth_request_set`, `if`, and `return`, whose status counts as that of the service.
+    /// nginx configuration for requests to `auth-url`. Supports `proxy_set_header`, `set`,
+    /// `auth_request_set`, `if` and `return`. The status from a `return` is treated as the
+    /// authentication service's response.
     "auth-snippet": OF_LOGIN => |stated, owned| {
             record_references("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());

@@ -25,23 +25,25 @@ const CIPHERS: Reader<Box<[String]>> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// [TLS versions](tls-versions.md) for the hosts of the Ingress, among those that the setting
-    /// allows. If several Ingresses of a host set it, a version must be in all of them. On a host
-    /// of [another namespace](shared-hosts.md), its own paths get 503 with any other version.
+    /// [TLS versions](tls-versions.md) for the Ingress's hosts, chosen from the ones that the
+    /// setting allows. If several Ingresses set this for one host, only versions that they all list
+    /// are allowed. On a host owned by [another namespace](shared-hosts.md), requests to your own
+    /// paths get 503 if they use any other version.
     "ssl-protocols": VERSIONS => |stated, versions| stated.tls_options.versions = Some(TlsVersion::suites(&versions)),
         Narrows {
             apply: |stated| stated.tls_options.versions = Some(SuiteSet::TLS13),
             consequence: "Only TLS 1.3 is allowed until the value is corrected",
-        }, "the setting `ssl-protocols`", "TLSv1.3", Guard;
-    /// [Cipher suites](tls-versions.md#cipher-suites) for the hosts of the Ingress, in order of
-    /// preference. A list that names no TLS 1.3 suite keeps those of the setting. If several
-    /// Ingresses of a host set it, a suite must be in all of them. On a host of [another
-    /// namespace](shared-hosts.md), its own paths get 503 with any other suite.
+        }, "the `ssl-protocols` setting", "TLSv1.3", Guard;
+    /// [Cipher suites](tls-versions.md#cipher-suites) for the Ingress's hosts, in order of
+    /// preference. If you list no TLS 1.3 suite, the setting's TLS 1.3 suites stay enabled. If
+    /// several Ingresses set this for one host, only suites that they all list are allowed. On a
+    /// host owned by [another namespace](shared-hosts.md), requests to your own paths get 503 if
+    /// they use any other suite.
     "ssl-ciphers": CIPHERS => |stated, suites| stated.tls_options.suites = suites,
         Narrows {
             apply: |stated| stated.tls_options.suites = ["TLS_AES_256_GCM_SHA384".to_owned()].into(),
             consequence: "Only TLS 1.3 with TLS_AES_256_GCM_SHA384 is allowed until the value is corrected",
-        }, "the setting `ssl-ciphers`", "ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384";
+        }, "the `ssl-ciphers` setting", "ECDHE-ECDSA-AES256-GCM-SHA384:ECDHE-RSA-AES256-GCM-SHA384";
     /// `false` selects the cipher suite in the client's order of preference.
     "ssl-prefer-server-ciphers": ON_OFF => |stated, on| stated.tls_options.follows_client = !on,
         Ignored, "`true`", "false";

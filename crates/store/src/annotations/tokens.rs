@@ -27,7 +27,7 @@ const MAX_ISSUERS: usize = 8;
 
 /// Reads an issuer, and adds the namespace of the object.
 pub(super) const ISSUER: Reader<(Box<str>, Arc<str>)> = Reader {
-    expects: "the value of the claim `iss`, usually an `https` URL",
+    expects: "the value of the `iss` claim, usually an `https` URL",
     read: |value| {
         let is_valid = (1..=1024).contains(&value.text.len())
             && value.text.bytes().all(|byte| byte.is_ascii_graphic());
@@ -65,8 +65,8 @@ pub(super) const CLAIM_RULES: Reader<ClaimRules> = Reader {
 };
 
 pub(super) const CLAIM_HEADERS: Reader<Box<[(HeaderName, ClaimName)]>> = Reader {
-    expects: "up to 32 entries `HEADER: CLAIM`, separated by commas, with different headers other \
-              than `Host` and those for framing and the connection",
+    expects: "up to 32 entries `HEADER: CLAIM`, separated by commas, each with a different header \
+              other than `Host` or a framing or connection header",
     read: |value| {
         let mut fields: Vec<(HeaderName, _)> = Vec::new();
         for entry in value
@@ -116,7 +116,7 @@ const KEYS_SECRET: Reader<ObjectName> = Reader {
 const ISSUERS: Reader<Vec<StatedIssuer>> = Reader {
     expects: "a YAML list of up to 8 entries, each with `issuer` and `audiences`, and optionally \
               `required-claims`, `jwks-url`, `jwks-secret`, `jwks-config-map` and `ca-secret`, \
-              whose values are those of the annotations `jwt-*`",
+              which take the same values as the `jwt-*` annotations",
     read: |value| {
         let entries: Vec<BTreeMap<String, Listed>> =
             serde_saphyr::from_str_with_options(value.text, portcullis_settings::yaml::options())
@@ -186,44 +186,45 @@ fn listed_issuer(
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Requires a JSON Web Token of this issuer, whose keys are found by OpenID Connect discovery.
-    /// Requests without a valid one get **401**. `cluster` stands for [ServiceAccount
-    /// tokens](tokens.md#serviceaccount-tokens). See [tokens](tokens.md).
+    /// Requires a JSON Web Token from this issuer. The gateway finds the issuer's keys through
+    /// OpenID Connect discovery. Requests without a valid token get **401**. Use `cluster` for
+    /// [ServiceAccount tokens](tokens.md#serviceaccount-tokens). See [tokens](tokens.md).
     "jwt-issuer": ISSUER => |stated, issuer| {
             let provider = &mut stated.route.token().single.provider;
             (provider.issuer, provider.namespace) = issuer;
         },
         Closes, "no token is required", "https://login.example.com/realms/shop", Guard;
-    /// Accepts the tokens of [several issuers](tokens.md#several-issuers), each with its own keys
-    /// and rules.
+    /// Accepts tokens from [several issuers](tokens.md#several-issuers), each with its own keys and
+    /// rules.
     "jwt-issuers": ISSUERS => |stated, issuers| stated.route.token().listed = issuers,
         Closes, "only `jwt-issuer`", "[{issuer: \"https://ci.example.com\", audiences: orders-api}]", Guard;
-    /// The claim `aud` must contain one of these. `*` accepts every token of the issuer, also those
-    /// for other applications.
+    /// The `aud` claim must contain one of these values. `*` accepts every token from the issuer,
+    /// even tokens meant for other applications.
     "jwt-audiences": AUDIENCES => |stated, audiences| stated.route.token().single.audiences = Some(audiences),
         Closes, "none; `jwt-issuer` requires it", "orders-api", Guard;
-    /// Claims that a token must have; with other tokens, requests get **403**
-    /// ([rules](tokens.md#required-claims)).
+    /// [Claims that a token must have](tokens.md#required-claims). If it doesn't, the request
+    /// gets **403**.
     "jwt-required-claims": CLAIM_RULES => |stated, rules| stated.route.token().single.required = rules,
         Closes, "none", "scope = orders:read, groups = sales or support", Guard;
-    /// Request headers in which the backend gets claims. Those of the client are removed, also if
-    /// the token lacks the claim.
+    /// Request headers that pass claims to the backend. If the client sends these headers, they are
+    /// removed, even if the token lacks the claim.
     "jwt-claim-headers": CLAIM_HEADERS => |stated, fields| stated.route.token().fields = fields,
         Closes, "none", "X-User: sub, X-Roles: realm_access.roles";
-    /// Where requests have the token: in `Authorization: Bearer`, as the whole value of a header,
-    /// or in a cookie.
+    /// Where to find the token: in `Authorization: Bearer`, as the whole value of a header, or in a
+    /// cookie.
     "jwt-source": SOURCE => |stated, source| stated.route.token().source = source,
         Closes, "`bearer`", "header Cf-Access-Jwt-Assertion";
-    /// URL of the issuer's key set, in place of discovery.
+    /// URL of the issuer's key set, used instead of discovery.
     "jwt-jwks-url": KEYS_URL => |stated, keys| stated.route.token().single.provider.keys = keys,
         Closes, "`jwks_uri` of the discovery document", "https://login.example.com/keys";
-    /// Secret with the issuer's key set in `jwks.json` or `jwks`. The gateway then fetches nothing.
+    /// Secret with the issuer's key set in `jwks.json` or `jwks`. If you set this, the gateway
+    /// doesn't fetch anything.
     "jwt-jwks-secret": KEYS_SECRET => |stated, name| stated.route.token().single.stored_keys.push(StoredKeys::Secret(name)),
         Closes, "none", "issuer-keys";
-    /// The same, from a ConfigMap.
+    /// Like `jwt-jwks-secret`, but reads the key set from a ConfigMap.
     "jwt-jwks-config-map": CONFIG_MAP => |stated, name| stated.route.token().single.stored_keys.push(StoredKeys::ConfigMap(name)),
         Closes, "none", "issuer-keys";
-    /// Secret whose `ca.crt` verifies the servers of the issuer.
+    /// Secret whose `ca.crt` is used to verify the issuer's servers.
     "jwt-ca-secret": CA_SECRET => |stated, secret| stated.route.token().single.provider.ca_secret = Some(secret),
         Closes, "the public root certificates", "login-ca";
 };

@@ -11,14 +11,14 @@ const NAME: Reader<SpanName> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Records [traces](tracing.md) of requests. Requires the setting `otlp-collector-host`.
+    /// Records request [traces](tracing.md). Requires the `otlp-collector-host` setting.
     "enable-opentelemetry": SWITCH => |stated, on| stated.route.traces.is_enabled = Some(on),
-        Ignored, "the setting `enable-opentelemetry`", "true";
-    /// Continues the trace in the `traceparent` header of the client. Otherwise each request starts
-    /// a new one.
+        Ignored, "the `enable-opentelemetry` setting", "true";
+    /// Continues the trace from the client's `traceparent` header. If `false`, each request starts
+    /// a new trace.
     "opentelemetry-trust-incoming-span": SWITCH => |stated, on| stated.route.traces.trusts_incoming = Some(on),
-        Ignored, "the setting `opentelemetry-trust-incoming-span`", "false";
-    /// Name of the spans.
+        Ignored, "the `opentelemetry-trust-incoming-span` setting", "false";
+    /// Span name.
     "opentelemetry-operation-name": NAME => |stated, name| stated.route.traces.name = Some(name.into()),
-        Ignored, "the setting `opentelemetry-operation-name`", "$request_method $service_name";
+        Ignored, "the `opentelemetry-operation-name` setting", "$request_method $service_name";
 };
