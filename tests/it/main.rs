@@ -125,6 +125,7 @@ mod stored_state;
 mod subrequests;
 mod tcp_services;
 mod tenants;
+mod terminal;
 mod tickets;
 mod timeouts;
 mod tls;

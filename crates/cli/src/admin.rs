@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use super::output::Text;
 use super::own_container;
+use super::table::Layout;
 
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
@@ -32,7 +33,7 @@ pub struct AdminArgs {
     /// The address that responded first, so that a command never changes its gateway.
     #[arg(skip)]
     selected: OnceLock<String>,
-    /// Output format
+    /// Output format; wide prints tables in full instead of fitting them to the terminal
     #[arg(short, long, value_enum, default_value_t = Output::Table)]
     pub output: Output,
 }
@@ -40,7 +41,17 @@ pub struct AdminArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
     Table,
+    Wide,
     Json,
+}
+
+impl Output {
+    pub(super) fn layout(self) -> Layout {
+        match self {
+            Self::Wide => Layout::wide(),
+            Self::Table | Self::Json => Layout::detect(),
+        }
+    }
 }
 
 /// Why a command got no usable answer from the admin port, or could not print it.
@@ -128,7 +139,7 @@ impl AdminArgs {
     ) -> Result<(), AdminError> {
         let text = match self.output {
             Output::Json => Text::json(answer)?,
-            Output::Table => table(answer),
+            Output::Table | Output::Wide => table(answer),
         };
         Ok(text.print()?)
     }

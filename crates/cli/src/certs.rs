@@ -16,12 +16,12 @@ use portcullis_certs::lifetime::warning_period;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::admin::encoded;
+use super::admin::{Output, encoded};
 use super::cluster::comparison::Aspect;
 use super::fields::{list, string};
-use super::output::{Colors, Text, Tone, colors};
+use super::output::{Text, Tone, wrong_usage};
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::{Cell, Table};
+use super::table::{Cell, Column, Layout, Table, Width};
 
 /// List the certificates of a running gateway
 #[derive(Args, Clone, Debug)]
@@ -45,7 +45,7 @@ pub struct CertsArgs {
     /// For cron: list what has expired or expires within this time, such as 14d, and exit with 1.
     /// Prints nothing if there is none
     #[arg(long, value_name = "DURATION", value_parser = expiry::threshold)]
-    #[arg(conflicts_with_all = ["name", "ocsp", "revocation", "output"])]
+    #[arg(conflicts_with_all = ["name", "ocsp", "revocation"])]
     expires_within: Option<Duration>,
     #[command(flatten)]
     target: TargetArgs,
@@ -121,17 +121,23 @@ impl CertsArgs {
             None => {}
         }
 
+        if self.expires_within.is_some() && self.target.admin.output == Output::Json {
+            return Ok(wrong_usage(
+                "--expires-within cannot be used with --output json",
+            ));
+        }
+
         if let Some(name) = &self.name {
             let report = Report {
                 path: &format!("/api/v1/issuance?name={}", encoded(name)),
                 aspect: Aspect::Issuance,
-                table: &|answer| issuance(name, answer),
+                table: &|answer, layout| issuance(name, answer, layout),
                 fails: |answer| answer["served"] != true,
             };
             return self.target.print(&report, WatchArgs::default());
         }
 
-        let table = &|answer: &Value| self.render(answer);
+        let table = &|answer: &Value, layout| self.render(answer, layout);
         let report = Report {
             path: "/api/v1/certificates",
             aspect: Aspect::Certificates,
@@ -144,30 +150,30 @@ impl CertsArgs {
         self.target.print(&report, WatchArgs::default())
     }
 
-    fn render(&self, answer: &Value) -> Text {
+    fn render(&self, answer: &Value, layout: Layout) -> Text {
         if self.ocsp {
-            return staples(answer, colors());
+            return staples(answer, layout);
         }
         if self.revocation {
-            return verdicts(answer, colors());
+            return verdicts(answer, layout);
         }
 
         // The current second has begun, so it does not count as time that is left.
         let now = clock::now() + 1;
         if let Some(threshold) = self.expires_within {
-            return expiry::until(now + threshold, answer, now, colors()).unwrap_or_default();
+            return expiry::until(now + threshold, answer, now, layout).unwrap_or_default();
         }
         if self.expiry {
-            return expiry::of_all(answer, now, colors())
+            return expiry::of_all(answer, now, layout)
                 .unwrap_or_else(|| Text::from_line("Nothing expires."));
         }
 
-        let mut text = table(answer, now, colors());
-        if let Some(fallbacks) = fallbacks::table(answer, colors()) {
+        let mut text = table(answer, now, layout);
+        if let Some(fallbacks) = fallbacks::table(answer, layout) {
             text.line("");
             text.append(&fallbacks);
         }
-        if let Some(others) = expiry::of_others(answer, now, colors()) {
+        if let Some(others) = expiry::of_others(answer, now, layout) {
             text.line("");
             text.append(&others);
         }
@@ -175,49 +181,61 @@ impl CertsArgs {
     }
 }
 
-fn issuance(name: &str, answer: &Value) -> Text {
-    let mut table = Table::new(["NAME", "STATE", "CERTIFICATE"]);
+fn issuance(name: &str, answer: &Value, layout: Layout) -> Text {
+    let mut table = Table::new([
+        Column::essential("NAME").copyable(),
+        Column::essential("STATE"),
+        Column::essential("CERTIFICATE").wrapped(),
+    ]);
     table.add([name, string(answer, "state"), string(answer, "message")].map(Cell::from));
-    table.render(colors())
+    table.render(layout)
 }
 
-fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
+fn table(answer: &Value, now: Timestamp, layout: Layout) -> Text {
     let mut table = Table::new([
-        "NAMES",
-        "SOURCE",
-        "SERIAL",
-        "ALGORITHM",
-        "EXPIRES",
-        "OCSP",
-        "HOSTS",
+        Column::essential("NAMES").copyable(),
+        Column::useful("SOURCE"),
+        Column::optional("SERIAL"),
+        Column::optional("ALGORITHM"),
+        Column::essential("EXPIRES"),
+        Column::useful("ISSUER").not_piped(),
+        Column::optional("OCSP"),
+        Column::optional("HOSTS"),
     ]);
     for certificate in certificates(answer) {
-        table.add(cells(&certificate, now));
+        table.add(cells(&certificate, now, layout));
     }
-    table.render(colors)
+    table.render(layout)
 }
 
-fn staples(answer: &Value, colors: Colors) -> Text {
+fn staples(answer: &Value, layout: Layout) -> Text {
     let head = [
-        "NAMES",
-        "SOURCE",
-        "OCSP",
-        "THIS UPDATE",
-        "NEXT UPDATE",
-        "NEXT FETCH",
-        "LAST ERROR",
+        Column::essential("NAMES").copyable(),
+        Column::useful("SOURCE"),
+        Column::essential("OCSP"),
+        Column::optional("THIS UPDATE"),
+        Column::useful("NEXT UPDATE"),
+        Column::optional("NEXT FETCH"),
+        Column::essential("LAST ERROR").wrapped(),
     ];
     let mut table = Table::new(head);
     for certificate in certificates(answer) {
         table.add(staple_cells(&certificate));
     }
-    table.render(colors)
+    table.render(layout)
 }
 
 /// The table of `--revocation`: what OCSP, the CRL and ARI say about each certificate.
-fn verdicts(answer: &Value, colors: Colors) -> Text {
+fn verdicts(answer: &Value, layout: Layout) -> Text {
     let mut table = Table::new([
-        "NAMES", "SOURCE", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
+        Column::essential("NAMES").copyable(),
+        Column::useful("SOURCE"),
+        Column::essential("VERDICT"),
+        Column::optional("OCSP"),
+        Column::optional("CRL"),
+        Column::optional("ARI"),
+        Column::useful("RENEW BY"),
+        Column::essential("DETAILS").wrapped(),
     ]);
     for CertificateRow {
         names,
@@ -248,7 +266,7 @@ fn verdicts(answer: &Value, colors: Colors) -> Text {
             details.join("; ").into(),
         ]);
     }
-    table.render(colors)
+    table.render(layout)
 }
 
 fn certificates(answer: &Value) -> impl Iterator<Item = CertificateRow> {
@@ -277,12 +295,13 @@ fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
 }
 
 /// One row of the default table.
-fn cells(certificate: &CertificateRow, now: Timestamp) -> [Cell; 7] {
+fn cells(certificate: &CertificateRow, now: Timestamp, layout: Layout) -> [Cell; 8] {
     let CertificateRow {
         names,
         secret,
         serial,
         algorithm,
+        issuer,
         hosts,
         default,
         ocsp,
@@ -297,9 +316,10 @@ fn cells(certificate: &CertificateRow, now: Timestamp) -> [Cell; 7] {
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
-        shortened(serial).into(),
+        serial_cell(serial, layout),
         algorithm.into(),
         expiry(certificate, now),
+        issuer.into(),
         state(&ocsp.state),
         hosts.into(),
     ]
@@ -319,13 +339,14 @@ fn abbreviated(names: &[String]) -> String {
     }
 }
 
-fn shortened(serial: &str) -> String {
+/// The first digits are enough to tell certificates apart, so only `-o wide` shows them all.
+fn serial_cell(serial: &str, layout: Layout) -> Cell {
     const MAX_DIGITS: usize = 12;
     let start: String = serial.chars().take(MAX_DIGITS).collect();
-    if start.len() < serial.len() {
-        start + "…"
+    if start.len() < serial.len() && layout.width != Width::Wide {
+        format!("{start}…").into()
     } else {
-        start
+        serial.into()
     }
 }
 
@@ -391,7 +412,11 @@ mod tests {
             { "not_after": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
             "no object"
         ] });
-        let table = table(&answer, datetime!(2026-11-30 00:00 UTC).into(), Colors::Off);
+        let table = table(
+            &answer,
+            datetime!(2026-11-30 00:00 UTC).into(),
+            Layout::PIPED,
+        );
         insta::assert_snapshot!(table, @r"
         NAMES                    SOURCE       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
@@ -431,7 +456,7 @@ mod tests {
               "revocation": { "verdict": "revoked", "crl": { "verdict": "revoked", "reason": "superseded" },
                               "ari": { "verdict": "unknown", "last_error": "timeout" } } },
         ] });
-        insta::assert_snapshot!(verdicts(&answer, Colors::Off), @r"
+        insta::assert_snapshot!(verdicts(&answer, Layout::PIPED), @r"
         NAMES      SOURCE    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
         a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
@@ -445,7 +470,7 @@ mod tests {
                         "next_update": "2026-12-06T12:00:00Z", "next_fetch": "2026-12-03T00:17:42Z" } },
             { "names": ["b.example"], "secret": "shop/other", "ocsp": { "state": "error", "last_error": "timeout" } },
         ] });
-        insta::assert_snapshot!(staples(&answer, Colors::Off), @r"
+        insta::assert_snapshot!(staples(&answer, Layout::PIPED), @r"
         NAMES      SOURCE      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
         a.example  shop/tls    good   2026-11-29T12:00:00Z  2026-12-06T12:00:00Z  2026-12-03T00:17:42Z
         b.example  shop/other  error                                                                    timeout

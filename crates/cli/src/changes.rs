@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
 use super::fields::{file_or, list, number, string};
-use super::output::{Text, colors};
+use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::Table;
+use super::table::{Column, Layout, Table};
 
 /// List the recent changes of a running gateway, the newest first
 #[derive(Args, Clone, Debug)]
@@ -39,7 +39,7 @@ impl ChangesArgs {
         let report = Report {
             path: &format!("/api/v1/changes?q={search}&kind={kind}&limit={limit}"),
             aspect: Aspect::Changes,
-            table: &|answer| table(answer, limit),
+            table: &|answer, layout| table(answer, limit, layout),
             fails: |_| false,
         };
         self.target.print(&report, self.watch)
@@ -47,13 +47,19 @@ impl ChangesArgs {
 }
 
 /// The merged answer of several replicas can have more than `limit` changes.
-fn table(answer: &Value, limit: usize) -> Text {
+fn table(answer: &Value, limit: usize, layout: Layout) -> Text {
     let changes = list(answer, "changes");
     if changes.is_empty() {
         return Text::from_line("No changes.");
     }
 
-    let mut table = Table::new(["TIME", "CHANGE", "OBJECT", "HOSTS", "DETAIL"]);
+    let mut table = Table::new([
+        Column::essential("TIME"),
+        Column::essential("CHANGE").wrapped(),
+        Column::essential("OBJECT").copyable(),
+        Column::useful("HOSTS"),
+        Column::optional("DETAIL").wrapped(),
+    ]);
     for change in changes.iter().take(limit) {
         table.add([
             string(change, "at").into(),
@@ -63,7 +69,7 @@ fn table(answer: &Value, limit: usize) -> Text {
             string(change, "detail").into(),
         ]);
     }
-    table.render(colors())
+    table.render(layout)
 }
 
 /// The first host, and the number of the others.

@@ -20,7 +20,7 @@ use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use serde::Serialize;
 
 use super::output::{Colors, Format, Text};
-use super::table::{Cell, Table};
+use super::table::{Cell, Column, Layout, Table};
 
 /// Compare two settings files or two folders of manifests
 ///
@@ -218,11 +218,20 @@ impl Report {
             return Text::from_line("No differences.");
         }
 
-        let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
+        // This command has no `-o wide`, so nothing may be left out.
+        let mut table = Table::new([
+            Column::essential("WHAT").wrapped(),
+            Column::essential("CHANGE").wrapped(),
+            Column::essential("CLASS"),
+            Column::essential("EFFECT").wrapped(),
+        ]);
         for row in &self.changes {
             table.add(row.cells().map(Cell::from));
         }
-        let mut text = table.render(Colors::Off);
+        let mut text = table.render(Layout {
+            colors: Colors::Off,
+            ..Layout::detect()
+        });
         text.line("");
         text.line(format!(
             "{} dynamic, {} restart-requiring",

@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
 use super::fields::{file_or, list, repair, state, string};
-use super::output::{Text, colors};
+use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::Table;
+use super::table::{Column, Layout, Table};
 
 /// Show the steps that a request for a URL would take, without sending it
 ///
@@ -59,8 +59,12 @@ impl ExplainArgs {
     }
 }
 
-fn table(answer: &Value) -> Text {
-    let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
+fn table(answer: &Value, layout: Layout) -> Text {
+    let mut table = Table::new([
+        Column::essential("STEP"),
+        Column::essential("STATE"),
+        Column::essential("WHAT HAPPENS").wrapped(),
+    ]);
     for step in list(answer, "steps") {
         let text = string(step, "text");
         let object = file_or(step, "object");
@@ -78,5 +82,5 @@ fn table(answer: &Value) -> Text {
             table.add(["".into(), "".into(), line]);
         }
     }
-    table.render(colors())
+    table.render(layout)
 }

@@ -45,9 +45,9 @@ pub fn share(backend: &Value) -> String {
 pub fn repair(value: &Value) -> impl Iterator<Item = Cell> {
     let text = value["repair"]["text"]
         .as_str()
-        .map(|text| format!("{text}:"));
+        .map(|text| Cell::from(format!("{text}:")));
     let code = string(&value["repair"], "code")
         .lines()
-        .map(|line| format!("  {line}"));
-    text.into_iter().chain(code).map(Cell::from)
+        .map(|line| Cell::code(format!("  {line}")));
+    text.into_iter().chain(code)
 }

@@ -73,7 +73,7 @@ impl GrantsArgs {
         }
 
         let text = match self.target.admin.output {
-            Output::Table => {
+            Output::Table | Output::Wide => {
                 Text::document(&grants.iter().map(Grant::manifests).collect::<String>())
             }
             Output::Json => {

@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
 use super::fields::{list, number, string};
-use super::output::{Text, colors};
+use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::Table;
+use super::table::{Column, Layout, Table, Width};
 
 /// What the other columns leave of 80.
 const HOST_WIDTH: usize = 33;
@@ -44,7 +44,7 @@ impl HandshakesArgs {
         let report = Report {
             path: &format!("/api/v1/handshakes?q={query}"),
             aspect: Aspect::Handshakes,
-            table: &|answer| text(answer, search),
+            table: &|answer, layout| text(answer, search, layout),
             fails: |_| false,
         };
         self.target.print(&report, self.watch)
@@ -52,7 +52,7 @@ impl HandshakesArgs {
 }
 
 /// A row for each host and the details of all together, or the details of each host of a search.
-fn text(answer: &Value, search: Option<&str>) -> Text {
+fn text(answer: &Value, search: Option<&str>, layout: Layout) -> Text {
     let since = string(answer, "since");
     let mut text = Text::from_line(format_args!("Completed TLS handshakes since {since}"));
     if let Some(newest) = answer["newest_since"].as_str() {
@@ -69,8 +69,8 @@ fn text(answer: &Value, search: Option<&str>) -> Text {
         None if hosts.is_empty() => text.line("No host has had one."),
         None => {
             text.line("");
-            text.append(&host_table(&hosts));
-            text.append(&details("All hosts", &answer["total"]));
+            text.append(&host_table(&hosts, layout));
+            text.append(&details("All hosts", &answer["total"], layout));
         }
         Some(search) if hosts.is_empty() => {
             text.line(format_args!(
@@ -79,29 +79,39 @@ fn text(answer: &Value, search: Option<&str>) -> Text {
         }
         Some(_) => {
             for host in hosts {
-                text.append(&details(string(host, "host"), host));
+                text.append(&details(string(host, "host"), host, layout));
             }
         }
     }
     text
 }
 
-fn host_table(hosts: &[&Value]) -> Text {
-    let mut table = Table::new(["HOST", "HANDSHAKES", "TLS 1.2", "POST-QUANTUM", "RESUMED"]);
+fn host_table(hosts: &[&Value], layout: Layout) -> Text {
+    let mut table = Table::new([
+        Column::essential("HOST").copyable(),
+        Column::essential("HANDSHAKES"),
+        Column::essential("TLS 1.2"),
+        Column::useful("POST-QUANTUM"),
+        Column::optional("RESUMED"),
+    ]);
     for host in hosts {
+        let name = string(host, "host");
         table.add([
-            shortened(string(host, "host")).into(),
+            match layout.width {
+                Width::Piped => shortened(name).into(),
+                Width::Terminal(_) | Width::Wide => name.into(),
+            },
             number(host, "handshakes").to_string().into(),
             tls12(host).to_string().into(),
             share(number(host, "post_quantum"), host).into(),
             share(number(host, "resumed"), host).into(),
         ]);
     }
-    table.render(colors())
+    table.render(layout)
 }
 
 /// Each value that clients have negotiated, the most frequent of each kind first.
-fn details(title: &str, counts: &Value) -> Text {
+fn details(title: &str, counts: &Value, layout: Layout) -> Text {
     let mut text = Text::from_line("");
     text.line(title);
     let [post_quantum, resumed, http3] =
@@ -111,7 +121,13 @@ fn details(title: &str, counts: &Value) -> Text {
         number(counts, "handshakes")
     ));
 
-    let mut table = Table::new(["KIND", "NEGOTIATED", "COUNT", "SHARE", "LAST SEEN"]);
+    let mut table = Table::new([
+        Column::essential("KIND"),
+        Column::essential("NEGOTIATED").copyable(),
+        Column::essential("COUNT"),
+        Column::useful("SHARE"),
+        Column::optional("LAST SEEN"),
+    ]);
     for (key, kind) in PARAMETERS {
         let mut usages: Vec<_> = counts[key].as_object().into_iter().flatten().collect();
         usages.sort_by_key(|(_, usage)| Reverse(number(usage, "count")));
@@ -126,7 +142,7 @@ fn details(title: &str, counts: &Value) -> Text {
             ]);
         }
     }
-    text.append(&table.render(colors()));
+    text.append(&table.render(layout));
     text
 }
 
@@ -186,7 +202,11 @@ mod tests {
             "host": "a".repeat(253), "handshakes": count, "post_quantum": count,
             "versions": {"TLSv1.2": usage}, "cipher_suites": {"ECDHE-ECDSA-CHACHA20-POLY1305": usage},
         });
-        let text = text(&json!({"hosts": [counts], "total": counts}), None);
+        let text = text(
+            &json!({"hosts": [counts], "total": counts}),
+            None,
+            Layout::PIPED,
+        );
         let widths = text.lines().map(|line| line.chars().count());
         assert_eq!(widths.max(), Some(80), "{}", &*text);
     }

@@ -8,10 +8,10 @@ use serde_json::Value;
 use super::admin::{Output, encoded};
 use super::cluster::comparison::Aspect;
 use super::fields::{list, number, share, state, string};
-use super::output::{Text, colors};
+use super::output::Text;
 use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::Table;
+use super::table::{Column, Layout, Table};
 
 /// List the hosts and the TCP and UDP services of a running gateway with their state, the worst
 /// first
@@ -35,7 +35,7 @@ impl HostsArgs {
     /// # Errors
     /// The gateway does not respond, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let group = !self.all && self.target.admin.output == Output::Table;
+        let group = !self.all && self.target.admin.output != Output::Json;
         let search = encoded(self.search.as_deref().unwrap_or_default());
 
         let report = if self.routes {
@@ -58,19 +58,19 @@ impl HostsArgs {
 }
 
 /// One row for each host, or group of hosts with one cause, followed by the TCP and UDP services.
-fn table(answer: &Value) -> Text {
+fn table(answer: &Value, layout: Layout) -> Text {
     let mut table = Table::new([
-        "HOST",
-        "STATE",
-        "CLIENTS SEE",
-        "ENDPOINTS",
-        "REQ/S",
-        "ERRORS",
-        "GAVE UP",
-        "LATENCY",
-        "SINCE",
-        "CAUSE",
-        "ACCESS",
+        Column::essential("HOST").copyable(),
+        Column::essential("STATE"),
+        Column::useful("CLIENTS SEE"),
+        Column::useful("ENDPOINTS"),
+        Column::useful("REQ/S"),
+        Column::useful("ERRORS"),
+        Column::optional("GAVE UP"),
+        Column::useful("LATENCY"),
+        Column::optional("SINCE"),
+        Column::essential("CAUSE").wrapped(),
+        Column::optional("ACCESS").wrapped(),
     ]);
 
     for host in list(answer, "hosts") {
@@ -103,10 +103,11 @@ fn table(answer: &Value) -> Text {
         ]);
     }
 
-    let mut text = table.render(colors());
+    let mut text = table.render(layout);
     text.append(&ports::table(
         list(answer, "services"),
         number(answer, "more_services"),
+        layout,
     ));
     text
 }
@@ -131,8 +132,15 @@ fn destination(route: &Value) -> String {
 }
 
 /// The table of `--routes`: one row for each backend of each rule.
-fn route_table(answer: &Value) -> Text {
-    let mut table = Table::new(["HOST", "PATH", "BACKEND", "SHARE", "ACCESS", "DEFINED BY"]);
+fn route_table(answer: &Value, layout: Layout) -> Text {
+    let mut table = Table::new([
+        Column::essential("HOST").copyable(),
+        Column::essential("PATH").truncated(),
+        Column::essential("BACKEND").truncated(),
+        Column::useful("SHARE").wrapped(),
+        Column::useful("ACCESS").wrapped(),
+        Column::optional("DEFINED BY"),
+    ]);
     for host in list(answer, "hosts") {
         for route in list(host, "routes") {
             let selectors = list(route, "canary_by").iter().filter_map(Value::as_str);
@@ -157,5 +165,5 @@ fn route_table(answer: &Value) -> Text {
             ]);
         }
     }
-    table.render(colors())
+    table.render(layout)
 }

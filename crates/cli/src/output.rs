@@ -227,6 +227,12 @@ pub fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
+/// The number of columns of standard output. `None` unless it is a terminal that reports its size.
+pub fn terminal_width() -> Option<usize> {
+    let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
+    Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
+}
+
 /// Whether text gets the escape sequences for colors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Colors {

@@ -5,19 +5,26 @@ use std::net::{IpAddr, SocketAddr};
 use serde_json::Value;
 
 use super::fields::{list, number, share, state, string};
-use super::output::{Text, colors, counted};
-use super::table::Table;
+use super::output::{Text, counted};
+use super::table::{Column, Layout, Table};
 
 /// The rows that a command prints.
 pub const LIMIT: usize = 100;
 
 /// The table of `ports` after an empty line, or nothing if there are none. `more` counts those that
 /// are left out.
-pub fn table(ports: &[Value], more: u64) -> Text {
+pub fn table(ports: &[Value], more: u64, layout: Layout) -> Text {
     if ports.is_empty() {
         return Text::default();
     }
-    let mut table = Table::new(["PORT", "PROTOCOL", "STATE", "DEFINED BY", "SERVES", "CAUSE"]);
+    let mut table = Table::new([
+        Column::essential("PORT").copyable(),
+        Column::essential("PROTOCOL"),
+        Column::essential("STATE"),
+        Column::optional("DEFINED BY"),
+        Column::useful("SERVES").wrapped(),
+        Column::essential("CAUSE").wrapped(),
+    ]);
     for port in ports {
         let origin = ["listener", "setting", "object"]
             .into_iter()
@@ -36,7 +43,7 @@ pub fn table(ports: &[Value], more: u64) -> Text {
     }
 
     let mut text = Text::from_line("");
-    text.append(&table.render(colors()));
+    text.append(&table.render(layout));
     if more > 0 {
         text.line(format_args!("{more} more ports are in /api/v1/ports."));
     }

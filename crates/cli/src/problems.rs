@@ -10,9 +10,9 @@ use serde_json::Value;
 
 use super::cluster::comparison::Aspect;
 use super::fields::{file_or, list, number, repair, state, string};
-use super::output::{Text, Tone, colors};
+use super::output::{Text, Tone};
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::{Cell, Table};
+use super::table::{Cell, Column, Layout, Table};
 
 /// List the problems of a running gateway with their repairs, the worst first
 ///
@@ -73,7 +73,7 @@ fn fails_strictly(answer: &Value) -> bool {
 }
 
 /// Lists each problem with its effect and repair, and then the other diagnostics with their origin.
-fn table(answer: &Value) -> Text {
+fn table(answer: &Value, layout: Layout) -> Text {
     let problems = list(answer, "problems");
     let diagnostics = list(answer, "diagnostics");
     let unready = answer["not_ready_because"].as_str();
@@ -81,7 +81,10 @@ fn table(answer: &Value) -> Text {
         return Text::from_line("No problems.");
     }
 
-    let mut table = Table::new(["STATE", "PROBLEM"]);
+    let mut table = Table::new([
+        Column::essential("STATE"),
+        Column::essential("PROBLEM").wrapped(),
+    ]);
     if let Some(reason) = unready {
         table.add([
             state("fails"),
@@ -109,7 +112,7 @@ fn table(answer: &Value) -> Text {
         ]);
         table.add(["".into(), Cell::new(origin(diagnostic), Tone::Faint)]);
     }
-    table.render(colors())
+    table.render(layout)
 }
 
 fn effect(problem: &Value) -> String {

@@ -12,6 +12,7 @@ use super::admin::{AdminArgs, AdminError, Output};
 use super::cluster::comparison::{Aspect, Comparison};
 use super::cluster::{Cluster, ClusterArgs};
 use super::output::{Text, exit_code, wrong_usage};
+use super::table::Layout;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -38,7 +39,7 @@ pub struct Report<'a> {
     pub path: &'a str,
     /// What replicas must agree on.
     pub aspect: Aspect,
-    pub table: &'a dyn Fn(&Value) -> Text,
+    pub table: &'a dyn Fn(&Value, Layout) -> Text,
     /// Whether the command exits with 1.
     pub fails: fn(&Value) -> bool,
 }
@@ -92,7 +93,8 @@ impl TargetArgs {
     /// For cron: prints the report and exits with 1, unless the table of each gateway is empty.
     pub fn alert(&self, report: &Report<'_>) -> anyhow::Result<ExitCode> {
         let answer = self.ask(self.connect()?.as_ref(), report)?;
-        let is_empty = |document| (report.table)(document).is_empty();
+        let layout = self.admin.output.layout();
+        let is_empty = |document| (report.table)(document, layout).is_empty();
         let is_quiet = match &answer {
             Answer::One(document) => is_empty(document),
             Answer::Replicas(comparison) => {
@@ -130,11 +132,12 @@ impl TargetArgs {
                 Text::json(value)
             }
         };
+        let layout = self.admin.output.layout();
         let table = match (self.admin.output, answer) {
             (Output::Json, Answer::One(answer)) => return json(answer),
             (Output::Json, Answer::Replicas(comparison)) => return json(&comparison.json()),
-            (Output::Table, Answer::One(answer)) => (report.table)(answer),
-            (Output::Table, Answer::Replicas(comparison)) => comparison.text(report.table),
+            (_, Answer::One(answer)) => (report.table)(answer, layout),
+            (_, Answer::Replicas(comparison)) => comparison.text(report.table, layout),
         };
 
         if !watch {

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use super::cluster::comparison::Aspect;
 use super::fields::{list, number, string};
-use super::output::{Colors, Text, Tone, colors, exit_code};
+use super::output::{Text, Tone, exit_code};
 use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::{Cell, Table};
+use super::table::{Cell, Column, Layout, Table};
 
 /// Show the status of a running gateway: readiness, generation, pending restarts, ports
 #[derive(Args, Clone, Debug)]
@@ -35,7 +35,7 @@ impl StatusArgs {
             return Ok(exit_code(reply.status.is_success()));
         }
 
-        let table = &|answer: &Value| report(answer, &self.ports(), colors());
+        let table = &|answer: &Value, layout| report(answer, &self.ports(layout), layout);
         let report = Report {
             path: "/api/v1/status",
             aspect: Aspect::Status,
@@ -46,7 +46,7 @@ impl StatusArgs {
     }
 
     /// Empty for a cluster, and for older versions, which do not have this path.
-    fn ports(&self) -> Text {
+    fn ports(&self, layout: Layout) -> Text {
         if self.target.cluster.is_used() {
             return Text::default();
         }
@@ -56,17 +56,21 @@ impl StatusArgs {
         ports::table(
             list(&all, "ports"),
             number(&all, "rows").saturating_sub(ports::LIMIT as u64),
+            layout,
         )
     }
 }
 
 /// The whole output: facts, ports and workers, and further sections only if they have news.
-fn report(status: &Value, ports: &Text, colors: Colors) -> Text {
-    let mut facts = Table::new(["ITEM", "VALUE"]);
+fn report(status: &Value, ports: &Text, layout: Layout) -> Text {
+    let mut facts = Table::new([
+        Column::essential("ITEM"),
+        Column::essential("VALUE").wrapped(),
+    ]);
     for (what, is) in facts_of(status) {
         facts.add([what.into(), is]);
     }
-    let mut text = facts.render(colors);
+    let mut text = facts.render(layout);
     text.append(ports);
 
     let mut section = |table: Text| {
@@ -74,25 +78,25 @@ fn report(status: &Value, ports: &Text, colors: Colors) -> Text {
         text.append(&table);
     };
 
-    section(workers(status).render(colors));
+    section(workers(status).render(layout));
     // A single generation is already covered by the first table.
     if list(status, "generations").len() > 1 {
-        section(generations(status).render(colors));
+        section(generations(status).render(layout));
     }
     if !list(status, "pending_restart").is_empty() {
-        section(pending_restart(status).render(colors));
+        section(pending_restart(status).render(layout));
     }
     if let Some(error) = status["last_restart_error"].as_str() {
-        section(error_lines("last restart failed", error).render(colors));
+        section(error_lines("last restart failed", error).render(layout));
     }
     if let Some(error) = status["settings"]["error"].as_str() {
-        section(error_lines("last change of the settings rejected", error).render(colors));
+        section(error_lines("last change of the settings rejected", error).render(layout));
     }
 
     if number(&status["diagnostics"], "error") > 0 {
         let advice = "For errors and their repairs, run portcullis problems.";
         text.line("");
-        text.push_colored(advice, Tone::Faint, colors);
+        text.push_colored(advice, Tone::Faint, layout.colors);
         text.line("");
     }
     text
@@ -101,13 +105,13 @@ fn report(status: &Value, ports: &Text, colors: Colors) -> Text {
 /// The table with the load of each worker.
 fn workers(status: &Value) -> Table<7> {
     let mut workers = Table::new([
-        "WORKER",
-        "PID",
-        "CONNECTIONS",
-        "REQUESTS",
-        "IN FLIGHT",
-        "HANDSHAKES",
-        "FAILED",
+        Column::essential("WORKER"),
+        Column::optional("PID"),
+        Column::essential("CONNECTIONS"),
+        Column::essential("REQUESTS"),
+        Column::useful("IN FLIGHT"),
+        Column::useful("HANDSHAKES"),
+        Column::useful("FAILED"),
     ]);
     for worker in list(status, "workers") {
         let cell = |key| Cell::from(number(worker, key).to_string());
@@ -126,7 +130,13 @@ fn workers(status: &Value) -> Table<7> {
 }
 
 fn generations(status: &Value) -> Table<5> {
-    let mut generations = Table::new(["GENERATION", "PID", "STATE", "CONNECTIONS", "WAITING FOR"]);
+    let mut generations = Table::new([
+        Column::essential("GENERATION"),
+        Column::optional("PID"),
+        Column::essential("STATE"),
+        Column::useful("CONNECTIONS"),
+        Column::essential("WAITING FOR").wrapped(),
+    ]);
     for generation in list(status, "generations") {
         let connections = generation["connections"]
             .as_u64()
@@ -143,7 +153,10 @@ fn generations(status: &Value) -> Table<5> {
 }
 
 fn pending_restart(status: &Value) -> Table<2> {
-    let mut pending = Table::new(["PENDING RESTART", "REASON"]);
+    let mut pending = Table::new([
+        Column::essential("PENDING RESTART").copyable(),
+        Column::essential("REASON").wrapped(),
+    ]);
     for change in list(status, "pending_restart") {
         pending.add([
             Cell::new(string(change, "key"), Tone::Warning),
@@ -154,8 +167,8 @@ fn pending_restart(status: &Value) -> Table<2> {
 }
 
 /// An error as a table, so that its lines are escaped like other cells.
-fn error_lines(title: &str, error: &str) -> Table<1> {
-    let mut lines = Table::new([title]);
+fn error_lines(title: &'static str, error: &str) -> Table<1> {
+    let mut lines = Table::new([Column::essential(title).wrapped()]);
     for line in error.lines() {
         lines.add([Cell::new(line, Tone::Bad)]);
     }
@@ -327,7 +340,7 @@ mod tests {
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
-        insta::assert_snapshot!(report(&status, &Text::default(), Colors::Off), @r"
+        insta::assert_snapshot!(report(&status, &Text::default(), Layout::PIPED), @r"
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
@@ -371,7 +384,17 @@ mod tests {
             json!(null),
             json!({ "workers": [1], "sources": 2 }),
         ] {
-            assert!(report(&status, &Text::default(), Colors::On).contains("ready"));
+            assert!(
+                report(
+                    &status,
+                    &Text::default(),
+                    Layout {
+                        colors: crate::output::Colors::On,
+                        ..Layout::PIPED
+                    }
+                )
+                .contains("ready")
+            );
         }
     }
 }

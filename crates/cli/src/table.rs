@@ -1,14 +1,80 @@
-//! Text tables with aligned columns, and colors on a terminal.
+//! Text tables with aligned columns. On a terminal, they have colors and fit its width.
+
+mod column;
+mod fit;
+mod shorten;
+#[cfg(test)]
+mod tests;
 
 use portcullis_base::text::printable;
+use unicode_width::UnicodeWidthStr;
 
-use super::output::{Colors, Text, Tone};
+use super::output::{Colors, Text, Tone, colors, counted, terminal_width};
+pub use column::Column;
+use column::Overflow;
+use fit::{Content, Slot};
+
+/// The spaces between two columns.
+const GAP: usize = 2;
+
+/// Where nothing is fitted, longer cells shift only their own row.
+const MAX_WIDTH: usize = 200;
+
+/// How tables are printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Layout {
+    pub colors: Colors,
+    pub width: Width,
+}
+
+/// How much room a table has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Width {
+    /// No limit, and a fixed set of columns that scripts can rely on.
+    Piped,
+    /// The table fits into this many terminal columns.
+    Terminal(usize),
+    /// No limit, and every column: `-o wide`.
+    Wide,
+}
+
+impl Layout {
+    #[cfg(test)]
+    pub const PIPED: Self = Self {
+        colors: Colors::Off,
+        width: Width::Piped,
+    };
+
+    /// The layout for standard output, at its current size.
+    pub fn detect() -> Self {
+        Self {
+            colors: colors(),
+            width: terminal_width().map_or(Width::Piped, Width::Terminal),
+        }
+    }
+
+    pub fn wide() -> Self {
+        Self {
+            colors: colors(),
+            width: Width::Wide,
+        }
+    }
+
+    /// Scripts count characters, but a terminal displays some of them in two columns or none.
+    fn measure(self, text: &str) -> usize {
+        match self.width {
+            Width::Piped => text.chars().count(),
+            Width::Terminal(_) | Width::Wide => text.width(),
+        }
+    }
+}
 
 /// Escaped text with its color.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cell {
     text: String,
     tone: Tone,
+    is_code: bool,
 }
 
 impl Cell {
@@ -17,6 +83,16 @@ impl Cell {
         Self {
             text: printable(text.as_ref()),
             tone,
+            is_code: false,
+        }
+    }
+
+    /// A line of a command or manifest, for the last column. It is never wrapped or shortened,
+    /// because it would no longer work when pasted.
+    pub fn code(text: impl AsRef<str>) -> Self {
+        Self {
+            is_code: true,
+            ..Self::from(text)
         }
     }
 }
@@ -30,13 +106,16 @@ impl<T: AsRef<str>> From<T> for Cell {
 /// Rows of cells, the first of which has the titles.
 #[derive(Clone, Debug)]
 pub struct Table<const COLUMNS: usize> {
+    columns: [Column; COLUMNS],
     rows: Vec<[Cell; COLUMNS]>,
 }
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
-    pub fn new(head: [&str; COLUMNS]) -> Self {
+    pub fn new(columns: [Column; COLUMNS]) -> Self {
+        let titles = columns.map(|column| Cell::new(column.title, Tone::Faint));
         Self {
-            rows: vec![head.map(|title| Cell::new(title, Tone::Faint))],
+            columns,
+            rows: vec![titles],
         }
     }
 
@@ -44,67 +123,125 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         self.rows.push(row);
     }
 
-    pub fn render(&self, colors: Colors) -> Text {
-        let mut widths = [0; COLUMNS];
-        for row in &self.rows {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = (*width).max(cell.text.chars().take(MAX_WIDTH).count());
+    pub fn render(&self, layout: Layout) -> Text {
+        let contents = self.measure(layout);
+        match layout.width {
+            Width::Terminal(width) => self.render_fitted(&contents, width, layout),
+            Width::Piped | Width::Wide => self.render_in_full(&contents, layout),
+        }
+    }
+
+    fn measure(&self, layout: Layout) -> Vec<Content> {
+        let mut contents = Vec::new();
+        for (index, column) in self.columns.into_iter().enumerate() {
+            let cells = self.rows.iter().map(|row| &row[index]);
+            let widths = cells.clone().map(|cell| layout.measure(&cell.text));
+            contents.push(Content {
+                column,
+                width: widths.max().unwrap_or_default(),
+                is_empty: self.rows.len() > 1 && cells.skip(1).all(|cell| cell.text.is_empty()),
+            });
+        }
+        contents
+    }
+
+    fn render_in_full(&self, contents: &[Content], layout: Layout) -> Text {
+        let mut slots = Vec::new();
+        for (index, content) in contents.iter().enumerate() {
+            if content.column.is_piped || layout.width == Width::Wide {
+                let width = content.width.min(MAX_WIDTH);
+                slots.push(Slot { index, width });
             }
         }
+
         let mut out = Text::default();
         for row in &self.rows {
-            write_row(&mut out, row, &widths, colors);
+            let cells = slots.iter().map(|slot| row.get(slot.index));
+            write_line(&mut out, cells, &slots, layout);
+        }
+        out
+    }
+
+    fn render_fitted(&self, contents: &[Content], width: usize, layout: Layout) -> Text {
+        let slots = fit::fit(contents, width);
+
+        let mut out = Text::default();
+        for row in &self.rows {
+            let fitted: Vec<_> = slots
+                .iter()
+                .map(|slot| lines(&row[slot.index], self.columns[slot.index], slot.width))
+                .collect();
+            let height = fitted.iter().map(Vec::len).max().unwrap_or_default();
+            for number in 0..height {
+                let cells = fitted.iter().map(|lines| lines.get(number));
+                write_line(&mut out, cells, &slots, layout);
+            }
+        }
+
+        if let Some(note) = note_on_omissions(contents, &slots) {
+            for line in shorten::wrap(&note, width) {
+                out.push_colored(line, Tone::Faint, layout.colors);
+                out.line("");
+            }
         }
         out
     }
 }
 
-/// Longer cells shift only their own row.
-const MAX_WIDTH: usize = 200;
-
-fn write_row(out: &mut Text, row: &[Cell], widths: &[usize], colors: Colors) {
-    // Padding is written before the next text, so that no line ends with spaces.
-    let mut gap = 0;
-    for (cell, width) in row.iter().zip(widths) {
-        if cell.text.is_empty() {
-            gap += width + 2;
-            continue;
-        }
-        out.push(" ".repeat(gap));
-        out.push_colored(&cell.text, cell.tone, colors);
-        gap = width.saturating_sub(cell.text.chars().count()) + 2;
+/// The lines that `cell` occupies in a column of this width.
+fn lines(cell: &Cell, column: Column, width: usize) -> Vec<Cell> {
+    if cell.is_code {
+        return vec![cell.clone()];
     }
-    out.line("");
+
+    let lines = match column.overflow {
+        Overflow::Never => vec![cell.text.clone()],
+        Overflow::Wrap => shorten::wrap(&cell.text, width),
+        Overflow::CutEnd => vec![shorten::cut_end(&cell.text, width)],
+        Overflow::CutMiddle => vec![shorten::cut_middle(&cell.text, width)],
+    };
+    let line = |text| Cell { text, ..*cell };
+    lines.into_iter().map(line).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn table() -> Table<3> {
-        let mut table = Table::new(["NAME", "STATE", "NOTE"]);
-        table.add(["a".into(), Cell::new("good", Tone::Good), "x".into()]);
-        table.add(["longer".into(), "".into(), "y\x1b[2J\n".into()]);
-        table
+/// Points to `-o wide`, if that would show more.
+fn note_on_omissions(contents: &[Content], slots: &[Slot]) -> Option<String> {
+    let mut hidden = 0;
+    let mut is_cut = false;
+    for (index, content) in contents.iter().enumerate() {
+        match slots.iter().find(|slot| slot.index == index) {
+            Some(slot) => is_cut |= slot.width < content.width && content.column.overflow.cuts(),
+            None if content.is_empty => {}
+            None => hidden += 1,
+        }
     }
 
-    #[test]
-    fn columns_are_aligned_without_trailing_spaces() {
-        assert_eq!(
-            &*table().render(Colors::Off),
-            "NAME    STATE  NOTE\n\
-             a       good   x\n\
-             longer         y\\u{1b}[2J\\n\n"
-        );
-    }
+    let columns = counted(hidden, "more column");
+    let rest = match (hidden, is_cut) {
+        (0, false) => return None,
+        (0, true) => "the full values".to_owned(),
+        (_, false) => columns,
+        (_, true) => format!("the full values and {columns}"),
+    };
+    Some(format!("Use -o wide to see {rest}."))
+}
 
-    #[test]
-    fn colors_do_not_affect_the_width() {
-        let colored = table().render(Colors::On).to_string();
-        assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
-        let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"]
-            .iter()
-            .fold(colored, |text, c| text.replace(c, ""));
-        assert_eq!(plain, *table().render(Colors::Off));
+fn write_line<'a>(
+    out: &mut Text,
+    cells: impl Iterator<Item = Option<&'a Cell>>,
+    slots: &[Slot],
+    layout: Layout,
+) {
+    // Padding is written before the next text, so that no line ends with spaces.
+    let mut padding = 0;
+    for (cell, slot) in cells.zip(slots) {
+        let Some(cell) = cell.filter(|cell| !cell.text.is_empty()) else {
+            padding += slot.width + GAP;
+            continue;
+        };
+        out.push(" ".repeat(padding));
+        out.push_colored(&cell.text, cell.tone, layout.colors);
+        padding = slot.width.saturating_sub(layout.measure(&cell.text)) + GAP;
     }
+    out.line("");
 }

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::{CertificateRow, abbreviated, certificates, expiry};
 use crate::fields::list;
-use crate::output::{Colors, Text};
-use crate::table::Table;
+use crate::output::Text;
+use crate::table::{Column, Layout, Table};
 
 /// An entry of `others` in `/api/v1/certificates`.
 #[derive(Default, Deserialize)]
@@ -37,13 +37,13 @@ fn others(answer: &Value) -> impl Iterator<Item = Other> {
 }
 
 /// The table of CAs, CRLs and client certificates.
-pub(super) fn of_others(answer: &Value, now: Timestamp, colors: Colors) -> Option<Text> {
-    table(others(answer).collect(), now, colors)
+pub(super) fn of_others(answer: &Value, now: Timestamp, layout: Layout) -> Option<Text> {
+    table(others(answer).collect(), now, layout)
 }
 
 /// The same table with the served certificates.
-pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<Text> {
-    table(all(answer).collect(), now, colors)
+pub(super) fn of_all(answer: &Value, now: Timestamp, layout: Layout) -> Option<Text> {
+    table(all(answer).collect(), now, layout)
 }
 
 /// The rows of [`of_all`] that expire by `deadline`.
@@ -51,14 +51,14 @@ pub(super) fn until(
     deadline: Timestamp,
     answer: &Value,
     now: Timestamp,
-    colors: Colors,
+    layout: Layout,
 ) -> Option<Text> {
     // A date that cannot be read is listed, because silence would mean that all is well.
     let is_due = |row: &Other| {
         let expires = row.expires.as_deref().and_then(Timestamp::from_rfc3339);
         expires.is_none_or(|expires| expires <= deadline)
     };
-    table(all(answer).filter(is_due).collect(), now, colors)
+    table(all(answer).filter(is_due).collect(), now, layout)
 }
 
 /// Requires a unit, because `14` would be seconds to the parser and days to most people.
@@ -90,13 +90,19 @@ fn all(answer: &Value) -> impl Iterator<Item = Other> {
 }
 
 /// The first to expire comes first. Without rows there is no table.
-fn table(mut rows: Vec<Other>, now: Timestamp, colors: Colors) -> Option<Text> {
+fn table(mut rows: Vec<Other>, now: Timestamp, layout: Layout) -> Option<Text> {
     if rows.is_empty() {
         return None;
     }
     rows.sort_by(|a, b| a.expires.cmp(&b.expires));
 
-    let mut table = Table::new(["EXPIRES", "KIND", "SUBJECT", "ISSUER", "OBJECT"]);
+    let mut table = Table::new([
+        Column::essential("EXPIRES"),
+        Column::useful("KIND"),
+        Column::useful("SUBJECT").wrapped(),
+        Column::optional("ISSUER"),
+        Column::essential("OBJECT").copyable(),
+    ]);
     for row in rows {
         let dates = CertificateRow {
             not_before: row.not_before,
@@ -111,5 +117,5 @@ fn table(mut rows: Vec<Other>, now: Timestamp, colors: Colors) -> Option<Text> {
             row.object.into(),
         ]);
     }
-    Some(table.render(colors))
+    Some(table.render(layout))
 }

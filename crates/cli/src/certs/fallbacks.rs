@@ -2,20 +2,25 @@
 
 use serde_json::Value;
 
-use super::shortened;
+use super::serial_cell;
 use crate::fields::{list, string};
-use crate::output::{Colors, Text, Tone};
-use crate::table::{Cell, Table};
+use crate::output::{Text, Tone};
+use crate::table::{Cell, Column, Layout, Table};
 
 /// Lists each fallback, and whether a new replica would serve it too. `None` if there is none.
-pub(super) fn table(answer: &Value, colors: Colors) -> Option<Text> {
+pub(super) fn table(answer: &Value, layout: Layout) -> Option<Text> {
     let all = list(answer, "certificates").iter();
     let mut fallbacks = all
         .filter(|certificate| certificate["fallback"].is_object())
         .peekable();
     fallbacks.peek()?;
 
-    let mut table = Table::new(["SOURCE", "SERIAL", "FALLBACK", "A NEW PROCESS"]);
+    let mut table = Table::new([
+        Column::essential("SOURCE").copyable(),
+        Column::optional("SERIAL"),
+        Column::essential("FALLBACK").wrapped(),
+        Column::essential("A NEW PROCESS"),
+    ]);
     for certificate in fallbacks {
         let fallback = &certificate["fallback"];
         let cause = match (string(fallback, "kind"), certificate["held"].as_str()) {
@@ -33,10 +38,10 @@ pub(super) fn table(answer: &Value, colors: Colors) -> Option<Text> {
 
         table.add([
             string(certificate, "secret").into(),
-            shortened(string(certificate, "serial")).into(),
+            serial_cell(string(certificate, "serial"), layout),
             cause.into(),
             outlook,
         ]);
     }
-    Some(table.render(colors))
+    Some(table.render(layout))
 }

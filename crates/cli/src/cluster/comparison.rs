@@ -11,8 +11,8 @@ use super::aspects::Facts;
 use super::pods::Replica;
 use super::{CONCURRENT, Cluster, NoAnswer};
 use crate::fields::{list, number, string};
-use crate::output::{Text, Tone, colors};
-use crate::table::{Cell, Table};
+use crate::output::{Text, Tone};
+use crate::table::{Cell, Column, Layout, Table};
 
 /// Replicas that differ are asked again after this time, because a change may be on its way.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -187,7 +187,7 @@ impl Comparison {
     }
 
     /// The merged answer as `table` renders it, followed by the replicas if any needs attention.
-    pub fn text(&self, table: &dyn Fn(&Value) -> Text) -> Text {
+    pub fn text(&self, table: &dyn Fn(&Value, Layout) -> Text, layout: Layout) -> Text {
         let mut text = Text::default();
         let reference = self.reference();
         if let Some((shown, answer)) = reference {
@@ -196,7 +196,7 @@ impl Comparison {
             for (_, other) in others {
                 self.aspect.merge(&mut merged, &other.document);
             }
-            text = table(&merged);
+            text = table(&merged, layout);
             text.line("");
         }
 
@@ -205,7 +205,9 @@ impl Comparison {
                 .answered()
                 .all(|(_, answer)| answer.source_error().is_none());
         match self.replicas.len() {
-            _ if !is_fine || self.aspect == Aspect::Status => text.append(&self.table(reference)),
+            _ if !is_fine || self.aspect == Aspect::Status => {
+                text.append(&self.table(reference, layout))
+            }
             1 => text.line("The gateway has 1 replica."),
             count if matches!(self.aspect, Aspect::Changes | Aspect::Handshakes) => {
                 text.line(format_args!("All {count} replicas have answered."))
@@ -216,8 +218,13 @@ impl Comparison {
     }
 
     /// Lists the replicas, each with its differences from `reference`, whose answer was printed.
-    fn table(&self, reference: Option<(&Replica, &Answer)>) -> Text {
-        let mut table = Table::new(["REPLICA", "NODE", "STATE", "DETAILS"]);
+    fn table(&self, reference: Option<(&Replica, &Answer)>, layout: Layout) -> Text {
+        let mut table = Table::new([
+            Column::essential("REPLICA").copyable(),
+            Column::optional("NODE"),
+            Column::essential("STATE"),
+            Column::essential("DETAILS").wrapped(),
+        ]);
         for (replica, answer) in &self.replicas {
             let (state, details) = match (answer, reference) {
                 (Ok(answer), Some((shown, reference))) => {
@@ -239,7 +246,7 @@ impl Comparison {
                 table.add(["".into(), "".into(), "".into(), line.into()]);
             }
         }
-        table.render(colors())
+        table.render(layout)
     }
 
     /// The state of a replica, and the lines for its column of details. `is_shown` says that it is
@@ -338,7 +345,7 @@ mod tests {
         (
             comparison.agrees(),
             comparison
-                .text(&reasons)
+                .text(&|answer, _| reasons(answer), Layout::PIPED)
                 .split_whitespace()
                 .collect::<Vec<_>>()
                 .join(" "),
@@ -430,7 +437,10 @@ mod tests {
             let replicas = replicas.collect();
             let comparison = Comparison { aspect, replicas };
 
-            let text = comparison.text(&|answer| [string(answer, "state")].into_iter().collect());
+            let text = comparison.text(
+                &|answer, _| [string(answer, "state")].into_iter().collect(),
+                Layout::PIPED,
+            );
             assert_eq!(text.split_whitespace().next(), Some("ask_refused"));
         }
     }

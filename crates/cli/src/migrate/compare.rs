@@ -26,8 +26,8 @@ use requests::{Line, SafeRequest};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::output::{Format, Text, Tone, colors, exit_code};
-use crate::table::{Cell, Table};
+use crate::output::{Format, Text, Tone, exit_code};
+use crate::table::{Cell, Column, Layout, Table};
 
 /// Send the same GET and HEAD requests to two gateways and compare the responses
 ///
@@ -230,7 +230,13 @@ fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
 impl Comparison {
     /// One row for each part of a response that differs.
     fn table(&self) -> Table<4> {
-        let mut table = Table::new(["REQUEST", "DIFFERS IN", "OLD", "NEW"]);
+        // This command has no `-o wide`, so nothing may be left out.
+        let mut table = Table::new([
+            Column::essential("REQUEST").wrapped(),
+            Column::essential("DIFFERS IN").wrapped(),
+            Column::essential("OLD").wrapped(),
+            Column::essential("NEW").wrapped(),
+        ]);
         let mut previous = "";
         for difference in &self.differences {
             let value = |value: &Option<String>| match value {
@@ -260,7 +266,7 @@ impl Comparison {
     fn to_text(&self) -> Text {
         let mut text = Text::default();
         if !self.differences.is_empty() {
-            text = self.table().render(colors());
+            text = self.table().render(Layout::detect());
             text.line("");
         }
         let differing: BTreeSet<_> = self.differences.iter().map(|row| &row.request).collect();

@@ -1,0 +1,87 @@
+//! What a column may give up on a narrow terminal.
+
+/// The title of a column, how essential it is, and whether its cells may be shortened.
+#[derive(Clone, Copy, Debug)]
+pub struct Column {
+    pub(super) title: &'static str,
+    pub(super) priority: Priority,
+    pub(super) overflow: Overflow,
+    pub(super) is_piped: bool,
+}
+
+/// Columns get their room in this order, and from left to right within one priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    Essential,
+    Useful,
+    Optional,
+}
+
+/// What happens to a cell that is wider than its column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Overflow {
+    /// The column is always as wide as its cells.
+    Never,
+    Wrap,
+    CutEnd,
+    CutMiddle,
+}
+
+impl Overflow {
+    /// Whether text is lost.
+    pub(super) fn cuts(self) -> bool {
+        matches!(self, Self::CutEnd | Self::CutMiddle)
+    }
+}
+
+impl Column {
+    /// A column that is shown at any width, unless it is empty.
+    pub fn essential(title: &'static str) -> Self {
+        Self::new(title, Priority::Essential)
+    }
+
+    /// A column that is shown if it fits next to the essential ones.
+    pub fn useful(title: &'static str) -> Self {
+        Self::new(title, Priority::Useful)
+    }
+
+    /// A column that is the first to be left out.
+    pub fn optional(title: &'static str) -> Self {
+        Self::new(title, Priority::Optional)
+    }
+
+    fn new(title: &'static str, priority: Priority) -> Self {
+        Self {
+            title,
+            priority,
+            overflow: Overflow::Never,
+            is_piped: true,
+        }
+    }
+
+    /// Long cells continue on the next line.
+    pub fn wrapped(mut self) -> Self {
+        self.overflow = Overflow::Wrap;
+        self
+    }
+
+    /// Long cells may end in an ellipsis.
+    pub fn truncated(mut self) -> Self {
+        self.overflow = Overflow::CutEnd;
+        self
+    }
+
+    /// The cells are names that users copy, so they are shortened last. They lose their middle,
+    /// because names can differ at either end.
+    pub fn copyable(mut self) -> Self {
+        self.overflow = Overflow::CutMiddle;
+        self
+    }
+
+    /// Piped output has this column only with `-o wide`, so that the other fields keep their
+    /// positions.
+    pub fn not_piped(mut self) -> Self {
+        self.is_piped = false;
+        self
+    }
+}

@@ -1,0 +1,88 @@
+//! Chooses the columns that a terminal has room for, and their widths.
+
+use super::GAP;
+use super::column::{Column, Overflow, Priority};
+
+/// Wrapped text is still easy to read at this width, so it displaces no column to get more.
+const READABLE_WIDTH: usize = 24;
+
+/// A narrower cell says nothing. If the terminal is too narrow even for this, it wraps the lines.
+const MIN_WIDTH: usize = 10;
+
+/// A column with the measurements of its cells.
+pub(super) struct Content {
+    pub column: Column,
+    /// The width of the widest cell, including the title.
+    pub width: usize,
+    /// Whether there are rows, but none has a value in this column.
+    pub is_empty: bool,
+}
+
+/// A column that is shown.
+pub(super) struct Slot {
+    /// The position among all columns of the table.
+    pub index: usize,
+    pub width: usize,
+}
+
+/// The columns to show, from left to right.
+pub(super) fn fit(contents: &[Content], available: usize) -> Vec<Slot> {
+    let mut slots = choose_columns(contents, available);
+
+    // Wrapping loses nothing, so it comes first. Names come last.
+    for (overflow, floor) in [
+        (Overflow::Wrap, READABLE_WIDTH),
+        (Overflow::CutEnd, MIN_WIDTH),
+        (Overflow::Wrap, MIN_WIDTH),
+        (Overflow::CutMiddle, MIN_WIDTH),
+    ] {
+        while total_width(&slots) > available {
+            let widest = slots
+                .iter_mut()
+                .filter(|slot| contents[slot.index].column.overflow == overflow)
+                .max_by_key(|slot| slot.width);
+            match widest {
+                Some(slot) if slot.width > floor => slot.width -= 1,
+                _ => break,
+            }
+        }
+    }
+    slots
+}
+
+/// The essential columns and as many others as fit, each at its full width.
+fn choose_columns(contents: &[Content], available: usize) -> Vec<Slot> {
+    let full_width = |(index, content): (usize, &Content)| Slot {
+        index,
+        width: content.width,
+    };
+    let all: Vec<_> = contents.iter().enumerate().map(full_width).collect();
+    if total_width(&all) <= available {
+        return all;
+    }
+
+    let mut candidates = all;
+    candidates.retain(|slot| !contents[slot.index].is_empty);
+    candidates.sort_by_key(|slot| contents[slot.index].column.priority);
+
+    let mut chosen = Vec::new();
+    let mut used = 0;
+    for slot in candidates {
+        let column = contents[slot.index].column;
+        let needed = match column.overflow {
+            Overflow::Wrap => slot.width.min(READABLE_WIDTH),
+            _ => slot.width,
+        };
+        if column.priority == Priority::Essential || used + needed <= available {
+            used += needed + GAP;
+            chosen.push(slot);
+        }
+    }
+    chosen.sort_by_key(|slot| slot.index);
+    chosen
+}
+
+fn total_width(slots: &[Slot]) -> usize {
+    let with_gaps: usize = slots.iter().map(|slot| slot.width + GAP).sum();
+    with_gaps.saturating_sub(GAP)
+}

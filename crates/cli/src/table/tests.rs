@@ -1,0 +1,170 @@
+use proptest::prelude::*;
+
+use super::*;
+
+fn layout(width: Width) -> Layout {
+    Layout {
+        colors: Colors::Off,
+        width,
+    }
+}
+
+fn on_terminal<const COLUMNS: usize>(table: &Table<COLUMNS>, width: usize) -> String {
+    table.render(layout(Width::Terminal(width))).to_string()
+}
+
+fn table() -> Table<3> {
+    let mut table = Table::new(["NAME", "STATE", "NOTE"].map(Column::essential));
+    table.add(["a".into(), Cell::new("good", Tone::Good), "x".into()]);
+    table.add(["longer".into(), "".into(), "y\x1b[2J\n".into()]);
+    table
+}
+
+/// 60 columns wide in full.
+fn sites() -> Table<4> {
+    let mut table = Table::new([
+        Column::essential("HOST").copyable(),
+        Column::optional("SERIAL"),
+        Column::useful("ISSUER").not_piped(),
+        Column::essential("BACKEND").truncated(),
+    ]);
+    table.add(
+        [
+            "shop.eu.example.com",
+            "123456",
+            "Example CA",
+            "default/storefront1",
+        ]
+        .map(Cell::from),
+    );
+    table
+}
+
+#[test]
+fn columns_are_aligned_without_trailing_spaces() {
+    assert_eq!(
+        &*table().render(Layout::PIPED),
+        "NAME    STATE  NOTE\n\
+         a       good   x\n\
+         longer         y\\u{1b}[2J\\n\n"
+    );
+}
+
+#[test]
+fn colors_do_not_affect_the_width() {
+    let with_colors = Layout {
+        colors: Colors::On,
+        width: Width::Terminal(80),
+    };
+    let colored = table().render(with_colors).to_string();
+    assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
+    let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"]
+        .iter()
+        .fold(colored, |text, c| text.replace(c, ""));
+    assert_eq!(plain, *table().render(Layout::PIPED));
+}
+
+#[test]
+fn a_table_that_fits_is_complete_and_has_no_note() {
+    let wide = sites().render(layout(Width::Wide)).to_string();
+    assert!(wide.contains("Example CA"), "{wide}");
+    assert_eq!(on_terminal(&sites(), 60), wide);
+}
+
+#[test]
+fn piped_output_keeps_its_columns() {
+    assert_eq!(
+        &*sites().render(Layout::PIPED),
+        "HOST                 SERIAL  BACKEND\n\
+         shop.eu.example.com  123456  default/storefront1\n"
+    );
+}
+
+#[test]
+fn the_least_essential_column_is_left_out_first() {
+    assert_eq!(
+        on_terminal(&sites(), 59),
+        "HOST                 ISSUER      BACKEND\n\
+         shop.eu.example.com  Example CA  default/storefront1\n\
+         Use -o wide to see 1 more column.\n"
+    );
+}
+
+#[test]
+fn cells_are_shortened_after_columns_are_left_out_and_names_last() {
+    let row = |width| {
+        on_terminal(&sites(), width)
+            .lines()
+            .nth(1)
+            .unwrap()
+            .to_owned()
+    };
+    assert_eq!(row(40), "shop.eu.example.com  default/storefront1");
+    assert_eq!(row(31), "shop.eu.example.com  default/s…");
+    assert_eq!(row(27), "shop.eu…ple.com  default/s…");
+    assert!(on_terminal(&sites(), 39).contains("the full values"));
+}
+
+#[test]
+fn an_empty_column_is_left_out_without_a_note() {
+    let mut table = Table::new(["HOST", "CAUSE"].map(Column::essential));
+    table.add(["a.example", ""].map(Cell::from));
+    assert_eq!(on_terminal(&table, 12), "HOST\na.example\n");
+}
+
+#[test]
+fn sentences_wrap_and_code_stays_on_one_line() {
+    let mut table = Table::new([
+        Column::essential("STATE"),
+        Column::essential("PROBLEM").wrapped(),
+    ]);
+    table.add(["fails", "The Service has no ready endpoints."].map(Cell::from));
+    table.add(["".into(), Cell::code("kubectl describe service web")]);
+    assert_eq!(
+        on_terminal(&table, 25).lines().collect::<Vec<_>>(),
+        [
+            "STATE  PROBLEM",
+            "fails  The Service has no",
+            "       ready endpoints.",
+            "       kubectl describe service web",
+        ]
+    );
+}
+
+#[test]
+fn wide_characters_take_two_columns() {
+    let mut table = Table::new([Column::essential("NAME").copyable(), Column::essential("N")]);
+    table.add(["日本語の証明書", "1"].map(Cell::from));
+    assert_eq!(
+        on_terminal(&table, 80),
+        "NAME            N\n日本語の証明書  1\n"
+    );
+    assert!(on_terminal(&table, 14).contains("\n日本…証明書  1\n"));
+}
+
+proptest! {
+    #[test]
+    fn no_width_panics_and_all_but_the_narrowest_fit(
+        cells in proptest::array::uniform4("[ab 日é\u{301}\u{1b}🦀]{0,60}"),
+        width in 0..120_usize,
+    ) {
+        let mut table = Table::new([
+            Column::essential("NAME").copyable(),
+            Column::useful("EXTRA"),
+            Column::essential("VALUE").truncated(),
+            Column::essential("TEXT").wrapped(),
+        ]);
+        table.add(cells.map(Cell::from));
+
+        // Three essential columns at their minimum width, and two gaps.
+        let limit = width.max(34);
+        let text = on_terminal(&table, width);
+        prop_assert!(text.lines().all(|line| line.width() <= limit), "{}", text);
+    }
+
+    #[test]
+    fn wrapping_loses_only_spaces(text in "[ab 日\u{301}]{0,60}", width in 0..30_usize) {
+        let wrapped = shorten::wrap(&text, width).concat();
+        prop_assert_eq!(wrapped.replace(' ', ""), text.replace(' ', ""));
+    }
+}
