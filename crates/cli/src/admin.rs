@@ -26,8 +26,8 @@ use super::table::Layout;
 
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
-    /// Address of the admin port [default: that of this container, 127.0.0.1:10254, or else your
-    /// newest running proxy or demo]
+    /// Admin port address [default: this container's gateway, 127.0.0.1:10254, or else the proxy or
+    /// demo you started last]
     #[arg(long, value_name = "ADDRESS")]
     pub(super) admin: Option<String>,
     /// The address that responded first, so that a command never changes its gateway.

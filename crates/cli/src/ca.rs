@@ -57,36 +57,39 @@ pub struct CaArgs {
 enum Command {
     /// Create the self-signed root certificate, or show the existing one.
     Init,
-    /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this
-    /// before an installation.
+    /// Create the storage namespace in the cluster if it doesn't exist. The Helm chart runs this
+    /// before installing.
     CreateNamespace,
-    /// Show the signing certificate, the list of roots and the next step of a rotation.
+    /// Show the signing certificate, the roots and the next rotation step.
     Show(root::ShowArgs),
     /// Renew the root certificate with the same key and subject.
     Rotate(root::RotateArgs),
-    /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the
+    /// Start the next phase of a CA key rotation: trust the new root, sign with it, then remove the
     /// old one.
     RotateKey(root::RotateKeyArgs),
-    /// Let workloads trust another root, such as a partner's, or your company's before it signs.
+    /// Make workloads trust another root, such as a partner's, or your company's root before you
+    /// switch to it.
     Trust(trust::TrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
-    /// Request a certificate from a running CSR service, with a token or a certificate to renew.
+    /// Request a certificate from a running CSR service, authenticating with a token or the
+    /// certificate being renewed.
     Csr(csr::CsrArgs),
     /// Verify a certificate chain against the trusted roots.
     Verify(verify::VerifyArgs),
-    /// Run the CA: CSR service, Secrets for ServiceAccounts, ConfigMaps with the roots, renewal.
+    /// Run the CA: serve CSRs, maintain ServiceAccount Secrets and root ConfigMaps, and renew
+    /// certificates.
     #[command(args_override_self = true)]
     Serve(Box<serve::CaServeArgs>),
 }
 
 #[derive(Args)]
-#[command(next_help_heading = "Options of all ca commands")]
+#[command(next_help_heading = "Options for all ca commands")]
 struct Common {
     /// Where the CA reads and writes its objects.
     #[arg(long, global = true, value_enum, env = "PORTCULLIS_SOURCE", default_value_t = Source::Directory)]
     source: Source,
-    /// Kubeconfig file. Default: the ServiceAccount of the pod, then ~/.kube/config.
+    /// Kubeconfig file. Default: the pod's ServiceAccount, then ~/.kube/config.
     #[arg(
         long,
         global = true,
@@ -95,7 +98,7 @@ struct Common {
         env = "PORTCULLIS_KUBECONFIG"
     )]
     kubeconfig: Option<PathBuf>,
-    /// Directory for Secrets and ConfigMaps, with --source directory.
+    /// Directory where Secrets and ConfigMaps are stored with --source directory.
     #[arg(
         long,
         global = true,
@@ -104,14 +107,14 @@ struct Common {
         default_value = "portcullis-state"
     )]
     state_dir: PathBuf,
-    /// Directory with manifests of ServiceAccounts, Namespaces and Ingresses.
+    /// Directory containing ServiceAccount, Namespace and Ingress manifests.
     #[arg(long, global = true, value_name = "DIR")]
     manifests: Vec<PathBuf>,
-    /// Directory with a plugged-in CA (ca-cert.pem, ca-key.pem, cert-chain.pem, root-cert.pem; or
-    /// tls.crt, tls.key, ca.crt).
+    /// Directory containing a plugged-in CA (ca-cert.pem, ca-key.pem, cert-chain.pem,
+    /// root-cert.pem; or tls.crt, tls.key, ca.crt).
     #[arg(long, global = true, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
-    /// SPIFFE trust domain. Default: cluster.local; `rotate-key` keeps the subject of the root.
+    /// SPIFFE trust domain. Default: cluster.local; `rotate-key` keeps the current root's subject.
     #[arg(long, global = true, value_name = "NAME")]
     trust_domain: Option<String>,
     /// Namespace of the CA's own Secret.
@@ -123,12 +126,12 @@ struct Common {
         default_value = "istio-system"
     )]
     storage_namespace: String,
-    /// Key algorithm of a new root certificate. Default: ecdsa-p256; `rotate-key` keeps that of the
-    /// root.
+    /// Key algorithm for a new root certificate. Default: ecdsa-p256; `rotate-key` keeps the
+    /// current root's algorithm.
     #[arg(long, global = true, value_enum)]
     key_algorithm: Option<KeyAlgorithm>,
-    /// Lifetime of a new root certificate, such as 365d. Default: 3650d; other commands than `serve`
-    /// use the service's value.
+    /// Lifetime of a new root certificate, such as 365d. Default: 3650d; commands other than
+    /// `serve` use the CA service's value.
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     #[arg(
         alias = "self-signed-ca-cert-ttl",
@@ -138,8 +141,8 @@ struct Common {
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
-    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over.
-    /// Running workloads then trust no new certificate.
+    /// SHA-256 fingerprint of a published root that `init` and `serve` may discard to start over.
+    /// Running workloads won't trust the new certificates.
     #[arg(
         long,
         global = true,
@@ -154,7 +157,7 @@ struct Common {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Source {
-    /// A state directory and directories with manifests.
+    /// A state directory and manifest directories.
     Directory,
     /// The Kubernetes API.
     Kubernetes,

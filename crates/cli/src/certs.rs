@@ -23,27 +23,28 @@ use super::output::{Text, Tone, wrong_usage};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Column, Layout, Table, Width};
 
-/// List the certificates of a running gateway
+/// List a running gateway's certificates
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 pub struct CertsArgs {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Show which certificate this name has, or why it has none; exits with 1 if it has none
+    /// Show the certificate served for this name, or explain why there is none and exit with 1
     #[arg(conflicts_with_all = ["ocsp", "revocation", "expiry"])]
     name: Option<String>,
-    /// Show the state of the OCSP staple of each certificate
+    /// Show each certificate's OCSP stapling status
     #[arg(long)]
     pub ocsp: bool,
     /// Show whether each certificate is revoked or due for renewal, according to OCSP, its CRL and
     /// ARI
     #[arg(long, conflicts_with = "ocsp")]
     pub revocation: bool,
-    /// List everything that expires by date: served chains, CAs, CRLs and client certificates
+    /// List everything that expires, soonest first: served chains, CAs, CRLs and client
+    /// certificates
     #[arg(long, conflicts_with_all = ["ocsp", "revocation"])]
     pub expiry: bool,
-    /// For cron: list what has expired or expires within this time, such as 14d, and exit with 1.
-    /// Prints nothing if there is none
+    /// For cron jobs: list anything that has expired or will expire within this time, such as 14d,
+    /// and exit with 1. Prints nothing if nothing is due
     #[arg(long, value_name = "DURATION", value_parser = expiry::threshold)]
     #[arg(conflicts_with_all = ["name", "ocsp", "revocation"])]
     expires_within: Option<Duration>,

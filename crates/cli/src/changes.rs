@@ -12,15 +12,15 @@ use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Column, Layout, Table};
 
-/// List the recent changes of a running gateway, the newest first
+/// List a running gateway's recent changes, newest first
 #[derive(Args, Clone, Debug)]
 pub struct ChangesArgs {
-    /// Only changes with this text in their description, object or hosts
+    /// Show only changes whose description, object or hosts contain this text
     search: Option<String>,
-    /// Only changes of this kind
+    /// Show only changes of this kind
     #[arg(long, value_parser = ["certificate", "route", "endpoint", "setting", "generation", "state"])]
     kind: Option<String>,
-    /// The most changes to list
+    /// Maximum number of changes to list
     #[arg(long, value_name = "NUMBER", default_value_t = 50)]
     limit: usize,
     #[command(flatten)]

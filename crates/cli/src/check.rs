@@ -37,10 +37,10 @@ use super::manifests::Manifests;
 use super::output::{Colors, Format, Text, Tone, colors, counted, exit_code};
 use super::quoting::shell;
 
-/// Validate manifests and print problems
+/// Validate manifests and report problems
 #[derive(Debug, Args)]
 pub struct Check {
-    /// Folders or files with manifests and PEM key pairs; - is standard input
+    /// Files or folders containing manifests and PEM key pairs; use - for standard input
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Output format
@@ -49,7 +49,8 @@ pub struct Check {
     /// Exit with 1 on warnings too
     #[arg(long)]
     strict: bool,
-    /// Kinds of objects that a cluster will supply, separated by commas; a missing one is no error
+    /// Comma-separated object kinds that the cluster will supply; missing objects of these kinds
+    /// aren't errors
     #[arg(
         long,
         value_enum,
@@ -58,16 +59,16 @@ pub struct Check {
         ignore_case = true
     )]
     allow_missing: Vec<MissingKind>,
-    /// Settings file of the gateway
+    /// Gateway settings file
     #[arg(long, value_name = "FILE")]
     settings: Option<PathBuf>,
     /// Name of the IngressClass that the gateway serves
     #[arg(long, value_name = "NAME")]
     ingress_class: Option<String>,
-    /// Controller name of the gateway in IngressClasses
+    /// The gateway's controller name in IngressClasses
     #[arg(long, value_name = "NAME")]
     controller_class: Option<String>,
-    /// Namespace of the Secrets that PEM key pairs represent
+    /// Namespace for the Secrets created from PEM key pairs
     #[arg(long, value_name = "NAMESPACE")]
     pem_namespace: Option<String>,
 }

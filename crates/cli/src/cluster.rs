@@ -25,10 +25,10 @@ pub const CONCURRENT: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Args, Clone, Default)]
-#[command(next_help_heading = "Options for a cluster")]
+#[command(next_help_heading = "Cluster options")]
 pub struct ClusterArgs {
-    /// Ask all replicas in the cluster of the kubeconfig, or in the named one; the flags below
-    /// imply it
+    /// Query all replicas in the current kubeconfig cluster, or in the named cluster; implied by
+    /// the flags below
     #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     #[arg(overrides_with = "cluster")]
     cluster: Option<String>,
@@ -37,17 +37,17 @@ pub struct ClusterArgs {
     pub namespace: Option<String>,
     #[arg(short = 'A', long, hide = true, conflicts_with = "namespace")]
     all_namespaces: bool,
-    /// Labels of the gateway's pods, if the cluster has several gateways
+    /// Label selector for the gateway's pods, if the cluster has several gateways
     #[arg(short = 'l', long, value_name = "LABELS")]
     selector: Option<String>,
     /// Kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig. These flags of kubectl also work: --as, --as-group, --user,
-    /// --token, --server, --certificate-authority, --insecure-skip-tls-verify
+    /// Kubeconfig context to use. These kubectl flags also work: --as, --as-group, --user, --token,
+    /// --server, --certificate-authority, --insecure-skip-tls-verify
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
-    /// Time for the answer of a replica [default: 10s]
+    /// How long to wait for each replica to respond [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     request_timeout: Option<Duration>,
     #[arg(long = "as", hide = true)]

@@ -25,8 +25,8 @@ use crate::demo_command as demo;
     version = version::full(),
     bin_name = "portcullis",
     after_help = "Examples:
-  portcullis proxy app.localhost 3000    HTTPS for your server on port 3000
-  portcullis serve site --local-ca       the manifests in the folder site"
+  portcullis proxy app.localhost 3000    Add HTTPS to your server on port 3000
+  portcullis serve site --local-ca       Serve the manifests in ./site"
 )]
 struct Cli {
     #[command(subcommand)]

@@ -30,17 +30,17 @@ pub struct Demo {
     /// Seconds between certificate rotations
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = value_parser!(u64).range(1..))]
     rotate_every: u64,
-    /// Stop after this time; the default is to run until Ctrl-C
+    /// Stop after this many seconds; by default, the demo runs until you press Ctrl-C
     #[arg(long, value_name = "SECONDS")]
     duration: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
 enum OtherDemo {
-    /// Show the workload CA, mTLS policies and a root key rotation on real connections
+    /// Demonstrate the workload CA, mTLS policies and a root key rotation on real connections
     ///
-    /// It needs no cluster and no root privileges, and ends by itself. The exit code is 1 if a step
-    /// fails.
+    /// The demo doesn't need a cluster or root privileges, and stops on its own. Exits with 1 if a
+    /// step fails.
     Mesh,
 }
 

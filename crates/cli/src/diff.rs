@@ -27,11 +27,11 @@ use super::table::{Cell, Column, Layout, Table};
 /// For folders, also shows the names that each new certificate would serve, or why a running
 /// gateway would hold it.
 ///
-/// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires
-/// a restart, and with 1 on an error.
+/// Exits with 0 if nothing changed or no change requires a restart, with 3 if a change requires a
+/// restart, and with 1 on an error.
 #[derive(Args, Clone, Debug)]
 pub struct DiffArgs {
-    /// Settings file, or folder with manifests and optionally a settings.yaml
+    /// The old version: a settings file, or a folder of manifests with an optional settings.yaml
     pub old: PathBuf,
     /// The new version
     pub new: PathBuf,

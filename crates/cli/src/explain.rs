@@ -13,20 +13,20 @@ use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Column, Layout, Table};
 
-/// Show the steps that a request for a URL would take, without sending it
+/// Show how the gateway would handle a request, without sending it
 ///
 /// Exits with 1 if a step fails.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
-    /// The URL; its scheme defaults to https
+    /// Request URL; the scheme defaults to https
     pub url: String,
-    /// Method of the request
+    /// Request method
     #[arg(short = 'X', long, default_value = "GET")]
     pub method: String,
-    /// Header field of the request; can be repeated
+    /// Request header; can be repeated
     #[arg(short = 'H', long, value_name = "NAME: VALUE")]
     pub header: Vec<String>,
-    /// Address of the client, for allowlists and policies [default: 192.0.2.1]
+    /// Client IP address, used for allowlists and policies [default: 192.0.2.1]
     #[arg(long, value_name = "ADDRESS")]
     pub client: Option<IpAddr>,
     #[command(flatten)]

@@ -20,20 +20,21 @@ use super::report::TargetArgs;
 
 const PATH: &str = "/api/v1/grants";
 
-/// Print the missing grants for Secrets, as manifests for kubectl apply
+/// Print missing Secret grants as manifests for kubectl apply
 ///
-/// A gateway with secret-access: granted reads only the Secrets that their namespaces grant. For
-/// pods without that setting, this prints all grants that they would need. Review them first,
-/// because the author of an Ingress or a Gateway chooses which Secrets are listed.
+/// With secret-access: granted, the gateway reads only the Secrets that each namespace has granted
+/// it. For pods without that setting, this command prints every grant they would need. Review the
+/// output before you apply it: anyone who writes an Ingress or a Gateway can add Secrets to the
+/// list.
 #[derive(Args, Clone, Debug)]
 pub struct GrantsArgs {
     /// Also print grants for the Secrets that the gateway can already read
     #[arg(long)]
     all: bool,
-    /// Grant all Secrets of each namespace, except in that of the gateway
+    /// Grant access to all Secrets in each namespace, except the gateway's own namespace
     #[arg(long)]
     whole_namespaces: bool,
-    /// ServiceAccount that gets the grants [default: that of the gateway]
+    /// ServiceAccount to grant access to [default: the gateway's]
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = parse_account)]
     service_account: Option<ObjectName>,
     #[command(flatten)]

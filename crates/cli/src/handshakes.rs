@@ -27,7 +27,7 @@ const PARAMETERS: [(&str, &str); 4] = [
 /// Count the TLS versions, cipher suites, groups and key types that clients negotiate, by host
 #[derive(Args, Clone, Debug)]
 pub struct HandshakesArgs {
-    /// Show the details of each host with this text in its name
+    /// Show details for each host whose name contains this text
     search: Option<String>,
     #[command(flatten)]
     watch: WatchArgs,

@@ -13,16 +13,15 @@ use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Column, Layout, Table};
 
-/// List the hosts and the TCP and UDP services of a running gateway with their state, the worst
-/// first
+/// List a running gateway's hosts and TCP and UDP services, least healthy first
 #[derive(Args, Clone, Debug)]
 pub struct HostsArgs {
-    /// Only hosts with this text in their name, problem or objects
+    /// Show only hosts whose name, problem or objects contain this text
     pub search: Option<String>,
-    /// Give each host a row, even if several have the same problem
+    /// List every host separately, even if several have the same problem
     #[arg(long)]
     pub all: bool,
-    /// List the routes of the hosts with the text in their name: backends, weights and access rules
+    /// List the routes of each host whose name matches, with backends, weights and access rules
     #[arg(long, conflicts_with = "all")]
     pub routes: bool,
     #[command(flatten)]

@@ -10,17 +10,17 @@ use clap_complete::Shell;
 
 use super::output::Text;
 
-/// Print the completion script for a shell
+/// Print a shell completion script
 #[derive(Args, Debug)]
 pub struct CompletionsArgs {
-    /// Shell that loads the script
+    /// Shell to generate the script for
     shell: Shell,
 }
 
 /// Write a man page for each command
 #[derive(Args, Debug)]
 pub struct ManArgs {
-    /// Folder for the pages, such as ~/.local/share/man/man1
+    /// Output folder, such as ~/.local/share/man/man1
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }

@@ -49,40 +49,40 @@ use super::examine::Examined;
 use super::manifests::Manifests;
 use super::output::{Text, colors, exit_code};
 
-/// Report what changes for the Ingresses of ingress-nginx
+/// Report what would change for your Ingresses if you moved from ingress-nginx
 ///
-/// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a
-/// part of the input cannot be read. With --to, exits with 1 if a host is not converted, or if the
-/// conversion causes an error or changes the answer to a request.
+/// Exits with 1 if an Ingress or a setting is refused, if a backend handshake fails, or if part of
+/// the input can't be read. With --to, exits with 1 if a host is not converted, or if the
+/// conversion causes an error or changes the response to a request.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateArgs {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Folders or files with Ingresses, the objects that they refer to, and the Deployment of
-    /// ingress-nginx; - is standard input
+    /// Files or folders containing Ingresses, the objects they refer to, and the ingress-nginx
+    /// Deployment; use - for standard input
     #[arg(
         required_unless_present = "cluster",
         conflicts_with = "cluster",
         value_name = "PATH"
     )]
     paths: Vec<PathBuf>,
-    /// Read the objects from the current cluster of kubectl, without changing anything
+    /// Read the objects from kubectl's current cluster, without changing anything
     #[arg(long)]
     cluster: bool,
     /// Kubeconfig file for --cluster
     #[arg(long, value_name = "FILE", requires = "cluster")]
     kubeconfig: Option<PathBuf>,
-    /// Chart values of ingress-nginx
+    /// Values file for the ingress-nginx chart
     #[arg(long, value_name = "FILE")]
     values: Option<PathBuf>,
-    /// Create a values file that installs Portcullis beside ingress-nginx
+    /// Create a values file that installs Portcullis alongside ingress-nginx
     #[arg(long, value_name = "FILE")]
     write_values: Option<PathBuf>,
-    /// IngressClass of ingress-nginx [default: that of its Deployment, or nginx]
+    /// IngressClass that ingress-nginx serves [default: read from its Deployment, or nginx]
     #[arg(long, value_name = "NAME")]
     ingress_class: Option<String>,
-    /// Controller name in its IngressClass [default: that of its Deployment, or
+    /// Controller name in that IngressClass [default: read from the ingress-nginx Deployment, or
     /// k8s.io/ingress-nginx]
     #[arg(long, value_name = "NAME")]
     controller_class: Option<String>,

@@ -42,15 +42,15 @@ pub struct PolicyArgs {
 enum PolicyCommand {
     /// Convert PeerAuthentications and AuthorizationPolicies to Authorization documents.
     Compile(CompileArgs),
-    /// Evaluate connections and print the policy and reason of each decision.
+    /// Evaluate connections and print the policy and reason behind each decision.
     Evaluate(evaluate::EvaluateArgs),
-    /// Explain which connections a workload accepts, and which object determines it.
+    /// Explain which connections a workload accepts, and which object decides that.
     Explain(ExplainArgs),
 }
 
 #[derive(Args, Debug)]
 struct PolicyInput {
-    /// File or directory with YAML or JSON documents, or '-' for standard input. Default: standard
+    /// YAML or JSON file, a directory of such files, or '-' for standard input. Default: standard
     /// input.
     #[arg(short = 'f', long = "file", value_name = "PATH")]
     files: Vec<PathBuf>,
@@ -59,11 +59,11 @@ struct PolicyInput {
     #[arg(long, value_name = "NAME", default_value = "istio-system")]
     root_namespace: String,
 
-    /// Trust domain of the mesh; `cluster.local` in principals refers to it as well.
+    /// Mesh trust domain; `cluster.local` in a principal also refers to it.
     #[arg(long, value_name = "NAME", default_value = "cluster.local")]
     trust_domain: String,
 
-    /// Alias of the trust domain; may be repeated.
+    /// Trust domain alias; can be repeated.
     #[arg(long = "trust-domain-alias", value_name = "NAME")]
     trust_domain_aliases: Vec<String>,
 }

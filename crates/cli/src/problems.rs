@@ -14,14 +14,14 @@ use super::output::{Text, Tone};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Column, Layout, Table};
 
-/// List the problems of a running gateway with their repairs, the worst first
+/// List a running gateway's problems and how to fix them, most severe first
 ///
 /// Exits with 1 if a host or port fails, the configuration has an error or the gateway is not
 /// ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
-    /// Also exit with 1 if a host or port is degraded, as while a renewal is held, or if a
-    /// certificate, CA or CRL expires soon
+    /// Also exit with 1 if a host or port is degraded (for example, while a renewal is held), or if
+    /// a certificate, CA or CRL expires soon
     #[arg(long)]
     strict: bool,
     #[command(flatten)]

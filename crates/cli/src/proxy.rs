@@ -45,9 +45,9 @@ use super::serve::Serve;
 use super::trust::TrustArgs;
 use crate::container;
 
-/// Serve hosts over HTTPS and forward their requests, without any configuration file
+/// Run an HTTPS reverse proxy, with no configuration file
 ///
-/// If you already run this command, another one adds its sites to the same ports until it exits.
+/// If a proxy is already running, a second one adds its sites to the same ports until it exits.
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   portcullis proxy app.localhost 3000 api.localhost http://127.0.0.1:4000
@@ -55,24 +55,23 @@ use crate::container;
   portcullis proxy nas.localhost https://nas.internal:5001 --target-ca nas.crt
   portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
 pub struct ProxyArgs {
-    /// Pairs of a host name, optionally with a path, and its target: a local port, HOST:PORT, a URL
-    /// or unix:/PATH
+    /// One or more host and target pairs. The host can include a path; the target is a local port,
+    /// HOST:PORT, a URL or unix:/PATH
     #[arg(required = true, value_name = "HOST TARGET")]
     sites: Vec<String>,
-    /// Remove the path of a site from its requests: /api/users reaches the target of HOST/api as
-    /// /users
+    /// Strip the site's path prefix from requests: for HOST/api, /api/users is forwarded as /users
     #[arg(long)]
     strip_prefix: bool,
-    /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with
+    /// HTTP port, which redirects to HTTPS [default: the first free port from 8080; 80 with
     /// --acme-email]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTP_PORT", value_parser = value_parser!(u16).range(1..))]
     #[arg(help_heading = "Listeners")]
     http_port: Option<u16>,
-    /// HTTPS port [default: the first free one from 8443; 443 with --acme-email]
+    /// HTTPS port [default: the first free port from 8443; 443 with --acme-email]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTPS_PORT", value_parser = value_parser!(u16).range(1..))]
     #[arg(help_heading = "Listeners")]
     https_port: Option<u16>,
-    /// Port of the status page [default: the first free one from 10254]
+    /// Status page port [default: the first free port from 10254]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_ADMIN_PORT")]
     #[arg(help_heading = "Listeners")]
     admin_port: Option<u16>,
@@ -80,12 +79,12 @@ pub struct ProxyArgs {
     #[arg(long, value_name = "ADDRESS", env = "PORTCULLIS_BIND_ADDRESS", value_delimiter = ',', value_parser = addresses)]
     #[arg(help_heading = "Listeners")]
     bind_address: Vec<Addresses>,
-    /// Order public certificates with this contact address, and accept the terms of service of the
-    /// CA
+    /// Order publicly trusted certificates using this contact address, and accept the CA's terms of
+    /// service
     #[arg(long, value_name = "EMAIL", env = "PORTCULLIS_ACME_EMAIL")]
     #[arg(help_heading = "Certificates")]
     acme_email: Option<String>,
-    /// Directory URL of the ACME CA [default: Let's Encrypt]
+    /// ACME directory URL [default: Let's Encrypt]
     #[arg(long, value_name = "URL", requires = "acme_email")]
     #[arg(help_heading = "Certificates")]
     acme_directory: Option<String>,

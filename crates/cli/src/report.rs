@@ -28,7 +28,7 @@ pub struct TargetArgs {
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct WatchArgs {
-    /// Print again after each change, until interrupted; JSON has one line each time
+    /// Print again after each change, until interrupted; JSON output is one line per update
     #[arg(short, long)]
     pub watch: bool,
 }

@@ -18,9 +18,9 @@ use super::output::Text;
 
 /// Start a new generation of the gateway on this machine
 ///
-/// It takes over the sockets when it is ready, without losing connections, and applies settings
-/// that require a restart and an updated executable. Exits with 1 if the new generation fails; the
-/// old one then continues.
+/// Once it's ready, the new generation takes over the sockets without dropping connections. It
+/// picks up an updated binary and any settings that require a restart. Exits with 1 if the new
+/// generation fails; the old one keeps serving.
 #[derive(Args, Clone, Debug)]
 pub struct RestartArgs {
     #[command(flatten)]

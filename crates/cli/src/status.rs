@@ -13,10 +13,11 @@ use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Column, Layout, Table};
 
-/// Show the status of a running gateway: readiness, generation, pending restarts, ports
+/// Show a running gateway's readiness, generation, pending restarts and ports
 #[derive(Args, Clone, Debug)]
 pub struct StatusArgs {
-    /// Only check the readiness of one gateway, as a probe does; exits with 1 if it is not ready
+    /// Only check whether a single gateway is ready, like a readiness probe; exits with 1 if it
+    /// isn't
     #[arg(long, conflicts_with = "ClusterArgs")]
     ready: bool,
     #[command(flatten)]

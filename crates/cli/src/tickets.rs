@@ -40,23 +40,24 @@ enum Command {
     Rotate(RotateArgs),
 }
 
-/// Add a key to the Secret and remove the oldest ones; creates the Secret if necessary
+/// Add a key to the Secret and remove the oldest keys, creating the Secret if needed
 ///
-/// The new key encrypts new session tickets. The kept keys still decrypt older tickets, so that
-/// clients can resume their sessions. Rotate rarely enough that the oldest key outlives the
-/// sessions (setting `ssl-session-timeout`).
+/// The new key encrypts new session tickets. The remaining keys still decrypt older tickets, so
+/// clients can resume their sessions. Space out rotations so that each key outlives its sessions
+/// (see the `ssl-session-timeout` setting).
 #[derive(Args, Clone, Debug)]
 struct RotateArgs {
-    /// The Secret from the setting `ssl-session-ticket-secret`
+    /// The Secret named in the `ssl-session-ticket-secret` setting
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = secret_name)]
     secret: ObjectName,
     /// Number of keys to keep, including the new one
     #[arg(long, value_name = "KEYS", default_value_t = 3, value_parser = value_parser!(u8).range(2..=16))]
     keep: u8,
-    /// Manifest file for the Secret with the directory source, instead of a cluster
+    /// Store the Secret in this manifest file instead of a cluster, for use with the directory
+    /// source
     #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
     file: Option<PathBuf>,
-    /// Kubeconfig file; the default is the ServiceAccount of the pod, then `~/.kube/config`
+    /// Kubeconfig file; defaults to the pod's ServiceAccount, then `~/.kube/config`
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 }

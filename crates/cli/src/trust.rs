@@ -14,13 +14,13 @@ use stores::{Step, TrustStore};
 
 use super::output::{Text, exit_code, print_error};
 
-/// Install the root certificate of the local CA in the trust stores of the system and of browsers
+/// Install the local CA's root certificate in the system and browser trust stores
 #[derive(Args, Debug, Default)]
 pub struct TrustArgs {
     /// Remove the root certificate instead
     #[arg(long)]
     remove: bool,
-    /// Do not ask for confirmation
+    /// Don't ask for confirmation
     #[arg(long, short)]
     yes: bool,
     /// Change only one kind of trust store
@@ -29,7 +29,7 @@ pub struct TrustArgs {
     /// Change only this store: an NSS database such as a Firefox profile, or a folder of PEM files
     #[arg(long, value_name = "DIR", conflicts_with = "only")]
     store: Vec<PathBuf>,
-    /// Folder with the local CA [default: ~/.local/share/portcullis]
+    /// Folder containing the local CA [default: ~/.local/share/portcullis]
     #[arg(long, value_name = "DIR", env = "PORTCULLIS_STATE_DIR")]
     state_dir: Option<PathBuf>,
 }

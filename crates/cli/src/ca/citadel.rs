@@ -59,16 +59,16 @@ pub fn translated(mut arguments: Vec<OsString>, namespace: Option<String>) -> Ve
 }
 
 #[derive(Args)]
-#[command(next_help_heading = "Options with the names of Citadel")]
+#[command(next_help_heading = "Citadel-compatible options")]
 pub(super) struct CitadelArgs {
-    /// Port of the CSR service on --bind-address; 0 disables it.
+    /// CSR service port on --bind-address; 0 disables it.
     #[arg(long, value_name = "PORT")]
     pub grpc_port: Option<u16>,
     /// Port for /metrics and /healthz on --bind-address; 0 disables it.
     #[arg(long, value_name = "PORT")]
     pub monitoring_port: Option<u16>,
-    /// true: prefer the self-signed root to a plugged-in CA. false: require a plugged-in CA in
-    /// files.
+    /// true: prefer the self-signed root to a plugged-in CA. false: require a plugged-in CA loaded
+    /// from files.
     #[arg(long, switch())]
     pub self_signed_ca: Option<bool>,
     /// Wait for the self-signed root instead of creating it.
@@ -77,36 +77,37 @@ pub(super) struct CitadelArgs {
     /// Certificate of a plugged-in CA; requires --signing-key and --root-cert.
     #[arg(long, value_name = "FILE")]
     signing_cert: Option<PathBuf>,
-    /// Private key of that certificate.
+    /// Private key for --signing-cert.
     #[arg(long, value_name = "FILE")]
     signing_key: Option<PathBuf>,
-    /// Certificates between that one and the root.
+    /// Intermediate certificates between --signing-cert and the root.
     #[arg(long, value_name = "FILE")]
     cert_chain: Option<PathBuf>,
     /// Write Secrets and ConfigMaps only in these namespaces, regardless of their labels. Default:
     /// all.
     #[arg(long, alias = "listened-namespace", value_name = "NAMES")]
     listened_namespaces: Option<String>,
-    /// Create Secrets in namespaces without the labels ca.istio.io/env and ca.istio.io/override.
+    /// Create Secrets in namespaces that have neither the ca.istio.io/env nor the
+    /// ca.istio.io/override label.
     #[arg(long, switch(), env = ENABLE_BY_DEFAULT, default_value_t = true)]
     pub enable_namespaces_by_default: bool,
-    /// Add the DNS names of Istio's webhooks and those of --custom-dns-names.
+    /// Add Istio's webhook DNS names and the names in --custom-dns-names.
     #[arg(long, switch(), default_value_t = true)]
     pub append_dns_names: bool,
-    /// Write RSA keys in Secrets as PKCS#8; otherwise as PKCS#1.
+    /// Write RSA keys in Secrets as PKCS#8 rather than PKCS#1.
     #[arg(long, switch(), default_value_t = true)]
     pub pkcs8_keys: bool,
-    /// Repeat the SPIFFE ID as the common name in Secrets, if it has at most 64 characters.
+    /// Also use the SPIFFE ID as the common name in Secrets, if it fits in 64 characters.
     #[arg(long, switch(), default_value_t = false)]
     pub experimental_dual_use: bool,
-    /// Accept ServiceAccount tokens that the API server confirms.
+    /// Accept ServiceAccount tokens validated by the API server.
     #[arg(long, switch(), default_value_t = true)]
     pub sds_enabled: bool,
-    /// Minimum time before expiry at which certificates in Secrets are renewed.
+    /// Renew certificates in Secrets at least this long before they expire.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10m")]
     #[arg(env = "CITADEL_WORKLOAD_CERT_MIN_GRACE_PERIOD")]
     pub workload_cert_min_grace_period: Duration,
-    /// The last part of the lifetime of the root in which it is renewed.
+    /// Renew the root when this percentage of its lifetime remains.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(..100), default_value_t = 20)]
     #[arg(env = "CITADEL_SELF_SIGNED_ROOT_CERT_GRACE_PERIOD_PERCENTILE")]
     root_cert_grace_period_percentile: u32,

@@ -27,31 +27,31 @@ pub struct CsrArgs {
     /// Address and port of the CSR service.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8060")]
     address: String,
-    /// Name in the server certificate, if it differs from the host in --address.
+    /// Name to expect in the server certificate, if it differs from the host in --address.
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
-    /// File with a ServiceAccount token for authentication.
+    /// ServiceAccount token file to authenticate with.
     #[arg(long, value_name = "FILE", required_unless_present = "client_cert")]
     token: Option<PathBuf>,
-    /// PEM file with the certificate chain to renew, instead of a token.
+    /// PEM file with the certificate chain to renew; used instead of a token.
     #[arg(long, value_name = "FILE", requires = "client_key")]
     client_cert: Option<PathBuf>,
-    /// PEM file with the private key of --client-cert.
+    /// PEM file with the private key for --client-cert.
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
-    /// SPIFFE ID of another workload; only for trusted node agents.
+    /// Request a certificate for another workload's SPIFFE ID (trusted node agents only).
     #[arg(long, value_name = "ID")]
     impersonate: Option<String>,
-    /// PEM file with the roots to verify the service. Default: the trusted roots of the CA.
+    /// PEM file with the roots used to verify the service. Default: the CA's trusted roots.
     #[arg(long, value_name = "FILE")]
     roots: Option<PathBuf>,
-    /// Lifetime of the certificate. Default: chosen by the service.
+    /// Certificate lifetime. Default: chosen by the service.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// Key algorithm.
     #[arg(long, value_enum, default_value_t = KeyAlgorithm::EcdsaP256)]
     key: KeyAlgorithm,
-    /// Directory for cert-chain.pem, key.pem and root-cert.pem. Default: standard output.
+    /// Output directory for cert-chain.pem, key.pem and root-cert.pem. Default: standard output.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -28,16 +28,16 @@ pub struct IssueArgs {
     /// SPIFFE ID, such as spiffe://cluster.local/ns/default/sa/web.
     #[arg(long, value_name = "ID")]
     spiffe: String,
-    /// Additional DNS name; may be repeated.
+    /// Additional DNS name; can be repeated.
     #[arg(long, value_name = "NAME")]
     dns: Vec<String>,
-    /// Lifetime of the certificate, limited by that of the CA.
+    /// Certificate lifetime, capped at the CA's own.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "24h")]
     ttl: Duration,
     /// Key algorithm.
     #[arg(long, value_enum, default_value_t = KeyAlgorithm::EcdsaP256)]
     key: KeyAlgorithm,
-    /// Directory for cert-chain.pem, key.pem and root-cert.pem. Default: standard output.
+    /// Output directory for cert-chain.pem, key.pem and root-cert.pem. Default: standard output.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }

@@ -22,7 +22,7 @@ pub struct ShowArgs {
 
 #[derive(Args)]
 pub struct RotateArgs {
-    /// Renew only if the root is in the last 20 % of its lifetime.
+    /// Renew only if the root is in the last 20% of its lifetime.
     #[arg(long)]
     if_due: bool,
 }
@@ -31,11 +31,12 @@ pub struct RotateArgs {
 pub struct RotateKeyArgs {
     #[command(flatten)]
     settle: SettleArgs,
-    /// The old key has not leaked, so let its certificates renew themselves until phase 3. Without
-    /// this, clients that have no token are locked out from phase 2 on.
+    /// Use when the old key isn't compromised: its certificates can still authenticate their own
+    /// renewal until phase 3. Without this flag, clients that have no token are locked out starting
+    /// in phase 2.
     #[arg(long)]
     routine: bool,
-    /// Start the next phase even if not all workloads have the result of the current one.
+    /// Start the next phase even if some workloads haven't picked up the current one.
     #[arg(long)]
     force: bool,
     /// Go back one phase: withdraw the next root, or sign with the previous key if it still exists.
@@ -45,8 +46,8 @@ pub struct RotateKeyArgs {
 
 #[derive(Args)]
 struct SettleArgs {
-    /// How long clients of the CSR service may use certificates of the previous phase. Default: the
-    /// highest maximum TTL that the service ever had, at least 90 days.
+    /// How long CSR service clients may keep using certificates from the previous phase. Default:
+    /// the highest maximum TTL the service has ever used, and at least 90 days.
     #[arg(long = "settle", value_name = "DURATION", value_parser = duration)]
     duration: Option<Duration>,
 }

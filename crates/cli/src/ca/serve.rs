@@ -49,32 +49,31 @@ pub struct CaServeArgs {
     /// disabled.
     #[arg(long, value_name = "ADDRESS")]
     admin_address: Option<String>,
-    /// Keep no copy of a signing key from files in a Secret. If those files become unusable, a
-    /// restarted CA then waits for them.
+    /// Don't copy a file-based signing key into a Secret. If the files become unusable, the CA
+    /// waits for them after a restart.
     #[arg(long)]
     no_key_copy: bool,
     /// Port of the SPIFFE bundle endpoint. Default: disabled.
     #[arg(long, value_name = "PORT")]
     bundle_port: Option<u16>,
-    /// Address for --grpc-port, --monitoring-port and --bundle-port. Default: all.
+    /// Listen address for --grpc-port, --monitoring-port and --bundle-port. Default: all addresses.
     #[arg(long, value_name = "IP", env = "PORTCULLIS_CA_BIND_ADDRESS")]
     bind_address: Option<IpAddr>,
-    /// DNS names and IP addresses in the certificate of the CSR service. Default: localhost, and
-    /// the Services istio-ca, istio-citadel and istiod in the storage namespace.
+    /// DNS names and IP addresses in the CSR service's certificate. Default: localhost and the
+    /// istio-ca, istio-citadel and istiod Services in the storage namespace.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     grpc_host_identities: Vec<String>,
-    /// Accepted token issuer (`iss`); may be repeated, each with its own --jwks.
+    /// Accepted token issuer (`iss`); can be repeated, each with its own --jwks.
     #[arg(long, value_name = "ISSUER", requires = "jwks")]
     jwt_issuer: Vec<String>,
-    /// Key set (JWKS) of that issuer: a file, reloaded on change, or an https URL, fetched every 5
+    /// The issuer's key set (JWKS): a file, reloaded on change, or an https URL, fetched every 5
     /// minutes.
     #[arg(long, value_name = "FILE|URL", requires = "jwt_issuer")]
     jwks: Vec<String>,
-    /// PEM file with the roots for https URLs in --jwks. Default: the public roots and those of the
-    /// machine.
+    /// PEM file with the roots for https URLs in --jwks. Default: the public and system roots.
     #[arg(long, value_name = "FILE", requires = "jwks")]
     jwks_roots: Option<PathBuf>,
-    /// Accepted token audiences; a token needs one of them.
+    /// Accepted token audiences; a token must match at least one.
     #[arg(
         long,
         value_delimiter = ',',
@@ -82,7 +81,7 @@ pub struct CaServeArgs {
         default_value = "istio-ca"
     )]
     token_audiences: Vec<String>,
-    /// ID of this cluster in requests; an empty ID is accepted as well.
+    /// Cluster ID to expect in requests; an empty ID is also accepted.
     #[arg(long, value_name = "NAME", default_value = "Kubernetes")]
     cluster_id: String,
     /// Accounts that may request certificates for workloads on their node, as NAMESPACE/ACCOUNT,…
@@ -93,8 +92,8 @@ pub struct CaServeArgs {
         env = "CA_TRUSTED_NODE_ACCOUNTS"
     )]
     trusted_node_accounts: String,
-    /// Lifetime of certificates in Secrets, and default lifetime of requested ones. Default: 90d
-    /// and 24h.
+    /// Lifetime of certificates in Secrets, and the default lifetime of requested certificates.
+    /// Default: 90d and 24h, respectively.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     workload_cert_ttl: Option<Duration>,
     /// Maximum lifetime of requested certificates.
@@ -103,18 +102,17 @@ pub struct CaServeArgs {
     /// Lifetime of certificates in Secrets, if it differs from --workload-cert-ttl.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     secret_cert_ttl: Option<Duration>,
-    /// Fraction of the lifetime, 0 to 1, before expiry in which certificates in Secrets are
-    /// renewed.
+    /// Renew certificates in Secrets when this fraction of their lifetime (0 to 1) remains.
     #[arg(long, value_name = "RATIO", default_value_t = 0.5)]
     workload_cert_grace_period_ratio: f64,
-    /// Key algorithm of certificates in Secrets.
+    /// Key algorithm for certificates in Secrets.
     #[arg(long, value_enum, default_value_t = KeyAlgorithm::EcdsaP256)]
     workload_key_algorithm: KeyAlgorithm,
-    /// Additional DNS names of ServiceAccounts, as ACCOUNT.NAMESPACE:DNSNAME,…
+    /// Additional DNS names for ServiceAccounts, as ACCOUNT.NAMESPACE:DNSNAME,…
     #[arg(long, value_name = "LIST", default_value = "")]
     custom_dns_names: String,
-    /// Remove DNS names that are not configured from Secrets. Default: a valid certificate keeps
-    /// its names.
+    /// Remove unconfigured DNS names from certificates in Secrets. Default: a valid certificate
+    /// keeps its names.
     #[arg(long)]
     prune_dns_names: bool,
     /// Run the CSR service without creating Secrets for ServiceAccounts.
@@ -124,16 +122,16 @@ pub struct CaServeArgs {
     /// publish its ClusterTrustBundle. Requires Kubernetes 1.37.
     #[arg(long, value_name = "NAME")]
     pod_certificate_signer: Option<SignerName>,
-    /// Create TLS Secrets for Ingresses with the annotation portcullis.dev/issue-certificate.
+    /// Create TLS Secrets for Ingresses that have the portcullis.dev/issue-certificate annotation.
     #[arg(long)]
     ingress_certificates: bool,
-    /// Interval of checking all objects without a detected change.
+    /// How often to recheck all objects, even if no change was detected.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "5s")]
     resync: Duration,
-    /// Minimum severity of log lines: error, warn, info, debug or trace.
+    /// Minimum log level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL", env = "PORTCULLIS_LOG_LEVEL", default_value_t = LogLevel::Info)]
     log_level: LogLevel,
-    /// Format of log lines: text or json.
+    /// Log format: text or json.
     #[arg(long, value_name = "FORMAT", env = "PORTCULLIS_LOG_FORMAT", default_value_t = LogFormat::Text)]
     log_format: LogFormat,
     #[command(flatten)]

@@ -12,10 +12,10 @@ use super::{Context, read_roots};
 
 #[derive(Args)]
 pub struct TrustArgs {
-    /// PEM file with the root certificates, or the SHA-256 fingerprint of a root that `ca show`
-    /// lists.
+    /// PEM file with the root certificates, or the SHA-256 fingerprint of a root listed by `ca
+    /// show`.
     file: PathBuf,
-    /// Retire them instead, so that workloads no longer trust them.
+    /// Remove the roots instead, so that workloads stop trusting them.
     #[arg(long)]
     remove: bool,
 }

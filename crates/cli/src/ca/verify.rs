@@ -19,7 +19,7 @@ use crate::output::{Text, exit_code};
 pub struct VerifyArgs {
     /// PEM file with the certificate, followed by its chain.
     file: PathBuf,
-    /// PEM file with the trusted roots. Default: the trusted roots and revocation lists of the CA.
+    /// PEM file with the trusted roots. Default: the CA's trusted roots and revocation lists.
     #[arg(long, value_name = "FILE")]
     roots: Option<PathBuf>,
 }

@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 
 #[derive(Args)]
 pub struct XdsArgs {
-    /// Experimental: send pods, Services and policies to ztunnel, on the port of the CSR service.
+    /// Experimental: send pods, Services and policies to ztunnel over the CSR service port.
     #[arg(long)]
     pub xds: bool,
     /// With --xds: DNS domain of the cluster's Services.
@@ -18,7 +18,7 @@ pub struct XdsArgs {
     /// With --xds: namespace whose policies apply to the whole mesh.
     #[arg(long, value_name = "NAMESPACE", default_value = "istio-system", requires = "xds", value_parser = namespace)]
     mesh_root_namespace: String,
-    /// With --xds: alias of the trust domain in policies; may be repeated.
+    /// With --xds: trust domain alias for policies; can be repeated.
     #[arg(
         long = "trust-domain-alias",
         value_name = "NAME",
@@ -26,11 +26,11 @@ pub struct XdsArgs {
         value_delimiter = ','
     )]
     trust_domain_aliases: Vec<String>,
-    /// With --xds: the Service of the gateway's HBONE port. Default: Services that ask for a waypoint
-    /// are closed.
+    /// With --xds: the Service that exposes the gateway's HBONE port. Without it, Services that
+    /// request a waypoint fail closed.
     #[arg(long, value_name = "NAMESPACE/NAME", requires = "xds", value_parser = service)]
     waypoint_service: Option<ObjectName>,
-    /// With --xds: controller name of the GatewayClasses of waypoints.
+    /// With --xds: controller name in waypoint GatewayClasses.
     #[arg(
         long,
         value_name = "NAME",

@@ -27,16 +27,18 @@ use crate::output::{is_terminal, wrong_usage};
 
 /// Write an ACME certificate and its key to files, for a mail server or another program
 ///
-/// Reads the state directory, or in a cluster the ACME Secret with your own credentials. Files are
-/// replaced atomically and only if they change, and keep their owner and mode.
+/// Reads from the state directory or, in a cluster, from the ACME Secret using your own
+/// credentials. Files are replaced atomically, only when their contents change, and keep their
+/// owner and mode.
 ///
 /// Exits with 0 if the files are up to date, whether or not they changed. Exits with 1 if there is
-/// no valid certificate, if it is worse than the one in the files, or if a write or the reload
+/// no valid certificate, if it is worse than the one already exported, or if a write or the reload
 /// fails.
 #[derive(Args, Clone, Debug)]
 #[command(group = ArgGroup::new("destination").required(true).args(["cert", "pem"]))]
 pub struct ExportArgs {
-    /// A name, a wildcard or an IP address. A name without its own certificate gets its wildcard
+    /// Host name, wildcard or IP address. A name with no certificate of its own uses the matching
+    /// wildcard certificate
     #[arg(value_parser = subject)]
     host: Subject,
     /// File for the certificate and its intermediates
@@ -45,18 +47,18 @@ pub struct ExportArgs {
     /// File for the private key
     #[arg(long, value_name = "FILE", requires = "cert", conflicts_with = "pem")]
     key: Option<PathBuf>,
-    /// One file for both, with the key first
+    /// Single file for the key, followed by the certificates
     #[arg(long, value_name = "FILE")]
     pem: Option<PathBuf>,
     /// Shell command to run after a change, such as 'postfix reload'. If it fails, the next export
     /// runs it again
     #[arg(long, value_name = "COMMAND")]
     reload: Option<String>,
-    /// Replace a valid certificate even if its clients may reject the new one, and overwrite files
-    /// that hold other keys or certificates
+    /// Replace a valid certificate even if clients may reject the new one, and overwrite files that
+    /// contain other keys or certificates
     #[arg(long)]
     force: bool,
-    /// Issue the certificate with the local CA instead, and renew it when that is due
+    /// Issue the certificate from the local CA instead, and renew it when due
     #[arg(long, conflicts_with = "acme_secret")]
     local_ca: bool,
     #[command(flatten)]

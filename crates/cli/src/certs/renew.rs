@@ -13,19 +13,19 @@ use portcullis_issuers::acme::{self, Subject};
 
 use super::state::{StateArgs, subject};
 
-/// Have a running gateway order a new ACME certificate for a host
+/// Make a running gateway order a new ACME certificate for a host
 ///
-/// The order starts at once, also after earlier failures or beside another certificate, unless the
-/// CA has requested a pause.
-/// Exits with 1 if it fails or does not end in time; the gateway then keeps trying.
+/// The order starts immediately, even if earlier orders failed or the host already has a
+/// certificate, unless the CA has requested a pause. Exits with 1 if the order fails or times out;
+/// the gateway keeps trying.
 #[derive(Args, Clone, Debug)]
 pub struct RenewArgs {
-    /// A name, a wildcard or an IP address
+    /// Host name, wildcard or IP address
     #[arg(value_parser = subject)]
     host: Subject,
     #[command(flatten)]
     state: StateArgs,
-    /// Seconds to wait for the certificate; with 0, the command only stores the request
+    /// Seconds to wait for the certificate; 0 stores the request without waiting
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     timeout: u64,
 }

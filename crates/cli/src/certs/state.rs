@@ -16,16 +16,16 @@ use crate::tickets::secret_name;
 
 #[derive(Args, Clone, Debug)]
 pub struct StateArgs {
-    /// The setting `state-dir` of the gateway [default: ~/.local/share/portcullis]
+    /// The gateway's `state-dir` setting [default: ~/.local/share/portcullis]
     #[arg(long, value_name = "DIR", env = "PORTCULLIS_STATE_DIR")]
     state_dir: Option<PathBuf>,
-    /// In a cluster: the setting `acme-secret`
+    /// The gateway's `acme-secret` setting, if it runs in a cluster
     #[arg(long, value_name = "NAMESPACE/NAME", env = "PORTCULLIS_ACME_SECRET", value_parser = secret_name)]
     acme_secret: Option<ObjectName>,
-    /// Kubeconfig file; the default is the ServiceAccount of the pod, then `~/.kube/config`
+    /// Kubeconfig file; defaults to the pod's ServiceAccount, then `~/.kube/config`
     #[arg(long, value_name = "FILE", requires = "acme_secret")]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig
+    /// Kubeconfig context to use
     #[arg(long, value_name = "NAME", requires = "acme_secret")]
     context: Option<String>,
 }

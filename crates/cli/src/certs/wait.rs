@@ -26,16 +26,16 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// A failure must last this long. The replica may still report the previous content of the Secret.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Wait until every ready replica in a cluster serves the certificate of a Secret
+/// Wait until every ready replica in a cluster serves a Secret's certificate
 ///
-/// Exits with 1 if no replica is ready, or if one does not answer, holds the certificate back or
-/// does not serve it in time.
+/// Exits with 1 if no replica is ready, or if a replica doesn't respond, holds the certificate, or
+/// doesn't serve it in time.
 #[derive(Args, Clone, Debug)]
 pub struct WaitArgs {
-    /// NAMESPACE/NAME, or a name in the namespace of -n or of the context; the gateway may then be
-    /// in any namespace
+    /// The Secret, as NAMESPACE/NAME or just NAME. A bare name is looked up in the namespace from
+    /// -n or the context, and the gateway can then be in any namespace
     secret: String,
-    /// Time to wait
+    /// How long to wait
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
     timeout: Duration,
     #[command(flatten)]

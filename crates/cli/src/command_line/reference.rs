@@ -12,7 +12,9 @@ const INTRODUCTION: &str = "# Commands
 
 <!-- Generated from the definitions in crates/cli/src by `cargo xtask generate pages`. -->
 
-`portcullis COMMAND --help` prints the same in a terminal. Unless a command says otherwise, it exits with 0 on success, 1 on an error and 2 on wrong usage. Control characters in names, files and responses are printed as escapes, such as `\\u{1b}`.
+`portcullis COMMAND --help` shows the same information in a terminal. Unless noted otherwise, commands exit with 0 on success, 1 on an error and 2 on a usage error. Control characters in names, files and responses are printed as escapes, such as `\\u{1b}`.
+
+On a terminal, tables fit its width: less essential columns are left out first, then long values are wrapped or shortened. Use `-o wide` to see everything. Piped output and JSON are never fitted.
 
 | command | purpose |
 |---|---|
@@ -122,7 +124,7 @@ fn row(command: &str, arg: &Arg) -> String {
         .get_long()
         .filter(|long| command == "serve" && has_flag(long))
     {
-        return format!("| `{name}` | The setting [`{key}`](settings.md#{key}). |\n");
+        return format!("| `{name}` | The [`{key}`](settings.md#{key}) setting. |\n");
     }
 
     let mut meaning = cell(arg.get_long_help().or(arg.get_help()))

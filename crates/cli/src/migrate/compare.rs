@@ -31,7 +31,7 @@ use crate::table::{Cell, Column, Layout, Table};
 
 /// Send the same GET and HEAD requests to two gateways and compare the responses
 ///
-/// Exits with 0 if all responses are equal, with 1 if one is different or missing.
+/// Exits with 0 if all responses match, and with 1 if any response differs or is missing.
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// The current gateway, such as https://203.0.113.5
@@ -40,16 +40,16 @@ pub struct CompareArgs {
     /// The gateway to compare with
     #[arg(long, value_name = "URL", value_parser = Gateway::parse)]
     new: Gateway,
-    /// Lists of paths or URLs, one per line, or access logs; - is standard input
+    /// Access logs, or files with one path or URL per line; use - for standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Host for requests without one, as in the access log of ingress-nginx
+    /// Host to use for requests that have none, as in ingress-nginx access logs
     #[arg(long, value_name = "HOST")]
     host: Option<String>,
     /// Additional response header to compare
     #[arg(long = "header", value_name = "NAME")]
     headers: Vec<HeaderName>,
-    /// Maximum number of different requests
+    /// Maximum number of distinct requests
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     limit: usize,
     /// Requests per second to each gateway
@@ -58,8 +58,8 @@ pub struct CompareArgs {
     /// Maximum duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     time: u64,
-    /// PEM file with the roots to verify both gateways; the default is the public roots and those
-    /// of the machine
+    /// PEM file with the roots used to verify both gateways; defaults to the public and system
+    /// roots
     #[arg(long, value_name = "FILE", conflicts_with = "insecure")]
     cacert: Option<PathBuf>,
     /// Accept any certificate

@@ -36,13 +36,13 @@ use crate::output::Text;
 
 #[derive(Debug, Args)]
 pub(super) struct ConvertArgs {
-    /// Print equivalent objects of another API instead of the report
+    /// Print equivalent objects for another API instead of the report
     #[arg(long, value_enum, value_name = "API", conflicts_with = "output")]
     pub to: Option<Api>,
-    /// Gateway to create, with --to
+    /// With --to: the Gateway to create
     #[arg(long, value_name = "NAMESPACE/NAME", default_value = "portcullis/portcullis", value_parser = object_name, requires = "to")]
     gateway: ObjectName,
-    /// GatewayClass of the Gateway, with --to
+    /// With --to: the Gateway's GatewayClass
     #[arg(
         long,
         value_name = "NAME",

@@ -14,12 +14,12 @@ use super::controller::{Controller, difference};
 
 #[derive(Debug, Args)]
 pub(super) struct TlsArgs {
-    /// Try a TLS handshake with each TLS backend, as the gateway would; run it where the backends
-    /// are reachable
+    /// Try a TLS handshake with each TLS backend, as the gateway would; run this from a machine
+    /// that can reach the backends
     #[arg(long, conflicts_with = "to")]
     try_backends: bool,
-    /// Count the clients that may be lost in an access log of nginx with $ssl_protocol and
-    /// $ssl_cipher
+    /// Count the clients that may no longer be able to connect, using an nginx access log that
+    /// includes $ssl_protocol and $ssl_cipher
     #[arg(long, value_name = "FILE", conflicts_with = "to")]
     access_log: Option<PathBuf>,
 }

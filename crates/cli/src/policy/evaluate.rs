@@ -26,8 +26,8 @@ pub(super) struct EvaluateArgs {
     #[command(flatten)]
     workload: WorkloadArgs,
 
-    /// Verified identity of the client, `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`; the scheme is
-    /// optional. Default: plaintext.
+    /// The client's verified identity, as `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`; the scheme
+    /// is optional. Default: plaintext.
     #[arg(long, value_name = "IDENTITY", value_parser = identity)]
     principal: Option<SpiffeId>,
 
@@ -35,22 +35,22 @@ pub(super) struct EvaluateArgs {
     #[arg(long, value_name = "IP", default_value_t = UNSPECIFIED)]
     source: IpAddr,
 
-    /// Address of the workload.
+    /// Workload address.
     #[arg(long, value_name = "IP", default_value_t = UNSPECIFIED)]
     destination: IpAddr,
 
-    /// Port of the workload.
+    /// Workload port.
     #[arg(long, value_name = "PORT", required_unless_present_any = ["connections", "ztunnel_log"])]
     port: Option<u16>,
 
-    /// Evaluate many connections: a file, or '-' for standard input, with one JSON object per line
-    /// (principal, source, destination, port). Prints one JSON object for each (allowed, policy,
-    /// reason).
+    /// Evaluate connections from a file, or '-' for standard input, with one JSON object per line
+    /// (principal, source, destination, port). Prints one JSON object per connection (allowed,
+    /// policy, reason).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["principal", "source", "destination", "port"])]
     connections: Option<PathBuf>,
 
-    /// Name the policy behind each denial in ztunnel's log: a file, or '-' for standard input. The
-    /// input of --file must include the Pods.
+    /// Find the policy behind each denial in a ztunnel log file, or '-' for standard input. The
+    /// --file input must include the Pods.
     #[arg(long, value_name = "FILE")]
     #[arg(conflicts_with_all = ["workload", "labels", "principal", "source", "destination", "port", "connections"])]
     ztunnel_log: Option<PathBuf>,

@@ -17,11 +17,11 @@ pub(super) const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(Args, Debug)]
 pub(super) struct WorkloadArgs {
-    /// Workload to which the policies apply.
+    /// Workload that the policies apply to.
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = workload_name)]
     pub workload: Option<ObjectName>,
 
-    /// Labels of the workload.
+    /// Workload labels.
     #[arg(long, value_name = "KEY=VALUE,…")]
     labels: Option<Labels>,
 }

@@ -13,19 +13,19 @@ use serde_json::json;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Login")]
 pub struct LoginArgs {
-    /// Require a login at this OpenID Connect provider
+    /// Require users to log in with this OpenID Connect provider
     #[arg(long, value_name = "URL", requires_all = ["oidc_client_id", "oidc_client_secret_file", "oidc_allow"])]
     oidc_issuer: Option<String>,
-    /// ID of the client at the provider
+    /// Client ID registered with the provider
     #[arg(long, value_name = "ID", requires = "oidc_issuer")]
     oidc_client_id: Option<String>,
-    /// File with the secret of the client
+    /// File containing the client secret
     #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
     oidc_client_secret_file: Option<PathBuf>,
     /// Allowed users, such as 'email_domain = example.com' or 'groups = admins or staff'
     #[arg(long, value_name = "RULES", requires = "oidc_issuer")]
     oidc_allow: Option<String>,
-    /// Scopes besides openid [default: email profile]
+    /// Scopes to request in addition to openid [default: email profile]
     #[arg(long, value_name = "SCOPES", requires = "oidc_issuer")]
     oidc_scopes: Option<String>,
 }

@@ -12,20 +12,20 @@ use rustls_pki_types::CertificateDer;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "HTTPS targets")]
 pub struct TargetTlsArgs {
-    /// Verify all https:// targets with only the certificates in this file: their CA, or their own
-    /// self-signed certificate. Can be repeated
+    /// Verify all https:// targets against only the certificates in this file: either their CA or
+    /// their self-signed certificate. Can be repeated
     #[arg(long, value_name = "FILE")]
     target_ca: Vec<PathBuf>,
     /// Accept only the certificate with this SHA-256 fingerprint from all https:// targets, even if
     /// it has expired or has no host name. Can be repeated
     #[arg(long, value_name = "SHA256", value_parser = pin, conflicts_with = "target_ca")]
     target_fingerprint: Vec<CertificatePin>,
-    /// Name in the certificate of the https:// targets, also sent as SNI [default: the host of the
-    /// target]
+    /// Name to expect in the certificates of https:// targets, also sent as SNI [default: the
+    /// target's host]
     #[arg(long, value_name = "NAME", value_parser = name)]
     target_name: Option<String>,
-    /// Send the client's Host header also to https:// targets on other machines, for their logins
-    /// and redirects. All other targets always get it
+    /// Send the client's Host header even to remote https:// targets, so that their logins and
+    /// redirects work. Other targets always receive it
     #[arg(long)]
     preserve_host: bool,
 }
