@@ -20,18 +20,18 @@ use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use serde::Serialize;
 
 use super::output::{Colors, Format, Text};
-use super::table::{Cell, Table};
+use super::table::{Cell, Column, Layout, Table};
 
 /// Compare two settings files or two folders of manifests
 ///
 /// For folders, also shows the names that each new certificate would serve, or why a running
 /// gateway would hold it.
 ///
-/// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires
-/// a restart, and with 1 on an error.
+/// Exits with 0 if nothing changed or no change requires a restart, with 3 if a change requires a
+/// restart, and with 1 on an error.
 #[derive(Args, Clone, Debug)]
 pub struct DiffArgs {
-    /// Settings file, or folder with manifests and optionally a settings.yaml
+    /// The old version: a settings file, or a folder of manifests with an optional settings.yaml
     pub old: PathBuf,
     /// The new version
     pub new: PathBuf,
@@ -218,11 +218,20 @@ impl Report {
             return Text::from_line("No differences.");
         }
 
-        let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
+        // This command has no `-o wide`, so nothing may be left out.
+        let mut table = Table::new([
+            Column::essential("WHAT").wrapped(),
+            Column::essential("CHANGE").wrapped(),
+            Column::essential("CLASS"),
+            Column::essential("EFFECT").wrapped(),
+        ]);
         for row in &self.changes {
             table.add(row.cells().map(Cell::from));
         }
-        let mut text = table.render(Colors::Off);
+        let mut text = table.render(Layout {
+            colors: Colors::Off,
+            ..Layout::detect()
+        });
         text.line("");
         text.line(format!(
             "{} dynamic, {} restart-requiring",

@@ -9,24 +9,24 @@ use serde_json::Value;
 use super::admin::encoded;
 use super::cluster::comparison::Aspect;
 use super::fields::{file_or, list, repair, state, string};
-use super::output::{Text, colors};
+use super::output::Text;
 use super::report::{Report, TargetArgs, WatchArgs};
-use super::table::Table;
+use super::table::{Column, Layout, Table};
 
-/// Show the steps that a request for a URL would take, without sending it
+/// Show how the gateway would handle a request, without sending it
 ///
 /// Exits with 1 if a step fails.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
-    /// The URL; its scheme defaults to https
+    /// Request URL; the scheme defaults to https
     pub url: String,
-    /// Method of the request
+    /// Request method
     #[arg(short = 'X', long, default_value = "GET")]
     pub method: String,
-    /// Header field of the request; can be repeated
+    /// Request header; can be repeated
     #[arg(short = 'H', long, value_name = "NAME: VALUE")]
     pub header: Vec<String>,
-    /// Address of the client, for allowlists and policies [default: 192.0.2.1]
+    /// Client IP address, used for allowlists and policies [default: 192.0.2.1]
     #[arg(long, value_name = "ADDRESS")]
     pub client: Option<IpAddr>,
     #[command(flatten)]
@@ -59,8 +59,12 @@ impl ExplainArgs {
     }
 }
 
-fn table(answer: &Value) -> Text {
-    let mut table = Table::new(["STEP", "STATE", "WHAT HAPPENS"]);
+fn table(answer: &Value, layout: Layout) -> Text {
+    let mut table = Table::new([
+        Column::essential("STEP"),
+        Column::essential("STATE"),
+        Column::essential("WHAT HAPPENS").wrapped(),
+    ]);
     for step in list(answer, "steps") {
         let text = string(step, "text");
         let object = file_or(step, "object");
@@ -78,5 +82,5 @@ fn table(answer: &Value) -> Text {
             table.add(["".into(), "".into(), line]);
         }
     }
-    table.render(colors())
+    table.render(layout)
 }
