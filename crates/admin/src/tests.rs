@@ -402,7 +402,7 @@ async fn a_closed_route_reports_the_reason() {
         told,
         (
             &json!(null),
-            &json!("closed: the annotation auth-url is invalid or not supported")
+            &json!("closed: the auth-url annotation is invalid or not supported")
         )
     );
 }

@@ -79,7 +79,7 @@ pub enum PluggedInCaError {
         location: String,
         missing: Vec<&'static str>,
     },
-    #[error("{0}: no user-provided CA found")]
+    #[error("{0}: no plugged-in CA found")]
     NotFound(String),
     #[error("{location}: {reason}")]
     Material {

@@ -154,7 +154,7 @@ impl SigningCa {
             }
             None => tracing::info!(
                 subject = certificate.subject_text,
-                "using the user-provided CA"
+                "using the plugged-in CA"
             ),
         }
         if options.replaced_root.is_some() {

@@ -155,7 +155,7 @@ reasons! {
     TokenMissing: "token_missing", UNAUTHORIZED, "The request has no token.",
         "Send it as Authorization: Bearer, or where jwt-source says. For preflight requests of browsers, set enable-cors.";
     TooManyFields: "too_many_fields", REQUEST_HEADER_FIELDS_TOO_LARGE, "The request has too many header fields.",
-        "Raise the setting client-max-header-count.";
+        "Raise the client-max-header-count setting.";
     Unauthorized: "unauthorized", UNAUTHORIZED, "Credentials are missing or wrong.";
     UnsupportedProtection: "unsupported_protection", SERVICE_UNAVAILABLE,
         "The route is closed, because its access control cannot be enforced.";

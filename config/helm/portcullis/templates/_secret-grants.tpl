@@ -52,7 +52,7 @@
 {{- end -}}
 {{- $setting := include "portcullis.setting" (list . "secret-access") -}}
 {{- if and $setting (ne $setting $access) -}}
-{{- fail (printf "the setting secret-access is %s, but rbac.secretAccess is %s: remove the setting, and use only rbac.secretAccess, which also changes the rights" $setting $access) -}}
+{{- fail (printf "the secret-access setting is %s, but rbac.secretAccess is %s: remove the setting, and use only rbac.secretAccess, which also changes the rights" $setting $access) -}}
 {{- end -}}
 
 {{- if include "portcullis.needsGrants" . -}}

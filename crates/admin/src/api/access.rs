@@ -174,7 +174,7 @@ impl<'a> Access<'a> {
         if !settings.block_cidrs.is_empty() {
             rules.push(RuleJson {
                 kind: "blocklist",
-                text: "The address must not be in the setting block-cidrs.".into(),
+                text: "The address must not be in the block-cidrs setting.".into(),
                 required: true,
             });
         }

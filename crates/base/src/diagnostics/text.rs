@@ -110,10 +110,10 @@ fn how_to_replace(replacement: &Replacement) -> String {
     };
     let place = match replacement.writer {
         CertificateWriter::Gateway | CertificateWriter::File(_) => {
-            "the setting accept-certificates"
+            "the accept-certificates setting"
         }
         CertificateWriter::CertManager(_) | CertificateWriter::Operator => {
-            "the annotation portcullis.dev/accept-certificate"
+            "the portcullis.dev/accept-certificate annotation"
         }
     };
     format!("{replace}, or if {condition}, accept it with {place}: \"{serial}\"")

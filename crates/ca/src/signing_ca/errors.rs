@@ -69,7 +69,7 @@ pub enum SignerProblem {
     )]
     StandIn(String),
     #[error(
-        "the Secret or files of the user-provided CA were not found, so the CA signs with its \
+        "the Secret or files of the plugged-in CA were not found, so the CA signs with its \
          copy of the key: restore them, or point to them with --ca-dir"
     )]
     PluggedInMissing,

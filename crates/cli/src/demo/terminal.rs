@@ -123,9 +123,9 @@ impl Terminal {
         let worst = sorted.last().copied().unwrap_or_default();
 
         text += &format!(
-            "\n{} in {} s\n  rotations    {}, {} failed; served after {} at the median, {} at most\n  \
+            "\n{} in {} s\n  rotations    {}, {} failed; time to take effect: median {}, max {}\n  \
              bad renewals {} held, {} not held\n  \
-             handshakes   {}, {} failed, {} with an older certificate than before\n  \
+             handshakes   {}, {} failed, {} with an outdated certificate\n  \
              requests     {}, {} failed\n  connections  {} lost\n",
             self.paint(BOLD, "Done"),
             elapsed.as_secs(),

@@ -80,7 +80,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "StricterTls",
         subject: "ssl-protocols, or suites that ingress-nginx ignores",
         message: "Clients need a TLS version and a cipher suite that every Ingress of the host \
-                  allows. ingress-nginx ignores the annotation ssl-protocols, TLS 1.3 names in \
+                  allows. ingress-nginx ignores the ssl-protocols annotation, TLS 1.3 names in \
                   ssl-ciphers, and all but one ssl-ciphers of a host.",
         request: tls::stricter_tls,
     },
@@ -359,7 +359,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "BlockedDespiteList",
         subject: "block-cidrs with an address list",
-        message: "The setting block-cidrs applies too. In ingress-nginx the address list of a \
+        message: "The block-cidrs setting applies too. In ingress-nginx the address list of a \
                   path replaces it.",
         request: access::blocked_despite_list,
     },

@@ -99,7 +99,7 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     (
         "disable-svc-external-name",
         Switch,
-        NotNeeded("use the setting `allow-external-name`"),
+        NotNeeded("use the `allow-external-name` setting"),
     ),
     (
         "disable-sync-events",
@@ -141,12 +141,12 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     (
         "healthz-host",
         Value,
-        NotNeeded("use the setting `admin-bind-address`"),
+        NotNeeded("use the `admin-bind-address` setting"),
     ),
     (
         "healthz-port",
         Value,
-        NotNeeded("use the setting `admin-port`"),
+        NotNeeded("use the `admin-port` setting"),
     ),
     ("internal-logger-address", Value, NotNeeded(NGINX)),
     (
@@ -186,5 +186,5 @@ const FLAGS: &[(&str, Takes, Rule)] = &[
     ("stream-port", Value, NotNeeded(NGINX)),
     ("sync-period", Value, NotNeeded("all changes are watched")),
     ("sync-rate-limit", Value, NotNeeded("there are no reloads")),
-    ("v", Value, NotNeeded("use the setting `log-level`")),
+    ("v", Value, NotNeeded("use the `log-level` setting")),
 ];

@@ -60,19 +60,19 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("app-root", Unsupported("", ANNOTATION)),
     (
         "bind-address-ipv*",
-        Unsupported("", "use the setting `bind-address`"),
+        Unsupported("", "use the `bind-address` setting"),
     ),
     ("client-body-buffer-size", NotNeeded(NGINX)),
     ("client-header-buffer-size", NotNeeded(NGINX)),
     (
         "debug-connections",
-        NotNeeded("use the setting `log-level`, which applies to all connections"),
+        NotNeeded("use the `log-level` setting, which applies to all connections"),
     ),
     ("disable-access-log", Expects("true or false")),
     ("disable-http-access-log", Expects("true or false")),
     (
         "disable-ipv6",
-        Unsupported("", "use the setting `bind-address`"),
+        Unsupported("", "use the `bind-address` setting"),
     ),
     (
         "disable-ipv6-dns",
@@ -131,15 +131,15 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("http-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
     (
         "http2-max-field-size",
-        NotNeeded("use the setting `client-max-header-bytes`"),
+        NotNeeded("use the `client-max-header-bytes` setting"),
     ),
     (
         "http2-max-header-size",
-        NotNeeded("use the setting `client-max-header-bytes`"),
+        NotNeeded("use the `client-max-header-bytes` setting"),
     ),
     (
         "http2-max-requests",
-        NotNeeded("use the setting `keep-alive-requests`"),
+        NotNeeded("use the `keep-alive-requests` setting"),
     ),
     (
         "ignore-invalid-headers",
@@ -166,7 +166,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("map-hash-bucket-size", NotNeeded(NGINX)),
     (
         "max-worker-connections",
-        NotNeeded("use the setting `max-connections`"),
+        NotNeeded("use the `max-connections` setting"),
     ),
     (
         "max-worker-open-files",
@@ -208,7 +208,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
         "proxy-stream-next-upstream*",
         Differs(
             &["true", "600s", "3"],
-            "use the setting `proxy-next-upstream-tries`",
+            "use the `proxy-next-upstream-tries` setting",
         ),
     ),
     (
@@ -242,7 +242,7 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
     ("ssl-session-cache*", NotNeeded(TICKETS)),
     (
         "ssl-session-ticket-key",
-        Unsupported("", "use the setting `ssl-session-ticket-secret`"),
+        Unsupported("", "use the `ssl-session-ticket-secret` setting"),
     ),
     ("stream-access-log-path", Differs(&["/dev/stdout"], STDOUT)),
     ("stream-snippet", UnrelatedSnippet),

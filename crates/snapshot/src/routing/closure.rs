@@ -91,11 +91,11 @@ impl fmt::Display for Cause {
             Self::Object => f.write_str("the object is refused"),
             Self::Path => f.write_str("the path is invalid or has no backend"),
             Self::Annotation(name) => {
-                write!(f, "the annotation {name} {}", fault_of_annotation(name))
+                write!(f, "the {name} annotation {}", fault_of_annotation(name))
             }
             Self::Unenforced => f.write_str("one of its guards is not enforced"),
             Self::RequiresHttp(name) => write!(f, "{name} requires HTTP"),
-            Self::Setting(name) => write!(f, "the setting {name} is invalid or not supported"),
+            Self::Setting(name) => write!(f, "the {name} setting is invalid or not supported"),
         }
     }
 }

@@ -53,33 +53,33 @@ const INSTEAD: &[(&str, &str)] = &[
         "auth_basic*",
         "use the annotations `auth-type` and `auth-secret`",
     ),
-    ("auth_request*", "use the annotation `auth-url`"),
-    ("limit_req_zone", "define it in the setting http-snippet"),
+    ("auth_request*", "use the `auth-url` annotation"),
+    ("limit_req_zone", "define it in the http-snippet setting"),
     (
         "limit_req*",
-        "use at most 8 in a block, outside of `if`, or the annotation `limit-rps`",
+        "use at most 8 in a block, outside of `if`, or the `limit-rps` annotation",
     ),
-    ("limit_conn*", "use the annotation `limit-connections`"),
-    ("limit_rate*", "use the annotation `limit-rate`"),
-    ("satisfy", "use the annotation `satisfy`"),
+    ("limit_conn*", "use the `limit-connections` annotation"),
+    ("limit_rate*", "use the `limit-rate` annotation"),
+    ("satisfy", "use the `satisfy` annotation"),
     (
         "error_page",
         "name a URL, or a `location @NAME` of server-snippet that ends with `return` and forwards \
-         nothing; for a page of a Service, use the annotation `custom-http-errors`",
+         nothing; for a page of a Service, use the `custom-http-errors` annotation",
     ),
     (
         "proxy_intercept_errors",
-        "use the annotation `custom-http-errors`",
+        "use the `custom-http-errors` annotation",
     ),
     ("grpc_ssl_*", "use the annotations `proxy-ssl-*`"),
     ("proxy_ssl_*", "use the annotations `proxy-ssl-*`"),
     (
         "ssl_client_certificate",
-        "use the annotation `auth-tls-secret`",
+        "use the `auth-tls-secret` annotation",
     ),
     (
         "ssl_verify_client",
-        "use the annotation `auth-tls-verify-client`",
+        "use the `auth-tls-verify-client` annotation",
     ),
     (
         "ssl_protocols",
@@ -95,12 +95,12 @@ const INSTEAD: &[(&str, &str)] = &[
     ("*_by_lua*", "no code is run; use a backend that does it"),
     ("root", "files are served by a backend"),
     ("alias", "files are served by a backend"),
-    ("mirror*", "use the annotation `mirror-target`"),
-    ("set_real_ip_from", "use the setting `proxy-real-ip-cidr`"),
+    ("mirror*", "use the `mirror-target` annotation"),
+    ("set_real_ip_from", "use the `proxy-real-ip-cidr` setting"),
     // ingress-nginx has `on`. With `off`, a client in a trusted network cannot name another address.
     (
         "real_ip_recursive",
-        "remove it, and list only load balancers in the setting `proxy-real-ip-cidr`",
+        "remove it, and list only load balancers in the `proxy-real-ip-cidr` setting",
     ),
     (
         "real_ip_*",
@@ -122,7 +122,7 @@ pub(super) fn for_assignment(variable: &str) -> &'static str {
         "proxy_alternative_upstream_name" => {
             "it cannot be assigned; use the annotations `canary-*`"
         }
-        "limit_rate" => "it cannot be assigned; use the annotation `limit-rate`",
+        "limit_rate" => "it cannot be assigned; use the `limit-rate` annotation",
         "ssl_redirect" | "force_ssl_redirect" | "force_no_ssl_redirect" => {
             "it cannot be assigned; use the annotation `ssl-redirect` or `force-ssl-redirect`"
         }

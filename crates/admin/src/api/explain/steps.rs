@@ -238,7 +238,7 @@ impl<'a> Steps<'a> {
         let first = self.list.len();
         if let Some(cause) = guards.action.cause() {
             let text = format!(
-                "The annotation {} closes all routes. portcullis problems says why.",
+                "The {} annotation closes all routes. portcullis problems says why.",
                 cause.name()
             );
             self.add(Stage::Access, State::Fails, text);

@@ -32,7 +32,7 @@ pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), B
         Some(setting) if !route.policy.is_challenge => Err(Refusal::new(
             Reason::UnsupportedProtection,
             format!(
-                "all routes are closed: the setting {setting} restricts access, but is invalid or \
+                "all routes are closed: the {setting} setting restricts access, but is invalid or \
                  not supported"
             ),
         )),
@@ -55,7 +55,7 @@ fn refusal(Closure { cause, object }: &Closure) -> Box<Refusal> {
         Cause::Path => "the route is closed: its path is invalid or has no backend".into(),
         Cause::Annotation(name) => {
             format!(
-                "the route is closed: the annotation {name} of its {} {}",
+                "the route is closed: the {name} annotation of its {} {}",
                 object.kind,
                 fault_of_annotation(name)
             )
