@@ -44,6 +44,11 @@ class Recording(ClusterCase):
 
     def test_a_returning_ztunnel_learns_what_has_gone(self) -> None:
         removed = {name for response in self.start("resubscribe") for name in response.removed_resources}
+        # Removed Services come in a response of their own, before the other addresses.
+        while "Kubernetes//Pod/shop/web-1" not in removed:
+            response = self.receive()
+            self.acknowledge(response)
+            removed.update(response.removed_resources)
         self.assertEqual(removed, {"Kubernetes//Pod/shop/web-1", "shop/web.shop.svc.cluster.local", "shop/callers"})
 
     def test_a_rejection_with_code_0_is_counted_and_the_stream_continues(self) -> None:
