@@ -71,9 +71,9 @@ fn tables_fit_the_terminal() {
             ("certs --ocsp", HOST),
             ("certs --revocation", HOST),
             ("certs --expiry", "default/tls"),
-            (&format!("certs {HOST}"), HOST),
+            (format!("certs {HOST}").as_str(), HOST),
             ("handshakes", HOST),
-            (&format!("explain {HOST}"), "WHAT HAPPENS"),
+            (format!("explain {HOST}").as_str(), "WHAT HAPPENS"),
             ("changes", "CHANGE"),
             ("status", "PROTOCOL"),
         ] {

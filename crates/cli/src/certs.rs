@@ -199,7 +199,7 @@ fn table(answer: &Value, now: Timestamp, layout: Layout) -> Text {
         Column::optional("SERIAL"),
         Column::optional("ALGORITHM"),
         Column::essential("EXPIRES"),
-        Column::useful("ISSUER").not_piped(),
+        Column::useful("ISSUER").wrapped().not_piped(),
         Column::optional("OCSP"),
         Column::optional("HOSTS"),
     ]);

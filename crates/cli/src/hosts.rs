@@ -63,7 +63,7 @@ fn table(answer: &Value, layout: Layout) -> Text {
         Column::essential("STATE"),
         Column::useful("CLIENTS SEE"),
         Column::useful("ENDPOINTS"),
-        Column::useful("REQ/S"),
+        Column::optional("REQ/S"),
         Column::useful("ERRORS"),
         Column::optional("GAVE UP"),
         Column::useful("LATENCY"),

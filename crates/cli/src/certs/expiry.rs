@@ -100,7 +100,7 @@ fn table(mut rows: Vec<Other>, now: Timestamp, layout: Layout) -> Option<Text> {
         Column::essential("EXPIRES"),
         Column::useful("KIND"),
         Column::useful("SUBJECT").wrapped(),
-        Column::optional("ISSUER"),
+        Column::optional("ISSUER").wrapped(),
         Column::essential("OBJECT").copyable(),
     ]);
     for row in rows {
