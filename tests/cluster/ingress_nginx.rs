@@ -215,7 +215,7 @@ fn migrate_fails_for_a_missing_right_or_secret() {
     expect(&reader, 1, "cannot list ingressclasses");
     grant("ingressclasses");
     // The error after the time for retries lacks this advice.
-    expect(&reader, 1, "(HTTP 403): grant this right");
+    expect(&reader, 1, "(HTTP 403): grant this permission");
 
     expect(&admin, 1, "would lose HTTPS: create Secret shop/tls");
     let pair = Authority::new().issue("shop.example.com");

@@ -285,7 +285,7 @@ fn the_table_has_hosts_with_tls_12_first_and_says_since_when_it_counts() {
     assert!(!details.contains("edge"), "{details}");
     assert_eq!(
         lines(&["handshakes", "blog"]),
-        [&heading, "No host that matches \"blog\" has had one."]
+        [&heading, "No handshakes yet for hosts that match \"blog\"."]
     );
 }
 

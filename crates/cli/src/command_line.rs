@@ -118,8 +118,8 @@ pub fn run() -> ExitCode {
     // The command still runs after a failure, because most of its work does not depend on this.
     if let Err(error) = portcullis_net::secure_execution::undo_side_effects() {
         print_error(&anyhow::Error::new(error).context(
-            "cannot use the file capability of the program, so TMPDIR is ignored: mount /proc, \
-             and allow the system calls capset and prctl",
+            "cannot use the binary's file capability, so TMPDIR is ignored: mount /proc, and allow \
+             the capset and prctl system calls",
         ));
     }
 

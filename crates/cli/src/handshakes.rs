@@ -66,7 +66,7 @@ fn text(answer: &Value, search: Option<&str>, layout: Layout) -> Text {
     hosts.sort_by_key(|host| Reverse((tls12(host), number(host, "handshakes"))));
 
     match search {
-        None if hosts.is_empty() => text.line("No host has had one."),
+        None if hosts.is_empty() => text.line("No handshakes yet."),
         None => {
             text.line("");
             text.append(&host_table(&hosts, layout));
@@ -74,7 +74,7 @@ fn text(answer: &Value, search: Option<&str>, layout: Layout) -> Text {
         }
         Some(search) if hosts.is_empty() => {
             text.line(format_args!(
-                "No host that matches \"{search}\" has had one."
+                "No handshakes yet for hosts that match \"{search}\"."
             ));
         }
         Some(_) => {

@@ -154,7 +154,7 @@ fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) ->
             setting.env()
         )),
         ("proxy", Some(setting)) => Some(format!(
-            "proxy has no flag for the setting {name}: set {}, or use --save FILE and portcullis \
+            "proxy has no flag for the {name} setting: set {}, or use --save FILE and portcullis \
              serve",
             setting.env()
         )),

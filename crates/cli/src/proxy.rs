@@ -297,7 +297,9 @@ impl ProxyArgs {
         }
 
         if let Some(difference) = difference {
-            outln!("Starting a gateway beside the running portcullis proxy, because {difference}.");
+            outln!(
+                "Starting a gateway alongside the running portcullis proxy, because {difference}."
+            );
         }
         Ok(None)
     }

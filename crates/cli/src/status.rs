@@ -95,7 +95,7 @@ fn report(status: &Value, ports: &Text, layout: Layout) -> Text {
     }
 
     if number(&status["diagnostics"], "error") > 0 {
-        let advice = "For errors and their repairs, run portcullis problems.";
+        let advice = "To see the errors and how to fix them, run portcullis problems.";
         text.line("");
         text.push_colored(advice, Tone::Faint, layout.colors);
         text.line("");
@@ -320,6 +320,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::output::Colors;
 
     #[test]
     fn report_contains_all_sections() {
@@ -373,7 +374,7 @@ mod tests {
         settings.yaml:2: \u{1b}[2J
         settings.yaml:3: foo: unknown setting
 
-        For errors and their repairs, run portcullis problems.
+        To see the errors and how to fix them, run portcullis problems.
         ");
     }
 
@@ -385,17 +386,11 @@ mod tests {
             json!(null),
             json!({ "workers": [1], "sources": 2 }),
         ] {
-            assert!(
-                report(
-                    &status,
-                    &Text::default(),
-                    Layout {
-                        colors: crate::output::Colors::On,
-                        ..Layout::PIPED
-                    }
-                )
-                .contains("ready")
-            );
+            let colored = Layout {
+                colors: Colors::On,
+                ..Layout::PIPED
+            };
+            assert!(report(&status, &Text::default(), colored).contains("ready"));
         }
     }
 }

@@ -59,7 +59,8 @@ impl RenewArgs {
                 );
                 if matches!(subject, Subject::Wildcard(_)) {
                     outln!(
-                        "A host with its own Secret or file may keep that: see portcullis certs HOST"
+                        "A host with its own Secret or file may keep serving that certificate: see \
+                         portcullis certs HOST"
                     );
                 }
             }

@@ -210,7 +210,7 @@ impl Comparison {
             }
             1 => text.line("The gateway has 1 replica."),
             count if matches!(self.aspect, Aspect::Changes | Aspect::Handshakes) => {
-                text.line(format_args!("All {count} replicas have answered."))
+                text.line(format_args!("All {count} replicas responded."))
             }
             count => text.line(format_args!("All {count} replicas agree.")),
         }
@@ -265,7 +265,7 @@ impl Comparison {
             details.push(format!("{more} more differences are in --output json"));
         }
         if let Some(error) = answer.source_error() {
-            details.push(format!("it misses changes: {error}"));
+            details.push(format!("it is missing changes: {error}"));
         }
         if let Some(why) = answer.status["not_ready_because"].as_str() {
             details.push(format!("not ready: {why}"));
@@ -380,7 +380,7 @@ mod tests {
         ));
         let (_, text) = compare(&[cut_off.clone(), cut_off, Some((json!([]), "02", json!({})))]);
         assert!(
-            text.ends_with("it misses changes: timed out edge/c shown"),
+            text.ends_with("it is missing changes: timed out edge/c shown"),
             "{text}"
         );
     }

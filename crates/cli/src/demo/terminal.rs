@@ -69,7 +69,8 @@ impl Terminal {
         }
 
         text += &format!(
-            "\nReplacing the certificate of {} every {} s while clients connect, at first also with bad ones. Ctrl-C ends the demo.\n\n",
+            "\nReplacing the certificate of {} every {} s while clients connect, starting with \
+             some bad certificates. Press Ctrl-C to stop.\n\n",
             self.paint(BOLD, ROTATED),
             rotate_every.as_secs_f32()
         );

@@ -85,7 +85,7 @@ impl<'a> Closure<'a> {
             Self::Setting(key) => (
                 "SettingRefused",
                 key,
-                format!("The setting {key} is invalid or not supported: requests get 503."),
+                format!("The {key} setting is invalid or not supported: requests get 503."),
             ),
             Self::Field(cause) => (
                 "HostRefused",

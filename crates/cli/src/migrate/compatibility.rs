@@ -279,7 +279,7 @@ impl<'a> Judge<'a> {
                 .filter(|route| settings::affects(setting, self.controller, route))
                 .collect();
             let message = format!(
-                "The setting {} has a different effect: see its row.",
+                "The {} setting has a different effect: see its row.",
                 setting.field
             );
             let row = ReportedDifference::new(Differs, "SettingDiffers", &setting.field, message)

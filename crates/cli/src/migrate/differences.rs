@@ -64,8 +64,8 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "CertificateByRoute",
         subject: "different auth-tls-* on one host",
         message: "The auth-tls-* annotations of each Ingress are enforced on its paths. \
-                  ingress-nginx applies those of the oldest to the whole host, and ignores the \
-                  others.",
+                  ingress-nginx applies the oldest Ingress's annotations to the whole host, and \
+                  ignores the others.",
         request: tls::certificate_by_route,
     },
     Difference {
@@ -80,7 +80,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "StricterTls",
         subject: "ssl-protocols, or suites that ingress-nginx ignores",
         message: "Clients need a TLS version and a cipher suite that every Ingress of the host \
-                  allows. ingress-nginx ignores the annotation ssl-protocols, TLS 1.3 names in \
+                  allows. ingress-nginx ignores the ssl-protocols annotation, TLS 1.3 names in \
                   ssl-ciphers, and all but one ssl-ciphers of a host.",
         request: tls::stricter_tls,
     },
@@ -139,7 +139,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     },
     Difference {
         reason: "MapAfterRewrite",
-        subject: "a variable of map beside a rewrite",
+        subject: "a map variable alongside a rewrite",
         message: "A map that reads the path or the query gets a new value after a rewrite. nginx \
                   keeps the value of its first use: copy it with set before the rewrite.",
         request: urls::map_after_rewrite,
@@ -163,14 +163,14 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "ServiceUpstreamOfOwnPaths",
         subject: "service-upstream of another Ingress",
         message: "service-upstream applies to the paths of its own Ingress. ingress-nginx applies \
-                  that of the oldest Ingress to all that use the Service port: copy it.",
+                  the oldest Ingress's value to all that use the Service port: copy it.",
         request: backends::service_upstream_of_own_paths,
     },
     Difference {
         reason: "CanaryOfOtherPathType",
         subject: "a canary with another pathType",
         message: "The canary gets requests, because its path matches the same ones. ingress-nginx \
-                  ignores it unless pathType is that of the main Ingress.",
+                  ignores it unless its pathType matches the main Ingress's.",
         request: backends::canary_of_other_path_type,
     },
     Difference {
@@ -200,8 +200,9 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "SignInOnlyForAuthUrl",
         subject: "auth-signin with a password or error pages",
-        message: "Only a 401 of auth-url leads to auth-signin. ingress-nginx also redirects if \
-                  the password is missing, and for a 401 of the backend with custom-http-errors.",
+        message: "Only a 401 from auth-url redirects to auth-signin. ingress-nginx also redirects \
+                  if the password is missing, and for a 401 from the backend with \
+                  custom-http-errors.",
         request: access::sign_in_only_for_auth_url,
     },
     Difference {
@@ -229,7 +230,7 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
         reason: "CanaryBalancedLikeMain",
         subject: "load balancing of a canary",
         message: "load-balance and upstream-hash-by of the main Ingress take precedence. \
-                  ingress-nginx uses those of the canary.",
+                  ingress-nginx uses the canary's values.",
         request: backends::canary_balanced_like_main,
     },
     Difference {
@@ -249,8 +250,8 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "BackendTlsOfOwnPaths",
         subject: "proxy-ssl-secret of another Ingress",
-        message: "proxy-ssl-* apply to the paths of their own Ingress. ingress-nginx applies \
-                  those of another Ingress of the host to this backend too: copy them.",
+        message: "proxy-ssl-* apply to the paths of their own Ingress. ingress-nginx applies the \
+                  values from another Ingress on the host to this backend too: copy them.",
         request: tls::backend_tls_of_own_paths,
     },
     Difference {
@@ -284,15 +285,15 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "AllServerSnippets",
         subject: "several server-snippets on a host",
-        message: "The server-snippet of every Ingress of the host applies. ingress-nginx uses \
-                  only that of the oldest.",
+        message: "The server-snippet of every Ingress of the host applies. ingress-nginx uses only \
+                  the oldest Ingress's snippet.",
         request: snippets::all_server_snippets,
     },
     Difference {
         reason: "ServerHeaderRules",
         subject: "header rules in server-snippet",
         message: "proxy_set_header and add_header of server-snippet apply. In ingress-nginx the \
-                  first has no effect, and the second has none beside auth-url or another \
+                  first has no effect, and the second has none alongside auth-url or another \
                   add_header.",
         request: snippets::server_header_rules,
     },
@@ -359,8 +360,8 @@ pub(super) const OF_INGRESSES: &[Difference] = &[
     Difference {
         reason: "BlockedDespiteList",
         subject: "block-cidrs with an address list",
-        message: "The setting block-cidrs applies too. In ingress-nginx the address list of a \
-                  path replaces it.",
+        message: "The block-cidrs setting applies too. In ingress-nginx the address list of a path \
+                  replaces it.",
         request: access::blocked_despite_list,
     },
     Difference {

@@ -170,7 +170,7 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
                         && state.is_forbidden
                         && REQUIRED.contains(&&*state.name)
                     {
-                        bail!("cannot list {}: {error}: grant this right", state.name);
+                        bail!("cannot list {}: {error}: grant this permission", state.name);
                     }
                     errors.insert(state.name, error);
                 }

@@ -22,9 +22,9 @@ const TRAEFIK: &str = "routes and certificates come from manifests: portcullis s
 const PAGE: &str = "the status page of a running gateway is at http://localhost:10254/";
 const PORTS: &str =
     "there are two ports, --http-port and --https-port, on the addresses of --bind-address";
-const OWN_CERTIFICATE: &str = "put the certificate and its key beside the manifests, as NAME.crt \
-                               and NAME.key, and use portcullis serve DIR; portcullis proxy \
-                               --save FILE writes manifests";
+const OWN_CERTIFICATE: &str = "put the certificate and its key next to the manifests, as NAME.crt \
+                               and NAME.key, and use portcullis serve DIR; portcullis proxy --save \
+                               FILE writes manifests";
 
 /// Words are separated by spaces. One that ends with `*` is a prefix.
 const COMMANDS: &[(&str, &str)] = &[
@@ -51,7 +51,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "doctor errors events diagnose",
-        "to see what fails and how to repair it: portcullis problems",
+        "to see what fails and how to fix it: portcullis problems",
     ),
     (
         "log logs",
@@ -131,8 +131,8 @@ const FLAGS: &[(&str, &str, &str)] = &[
     (
         "proxy",
         "-p --port",
-        "the port of your server follows the host, as in portcullis proxy app.localhost 3000; \
-         --https-port sets that of the gateway",
+        "your server's port follows the host, as in portcullis proxy app.localhost 3000; \
+         --https-port sets the gateway's port",
     ),
     (
         "- serve proxy demo",

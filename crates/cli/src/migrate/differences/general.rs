@@ -89,9 +89,9 @@ pub const GENERAL: &[General] = &[
     General {
         reason: "RulesOnEveryResponse",
         request: "an error page, or the redirect of auth-signin or app-root",
-        message: "The response has HSTS and the header rules of its Ingress. ingress-nginx \
-                  applies only those of server-snippet, and sends no HSTS there or for a response \
-                  of server-snippet.",
+        message: "The response has HSTS and the header rules of its Ingress. ingress-nginx applies \
+                  only the server-snippet rules, and sends no HSTS there or for a response of \
+                  server-snippet.",
     },
     General {
         reason: "ErrorPageForServerSnippet",
@@ -104,7 +104,7 @@ pub const GENERAL: &[General] = &[
         request: "header rules in server-snippet or in several if blocks",
         message: "All of them apply. In ingress-nginx only the last true if counts, the \
                   proxy_set_header of server-snippet has no effect, and its add_header has none \
-                  beside auth-url or another add_header. The page of an error_page there lacks \
+                  alongside auth-url or another add_header. The page of an error_page there lacks \
                   the headers of the route.",
     },
     General {
@@ -239,7 +239,7 @@ pub const GENERAL: &[General] = &[
     General {
         reason: "CertificateFailureText",
         request: "an unverified client certificate with optional_no_ca",
-        message: "The text after FAILED: in ssl-client-verify can differ from that of OpenSSL.",
+        message: "The text after FAILED: in ssl-client-verify can differ from OpenSSL's.",
     },
     General {
         reason: "ErrorPageWithoutRule",

@@ -438,8 +438,8 @@ impl<'a> Comparison<'a> {
         }
 
         let message = format!(
-            "The handshake has no certificate for the host. ingress-nginx presents that of Secret \
-             {secret}: list the host in spec.tls of its oldest Ingress."
+            "The handshake has no certificate for the host. ingress-nginx presents the one in \
+             Secret {secret}: list the host in spec.tls of its oldest Ingress."
         );
         Some((
             set,

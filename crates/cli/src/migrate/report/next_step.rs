@@ -103,8 +103,7 @@ impl Report {
             "portcullis migrate --cluster"
         };
         (
-            "No Ingress of ingress-nginx was found: to see those of the current cluster, run:"
-                .into(),
+            "No ingress-nginx Ingresses were found: to check the current cluster, run:".into(),
             command.into(),
         )
     }

@@ -158,7 +158,7 @@ impl Converter<'_> {
         };
         Err(format!(
             "namespace {new} would own it instead of {old}, which changes {change}: write the \
-             routes by hand, and create those of {old} first"
+             routes by hand, starting with the ones in {old}"
         ))
     }
 
@@ -213,7 +213,8 @@ fn check_owner(host: &Host, set: &RouteSet, converted: &mut ConvertedHost) -> Re
     } else {
         return Err(format!(
             "server-snippet, ssl-ciphers, ssl-protocols or spec.tls of Ingress {} depends on the \
-             namespace that owns the host: write the routes by hand, and create those of the owner first",
+             namespace that owns the host: write the routes by hand, and create the owner's routes \
+             first",
             set.name()
         ));
     };
