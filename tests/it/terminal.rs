@@ -60,6 +60,7 @@ fn widest_line(text: &str) -> usize {
 }
 
 #[test]
+#[ignore = "requires script: cargo xtask test it"]
 fn tables_fit_the_terminal() {
     let backend = Backend::echo();
     let gateway = start(&backend);
@@ -85,6 +86,7 @@ fn tables_fit_the_terminal() {
 }
 
 #[test]
+#[ignore = "requires script: cargo xtask test it"]
 fn the_note_appears_only_if_something_is_left_out() {
     let backend = Backend::echo();
     let gateway = start(&backend);
@@ -101,6 +103,7 @@ fn the_note_appears_only_if_something_is_left_out() {
 }
 
 #[test]
+#[ignore = "requires script: cargo xtask test it"]
 fn piped_tables_are_not_fitted() {
     let backend = Backend::echo();
     let gateway = start(&backend);
@@ -120,6 +123,7 @@ fn piped_tables_are_not_fitted() {
 }
 
 #[test]
+#[ignore = "requires script: cargo xtask test it"]
 fn wide_is_accepted_wherever_there_is_a_table_format() {
     let backend = Backend::echo();
     let gateway = start(&backend);
