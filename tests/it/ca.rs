@@ -352,7 +352,7 @@ fn a_missing_plugged_in_ca_is_not_replaced_by_a_self_signed_root() {
         assert_eq!(output.status.code(), Some(1), "{folder}");
         let message = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(
-            message.contains(&format!("{folder}: no user-provided CA found")),
+            message.contains(&format!("{folder}: no plugged-in CA found")),
             "{message}"
         );
         assert!(

@@ -48,7 +48,7 @@ fn acceptance_is_only_offered_for_what_clients_can_work_with() {
         assert_eq!(count("replace the file"), 1, "{all:#?}");
         assert_eq!(count("accept it"), acceptable, "{all:#?}");
         assert_eq!(
-            count("the accept-certificates setting"),
+            count("setting accept-certificates"),
             acceptable.min(1),
             "{all:#?}"
         );

@@ -241,7 +241,8 @@ fn connections_get_the_address_lists_and_are_closed_by_other_guards() {
         eventually(&guard, || connects() == is_open);
     }
     assert!(
-        diagnostics(&gateway, "a")[0].contains("auth-secret of Gateway default/edge requires HTTP")
+        diagnostics(&gateway, "a")[0]
+            .contains("auth-secret annotation on Gateway default/edge requires HTTP")
     );
     eventually("the repair", || {
         gateway

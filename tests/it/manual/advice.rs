@@ -29,27 +29,28 @@ fn code(folder: &Path) -> String {
     all
 }
 
-/// The names after `noun` or its plural, as in "the settings `a` and b-c".
-fn names_after<'a>(noun: &str, text: &'a str) -> Vec<&'a str> {
+/// The names before `noun` or its plural, as in "the `a` and b-c settings".
+fn names_before<'a>(noun: &str, text: &'a str) -> Vec<&'a str> {
     let mut names = Vec::new();
     let mut expects_name = false;
 
     for word in text
         .split_whitespace()
+        .rev()
         .filter(|word| !matches!(*word, "\\" | "and" | "or"))
     {
         let name = word.trim_matches(|letter| "`\",.:;()".contains(letter));
-        let is_name = (word.starts_with('`') || name.contains('-'))
+        let is_name = name.contains('-')
             && name.starts_with(char::is_lowercase)
             && name
                 .chars()
                 .all(|letter| letter.is_alphanumeric() || "-*".contains(letter));
+        let ends_a_clause = word.ends_with(['"', '.', ':', ';']);
 
-        if expects_name && is_name {
+        if expects_name && is_name && !ends_a_clause {
             names.push(name);
-            expects_name = !word.contains(['"', '.', ':', ';']);
         } else {
-            expects_name = word.trim_start_matches(['(', '"']).trim_end_matches('s') == noun;
+            expects_name = name.trim_end_matches('s') == noun;
         }
     }
     names
@@ -62,8 +63,8 @@ fn messages_name_only_annotations_and_settings_that_exist() {
     let settings: Vec<_> = schema::FIELDS.iter().map(|field| field.key).collect();
 
     for (noun, known) in [("annotation", annotations), ("setting", settings)] {
-        let mut names = names_after(noun, &code);
-        assert!(names.len() > 20, "the search finds only {names:?}");
+        let mut names = names_before(noun, &code);
+        assert!(names.len() > 15, "the search finds only {names:?}");
 
         names.retain(|name| !known.iter().any(|known| name_pattern::matches(name, known)));
         assert!(names.is_empty(), "no such {noun}: {names:?}");

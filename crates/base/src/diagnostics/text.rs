@@ -108,13 +108,11 @@ fn how_to_replace(replacement: &Replacement) -> String {
         Some(Alternative::AcceptFlaw { serial }) => ("your clients work with it", serial),
         Some(Alternative::AcceptLostName { serial }) => ("that name needs no certificate", serial),
     };
-    let place = match replacement.writer {
-        CertificateWriter::Gateway | CertificateWriter::File(_) => {
-            "the accept-certificates setting"
-        }
+    let how = match replacement.writer {
+        CertificateWriter::Gateway | CertificateWriter::File(_) => "setting accept-certificates",
         CertificateWriter::CertManager(_) | CertificateWriter::Operator => {
-            "the portcullis.dev/accept-certificate annotation"
+            "annotating the Secret with portcullis.dev/accept-certificate"
         }
     };
-    format!("{replace}, or if {condition}, accept it with {place}: \"{serial}\"")
+    format!("{replace}, or if {condition}, accept it by {how}: \"{serial}\"")
 }

@@ -34,7 +34,7 @@ pub(super) fn resolve<'a>(
         && backend_tls::applying(store, name, port.and_then(|port| port.name.as_deref())).is_none()
     {
         let message = format!(
-            "Port {number} of Service {name} requires TLS, and the proxy-ssl annotations would \
+            "Port {number} of Service {name} requires TLS, and the proxy-ssl-* annotations would \
              not apply to it: set portcullis.dev/backend-protocol to HTTPS, or use a \
              BackendTLSPolicy."
         );
