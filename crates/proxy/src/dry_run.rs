@@ -240,7 +240,7 @@ fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
         .map(|(cluster, route)| Forwarding {
             cluster,
-            link: BackendLink::of_relayed(&route),
+            link: BackendLink::of_relayed(route),
             target: None,
         })
         .map_err(|(status, reason)| LocalResponse {
