@@ -25,7 +25,7 @@ pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
     let invalid = |why: String| Problem::closing(API_KEY_SECRET, Reason::InvalidAnnotation, why);
     let Some(name) = stated.secret.clone() else {
         return Err(invalid(format!(
-            "The other api-key annotations require {API_KEY_SECRET}, the name of a Secret with \
+            "The other api-key-* annotations require {API_KEY_SECRET}, the name of a Secret with \
              keys"
         )));
     };
