@@ -45,7 +45,7 @@ fn names_before<'a>(noun: &str, text: &'a str) -> Vec<&'a str> {
             && name
                 .chars()
                 .all(|letter| letter.is_alphanumeric() || "-*".contains(letter));
-        let ends_a_clause = word.ends_with(['"', '.', ':', ';']);
+        let ends_a_clause = word.trim_end_matches(',').ends_with(['"', '.', ':', ';']);
 
         if expects_name && is_name && !ends_a_clause {
             names.push(name);
