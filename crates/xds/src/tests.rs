@@ -130,7 +130,8 @@ async fn another_replica_sends_only_what_the_versions_lack() {
     let (_tables, second) = serve(table("a", "open"));
     let addresses = [(WEB, &*versions[1]), ("shop/gone", "1")];
     let mut client = subscribe(&second, &addresses, &[(WEB_POLICY, &versions[0])]);
-    let expected = ["-shop/gone".to_owned(), format!("+{WEB_POLICY}")];
+    // The empty response answers the first request for addresses.
+    let expected = ["-shop/gone", &format!("+{WEB_POLICY}"), ""];
     assert_eq!(accept_all(&mut client).await, expected);
 }
 
