@@ -1,4 +1,4 @@
-//! [`choose_signer`] decides which key signs: at a start, after a change and in commands, for a
+//! `choose_signer` decides which key signs: at a start, after a change and in commands, for a
 //! self-signed root and for a plugged-in CA. It reads and writes nothing.
 
 mod refusals;
