@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use portcullis_compile::mesh::node_reports::{PolicyVersion, policy_versions};
+use portcullis_compile::mesh::node_reports::PolicyVersion;
 use portcullis_compile::mesh::policies::Mesh;
 use portcullis_compile::mesh::waypoints::for_nodes::{NodeWaypoints, WaypointChoice};
 use portcullis_store::objects::{ObjectName, Pod, ServiceKind};
@@ -98,7 +98,7 @@ impl NodeResources {
             for affected in self.policies.update(store, &mut self.table.policies) {
                 pods.extend(self.selected_pods(&affected));
             }
-            self.update_policy_versions(store);
+            self.update_policy_versions();
         }
 
         if changes.gateways {
@@ -128,15 +128,15 @@ impl NodeResources {
             .collect()
     }
 
-    fn update_policy_versions(&mut self, store: &Store) {
+    fn update_policy_versions(&mut self) {
         self.table.policy_revision += 1;
         let known = std::mem::take(&mut self.facts.policy_versions);
-        for version in policy_versions(store, &self.policies.compiled).into_values() {
+        for version in self.policies.versions() {
             let since = known
-                .get(&version)
+                .get(version)
                 .copied()
                 .unwrap_or(self.table.policy_revision);
-            self.facts.policy_versions.insert(version, since);
+            self.facts.policy_versions.insert(version.clone(), since);
         }
     }
 

@@ -55,7 +55,7 @@ use objects::{
     ObjectName, PairFields, PeerAuthentication, PlainObjects, Pod, PortProtocol, ReadyPolicy,
     RequestAuthentication, Secret, Service,
 };
-pub use policies::PolicyTable;
+pub use policies::{Policy, PolicyTable};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;

@@ -4,13 +4,14 @@
 //! joined into two that belong to the pod. Its Workload always refers to these two, so every change
 //! of policy is a single response (`docs/adr/0111-fixed-references.md`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use portcullis_compile::mesh::node_reports::{PolicyVersion, policy_versions};
 use portcullis_compile::mesh::policies::{Mesh, Policies, compile_policies};
 use portcullis_snapshot::mesh::policies::{Action, Authorization, Scope};
-use portcullis_store::Store;
 use portcullis_store::objects::{AuthorizationPolicy, ObjectName, PeerAuthentication, Pod};
+use portcullis_store::{Policy, Store};
 use portcullis_xds::{Resource, ResourceType, Resources, SharedFields, names};
 use prost::Message;
 
@@ -18,13 +19,34 @@ use super::conversion;
 use crate::messages::security as wire;
 
 /// The compiled policies, and the objects that they came from.
+///
+/// They are compiled in parts, so that the cost of a change does not grow with the mesh.
 pub struct MeshPolicies {
     mesh: Mesh,
-    pub compiled: Policies,
     peer_authentications: Vec<PeerAuthentication>,
-    authorization_policies: Vec<AuthorizationPolicy>,
+    /// What all PeerAuthentications compile to, because they inherit from each other.
+    transports: Policies,
+    namespaces: BTreeMap<Arc<str>, NamespacePolicies>,
     /// By the policies that select a pod.
     joined: HashMap<Vec<ObjectName>, Arc<Joined>>,
+}
+
+/// The AuthorizationPolicies of one namespace.
+struct NamespacePolicies {
+    objects: Vec<AuthorizationPolicy>,
+    compiled: Policies,
+    versions: Vec<PolicyVersion>,
+}
+
+impl NamespacePolicies {
+    fn new(mesh: &Mesh, objects: Vec<AuthorizationPolicy>) -> Self {
+        let compiled = compile_policies(mesh, &[], &objects);
+        Self {
+            versions: policy_versions(&objects, &compiled).into_values().collect(),
+            objects,
+            compiled,
+        }
+    }
 }
 
 /// The content of the two policies of all pods that the same policies select.
@@ -43,6 +65,14 @@ pub struct AffectedPods {
 }
 
 impl AffectedPods {
+    fn new(mesh: &Mesh, policy: &ObjectName, selector: &BTreeMap<String, String>) -> Self {
+        let is_mesh_wide = *policy.namespace == *mesh.root_namespace;
+        Self {
+            namespace: (!is_mesh_wide).then(|| policy.namespace.clone()),
+            selector: selector.clone(),
+        }
+    }
+
     pub fn selects(&self, pod: &Pod) -> bool {
         let labels = &pod.metadata.labels;
         let mut required = self.selector.iter();
@@ -53,85 +83,124 @@ impl AffectedPods {
 impl MeshPolicies {
     pub fn new(mesh: Mesh) -> Self {
         Self {
-            compiled: compile_policies(&mesh, &[], &[]),
+            transports: compile_policies(&mesh, &[], &[]),
             mesh,
             peer_authentications: Vec::new(),
-            authorization_policies: Vec::new(),
+            namespaces: BTreeMap::new(),
             joined: HashMap::new(),
         }
     }
 
-    /// Compiles all policies, and updates those for all nodes in `shared`.
+    /// Compiles the parts that have changed, and updates the policies for all nodes in `shared`.
+    /// Returns the pods that an old or a new version of a changed object selects.
     pub fn update(&mut self, store: &Store, shared: &mut Resources) -> Vec<AffectedPods> {
-        let peer: Vec<_> = store.peer_authentications().active().cloned().collect();
-        let authorization: Vec<_> = store.authorization_policies().active().cloned().collect();
-        let affected = self.affected_pods(&peer, &authorization);
+        let mut affected = self.update_transports(store, shared);
 
-        let compiled = compile_policies(&self.mesh, &peer, &authorization);
-        let before = self.compiled.authorizations();
-        let after = compiled.authorizations();
-        for (name, policy) in before {
-            if is_shared(policy) && !after.get(name).is_some_and(|new| is_shared(new)) {
-                shared.remove(name.to_string().as_str());
-            }
+        // A namespace that has lost its last policy needs an update too.
+        let mut current = BTreeMap::<_, Vec<_>>::new();
+        for namespace in self.namespaces.keys() {
+            current.insert(namespace.clone(), Vec::new());
         }
-        for (name, policy) in after {
-            if is_shared(policy) && before.get(name) != Some(policy) {
-                let fields = conversion::authorization(&self.mesh, policy).encode_to_vec();
-                let name = name.to_string().into();
-                let resource = Resource::new(ResourceType::Authorization, name, &fields);
-                shared.insert(resource.name.clone(), resource.into());
-            }
+        for object in store.authorization_policies().active() {
+            let namespace = object.metadata.name.namespace.clone();
+            current.entry(namespace).or_default().push(object);
         }
 
-        self.compiled = compiled;
-        self.peer_authentications = peer;
-        self.authorization_policies = authorization;
+        for (namespace, objects) in current {
+            let known = self.namespaces.get(&namespace);
+            if known.is_none_or(|known| known.objects.iter().ne(objects.iter().copied())) {
+                let objects = objects.into_iter().cloned().collect();
+                affected.extend(self.update_namespace(namespace, objects, shared));
+            }
+        }
+
         self.joined.clear();
         affected
     }
 
-    /// The pods that an old or a new version of a changed object selects.
-    fn affected_pods(
-        &self,
-        peer: &[PeerAuthentication],
-        authorization: &[AuthorizationPolicy],
-    ) -> Vec<AffectedPods> {
-        let pods_of = |name: &ObjectName, selector: &BTreeMap<String, String>| AffectedPods {
-            namespace: (*name.namespace != *self.mesh.root_namespace)
-                .then(|| name.namespace.clone()),
-            selector: selector.clone(),
-        };
+    fn update_transports(&mut self, store: &Store, shared: &mut Resources) -> Vec<AffectedPods> {
+        let current = || store.peer_authentications().active();
+        if self.peer_authentications.iter().eq(current()) {
+            return Vec::new();
+        }
+
+        let objects: Vec<_> = current().cloned().collect();
+        let transports = compile_policies(&self.mesh, &objects, &[]);
+        update_shared(&self.mesh, &self.transports, &transports, shared);
 
         let mut affected = Vec::new();
-        for object in changed(&self.peer_authentications, peer, |object| {
-            &object.metadata.name
-        }) {
-            affected.push(pods_of(&object.metadata.name, &object.selector));
+        for object in changed(&self.peer_authentications, &objects) {
+            affected.push(AffectedPods::new(&self.mesh, object.name(), &object.selector));
         }
-        for object in changed(&self.authorization_policies, authorization, |object| {
-            &object.metadata.name
-        }) {
+        self.peer_authentications = objects;
+        self.transports = transports;
+        affected
+    }
+
+    fn update_namespace(
+        &mut self,
+        namespace: Arc<str>,
+        objects: Vec<AuthorizationPolicy>,
+        shared: &mut Resources,
+    ) -> Vec<AffectedPods> {
+        let before = self.namespaces.remove(&namespace);
+        let before = before.unwrap_or_else(|| NamespacePolicies::new(&self.mesh, Vec::new()));
+        let after = NamespacePolicies::new(&self.mesh, objects);
+        update_shared(&self.mesh, &before.compiled, &after.compiled, shared);
+
+        let mut affected = Vec::new();
+        for object in changed(&before.objects, &after.objects) {
             // Without a selector it is sent as it is, and no pod refers to it.
             if !object.selector.is_empty() {
-                affected.push(pods_of(&object.metadata.name, &object.selector));
+                affected.push(AffectedPods::new(&self.mesh, object.name(), &object.selector));
             }
+        }
+        if !after.objects.is_empty() {
+            self.namespaces.insert(namespace, after);
         }
         affected
     }
 
+    /// The versions of the AuthorizationPolicies that the nodes enforce.
+    pub fn versions(&self) -> impl Iterator<Item = &PolicyVersion> {
+        self.namespaces.values().flat_map(|part| &part.versions)
+    }
+
     pub fn of_pod(&mut self, pod: &Pod) -> Arc<Joined> {
-        let metadata = &pod.metadata;
-        let keys = self
-            .compiled
-            .keys(&metadata.name.namespace, &metadata.labels);
-        let joined = self.joined.entry(keys).or_insert_with_key(|keys| {
-            let policies = keys
-                .iter()
-                .filter_map(|key| self.compiled.authorizations().get(key));
-            Arc::new(Joined::new(&self.mesh, policies))
-        });
-        joined.clone()
+        let namespace = &*pod.metadata.name.namespace;
+        let namespaces = BTreeSet::from([namespace, self.mesh.root_namespace.as_str()]);
+        let parts = namespaces
+            .into_iter()
+            .filter_map(|name| self.namespaces.get(name))
+            .map(|part| &part.compiled);
+
+        let mut policies = Vec::new();
+        for part in parts.chain([&self.transports]) {
+            let keys = part.keys(namespace, &pod.metadata.labels);
+            policies.extend(keys.iter().filter_map(|key| part.authorizations().get(key)));
+        }
+
+        let names = policies.iter().map(|policy| policy.name.clone()).collect();
+        let join = || Arc::new(Joined::new(&self.mesh, policies.into_iter()));
+        self.joined.entry(names).or_insert_with(join).clone()
+    }
+}
+
+/// Applies the difference between two versions of a part to the policies for all nodes.
+fn update_shared(mesh: &Mesh, before: &Policies, after: &Policies, shared: &mut Resources) {
+    let (before, after) = (before.authorizations(), after.authorizations());
+    for (name, policy) in before {
+        if is_shared(policy) && !after.get(name).is_some_and(|new| is_shared(new)) {
+            shared.remove(name.to_string().as_str());
+        }
+    }
+    for (name, policy) in after {
+        if is_shared(policy) && before.get(name) != Some(policy) {
+            let fields = conversion::authorization(mesh, policy).encode_to_vec();
+            let name = name.to_string().into();
+            let resource = Resource::new(ResourceType::Authorization, name, &fields);
+            shared.insert(resource.name.clone(), resource.into());
+        }
     }
 }
 
@@ -219,13 +288,9 @@ fn named(name: &ObjectName, content: &SharedFields) -> Resource {
 }
 
 /// The old and the new versions of the objects that differ. Both lists are sorted by name.
-fn changed<'a, T: PartialEq>(
-    before: &'a [T],
-    after: &'a [T],
-    name_of: fn(&T) -> &ObjectName,
-) -> impl Iterator<Item = &'a T> {
+fn changed<'a, T: Policy>(before: &'a [T], after: &'a [T]) -> impl Iterator<Item = &'a T> {
     let is_in = move |list: &[T], object: &T| {
-        let found = list.binary_search_by(|other| name_of(other).cmp(name_of(object)));
+        let found = list.binary_search_by(|other| other.name().cmp(object.name()));
         found.is_ok_and(|at| list[at] == *object)
     };
     let old = before.iter().filter(move |object| !is_in(after, object));

@@ -53,7 +53,8 @@ pub(crate) fn compile(
         next_expiry = stored.iter().map(|stored| stored.expires).min();
 
         let reports: Vec<_> = stored.into_iter().map(|stored| stored.report).collect();
-        counted = count(&reports, policy_versions(input.store, policies));
+        let objects = input.store.authorization_policies().active();
+        counted = count(&reports, policy_versions(objects, policies));
         found = diagnose(&reports, name);
         found.extend(about_invalid_policies(input.store, &counted));
     }

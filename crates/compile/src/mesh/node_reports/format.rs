@@ -9,8 +9,7 @@ use std::fmt;
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64URL_NOPAD;
 use portcullis_base::clock::Timestamp;
-use portcullis_store::Store;
-use portcullis_store::objects::{ObjectName, policy_document};
+use portcullis_store::objects::{AuthorizationPolicy, ObjectName, policy_document};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -101,10 +100,13 @@ impl fmt::Display for Examples {
 #[serde(transparent)]
 pub struct PolicyVersion(String);
 
-/// The versions of the AuthorizationPolicies that ztunnel enforces.
-pub fn policy_versions(store: &Store, policies: &Policies) -> BTreeMap<ObjectName, PolicyVersion> {
+/// The versions of those `objects` that ztunnel enforces. `policies` were compiled from them.
+pub fn policy_versions<'a>(
+    objects: impl IntoIterator<Item = &'a AuthorizationPolicy>,
+    policies: &Policies,
+) -> BTreeMap<ObjectName, PolicyVersion> {
     let mut versions = BTreeMap::new();
-    for object in store.authorization_policies().active() {
+    for object in objects {
         let name = &object.metadata.name;
         if let Some(compiled) = policies.authorizations().get(name) {
             let content = json!([policy_document::to_value(compiled), object.selector]);
