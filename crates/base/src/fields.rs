@@ -1,61 +1,34 @@
 //! The header section of a message: one block of text, and a list of its lines in the order in
 //! which they arrived (`docs/adr/0064-a-flat-block-of-fields.md`).
 
+mod block;
 mod known;
+mod name;
 mod value;
 
-use std::borrow::Borrow;
-use std::{fmt, mem};
+use std::fmt;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-pub use value::{AsValue, NotAscii, Value};
-
-/// Room for what the gateway adds to a message.
-const SPARE_LINES: usize = 4;
-const SPARE_TEXT: usize = 160;
+use self::block::{Block, Line, LineName, SPARE_LINES, SPARE_TEXT};
+pub use self::known::{Known, KnownSet};
+pub use self::name::{AsName, Name};
+use self::name::{Form, Key};
+pub use self::value::{AsValue, NotAscii, Value};
 
 /// The header or trailer fields of a message. It takes the place of `http::HeaderMap`.
+///
+/// It is three words, because a message is moved from stage to stage.
 #[derive(Clone, Default)]
 pub struct Fields {
-    /// Contains the values, and text that no line refers to.
-    text: Vec<u8>,
-    lines: Vec<Line>,
-    /// The names that are not in [`known::NAMES`]. Their numbers follow those.
-    other_names: Vec<HeaderName>,
-    hashes: HashFilter,
-}
-
-/// A field line. Its value is `start..end` in the text of the block.
-#[derive(Clone, Copy)]
-struct Line {
-    start: u32,
-    end: u32,
-    /// The number of the name: an index into the known names, followed by `other_names`.
-    name: u32,
-    hash: u16,
-    is_sensitive: bool,
-}
-
-/// Contains the hash of each name that was ever added, and some others. It answers most lookups of
-/// an absent field.
-#[derive(Clone, Copy, Default)]
-struct HashFilter([u64; 4]);
-
-impl HashFilter {
-    #[inline]
-    fn add(&mut self, hash: u16) {
-        self.0[usize::from(hash / 64 % 4)] |= 1 << (hash % 64);
-    }
-
-    #[inline]
-    fn may_contain(&self, hash: u16) -> bool {
-        self.0[usize::from(hash / 64 % 4)] & 1 << (hash % 64) != 0
-    }
+    /// Exactly the known names that have a line.
+    present: KnownSet,
+    block: Option<Box<Block>>,
 }
 
 impl Fields {
+    #[inline]
     pub fn new() -> Self {
         Self::default()
     }
@@ -63,10 +36,12 @@ impl Fields {
     /// Reserves room for this many lines and bytes of values, plus what the gateway adds.
     #[inline]
     pub fn with_capacity(lines: usize, bytes: usize) -> Self {
+        let mut block = Block::take();
+        block.text.reserve_exact(bytes + SPARE_TEXT);
+        block.lines.reserve_exact(lines + SPARE_LINES);
         Self {
-            text: Vec::with_capacity(bytes + SPARE_TEXT),
-            lines: Vec::with_capacity(lines + SPARE_LINES),
-            ..Self::default()
+            present: KnownSet::default(),
+            block: Some(block),
         }
     }
 
@@ -75,24 +50,25 @@ impl Fields {
     /// `parsed` must be the result of httparse for `head`, which has validated the values.
     pub fn parsed(head: &[u8], parsed: &[httparse::Header<'_>]) -> Option<Self> {
         let mut fields = Self::with_capacity(parsed.len(), head.len());
-        fields.text.extend_from_slice(head);
+        let block = fields.block.as_deref_mut()?;
+        block.text.extend_from_slice(head);
 
         for httparse::Header { name, value } in parsed {
             let hash = known::hash(name.as_bytes());
-            let name = match known::number(name.as_bytes(), hash) {
-                Some(number) => number,
-                None => fields.add_name(HeaderName::from_bytes(name.as_bytes()).ok()?),
+            let name = match Known::find(name.as_bytes(), hash) {
+                Some(known) => {
+                    fields.present.insert(known);
+                    LineName::Known(known)
+                }
+                None => block.add_name(hash, HeaderName::from_bytes(name.as_bytes()).ok()?),
             };
 
             // The value is a slice of `head`, so it has the same offset in the copy.
             let start = value.as_ptr().addr().wrapping_sub(head.as_ptr().addr()) as u32;
-            let end = start.wrapping_add(value.len() as u32);
-            fields.hashes.add(hash);
-            fields.lines.push(Line {
+            block.lines.push(Line {
                 start,
-                end,
+                end: start.wrapping_add(value.len() as u32),
                 name,
-                hash,
                 is_sensitive: false,
             });
         }
@@ -102,39 +78,51 @@ impl Fields {
     /// The number of lines.
     #[inline]
     pub fn len(&self) -> usize {
-        self.lines.len()
+        self.block().lines.len()
     }
 
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.lines.is_empty()
+        self.len() == 0
     }
 
     /// The most [work](crate::work) that a lookup takes, for callers whose number of lookups a
     /// tenant decides.
-    #[inline]
     pub fn lookup_cost(&self, name: &HeaderName) -> usize {
-        let hash = hash(name);
-        let alike = self
-            .candidates(hash)
-            .iter()
-            .filter(|line| line.hash == hash)
-            .count();
-        self.candidates(hash).len() * 8 + alike * (20 + name.as_str().len() / 8)
+        let name = name.as_name();
+        let candidates = self.candidates(name);
+        let is_alike = |line: &&Line| line.name.key() == name.key();
+        let alike = candidates.iter().filter(is_alike).count();
+        candidates.len() * 8 + alike * (20 + name.as_str().len() / 8)
     }
 
     /// The lines of one name need not be adjacent.
     #[inline]
-    pub fn iter(&self) -> impl Iterator<Item = (&HeaderName, Value<'_>)> + Clone {
-        self.lines
+    pub fn lines(&self) -> impl Iterator<Item = (Name<'_>, Value<'_>)> + Clone {
+        let block = self.block();
+        block
+            .lines
             .iter()
-            .map(|line| (self.name(line), self.value(line)))
+            .map(|line| (block.name(line), block.value(line)))
+    }
+
+    /// Like [`Self::lines`], with the names of the `http` crate.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = (&HeaderName, Value<'_>)> + Clone {
+        self.lines()
+            .map(|(name, value)| (name.header_name(), value))
     }
 
     /// The name of each line.
     #[inline]
     pub fn names(&self) -> impl Iterator<Item = &HeaderName> + Clone {
-        self.lines.iter().map(|line| self.name(line))
+        self.iter().map(|(name, _)| name)
+    }
+
+    /// The names that are not [`Known`], also those of removed lines.
+    #[inline]
+    pub fn other_names(&self) -> &[HeaderName] {
+        &self.block().other_names
     }
 
     /// Whether a name may have other punctuation than `-`.
@@ -142,129 +130,167 @@ impl Fields {
     pub fn may_have_odd_names(&self) -> bool {
         let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         !self
-            .other_names
+            .other_names()
             .iter()
             .all(|name| name.as_str().bytes().all(is_usual))
     }
 
     /// The first line of a field.
     #[inline(always)]
-    pub fn get(&self, name: impl Borrow<HeaderName>) -> Option<Value<'_>> {
-        let place = self.position(name.borrow())?;
-        self.lines.get(place).map(|line| self.value(line))
+    pub fn get(&self, name: impl AsName) -> Option<Value<'_>> {
+        self.get_all(name).next()
     }
 
     #[inline(always)]
-    pub fn get_all<N: Borrow<HeaderName>>(
-        &self,
-        name: N,
-    ) -> impl Iterator<Item = Value<'_>> + use<'_, N> {
-        let hash = hash(name.borrow());
-        let lines = self.candidates(hash).iter();
-        lines
-            .filter(move |line| self.is_of(line, name.borrow(), hash))
-            .map(|line| self.value(line))
+    pub fn get_all<N: AsName>(&self, name: N) -> impl Iterator<Item = Value<'_>> + use<'_, N> {
+        let block = self.block();
+        let wanted = name.as_name();
+        // `wanted` borrows from `name`, so the iterator can keep only its number or its hash.
+        let key = wanted.key();
+        self.candidates(wanted)
+            .iter()
+            .filter(move |line| match key {
+                Key::Known(known) => line.name == LineName::Known(known),
+                Key::Hash(_) => line.name.key() == key && block.name(line) == name.as_name(),
+            })
+            .map(|line| block.value(line))
     }
 
     #[inline(always)]
-    pub fn contains(&self, name: impl Borrow<HeaderName>) -> bool {
-        self.position(name.borrow()).is_some()
-    }
-
-    /// Replaces all lines of a field, at the place of the first.
-    #[inline(always)]
-    pub fn insert(&mut self, name: impl Borrow<HeaderName>, value: impl AsValue) {
-        match self.position(name.borrow()) {
-            Some(place) => self.replace(place, name.borrow(), value.as_value()),
-            None => self.push(name.borrow(), value.as_value()),
+    pub fn contains(&self, name: impl AsName) -> bool {
+        match name.as_name() {
+            Name(Form::Known(known)) => self.present.contains(known),
+            other => self.position(other).is_some(),
         }
     }
 
     #[inline]
-    pub fn append(&mut self, name: impl Borrow<HeaderName>, value: impl AsValue) {
-        self.push(name.borrow(), value.as_value());
+    pub fn contains_any(&self, names: KnownSet) -> bool {
+        self.present.overlaps(names)
+    }
+
+    /// Replaces all lines of a field, at the place of the first.
+    #[inline(always)]
+    pub fn insert(&mut self, name: impl AsName, value: impl AsValue) {
+        let name = name.as_name();
+        match self.position(name) {
+            Some(place) => self.replace(place, name, value.as_value()),
+            None => self.push(name, value.as_value()),
+        }
+    }
+
+    #[inline]
+    pub fn append(&mut self, name: impl AsName, value: impl AsValue) {
+        self.push(name.as_name(), value.as_value());
     }
 
     /// Removes all lines of a field.
     #[inline(always)]
-    pub fn remove(&mut self, name: impl Borrow<HeaderName>) {
-        if let Some(place) = self.position(name.borrow()) {
-            self.remove_from(place, name.borrow());
+    pub fn remove(&mut self, name: impl AsName) {
+        let name = name.as_name();
+        if let Some(known) = name.known() {
+            self.remove_all(KnownSet::of(&[known]));
+        } else if let Some(place) = self.position(name) {
+            self.block_mut().remove_from(place, name);
+        }
+    }
+
+    /// Removes all lines of these fields.
+    #[inline]
+    pub fn remove_all(&mut self, names: KnownSet) {
+        if self.contains_any(names) {
+            self.remove_present(names);
         }
     }
 
     /// Removes all lines of a field, and returns the first.
-    pub fn take(&mut self, name: impl Borrow<HeaderName>) -> Option<HeaderValue> {
-        let first = self.get(name.borrow())?.owned();
+    pub fn take(&mut self, name: impl AsName) -> Option<HeaderValue> {
+        let first = self.get(&name)?.owned();
         self.remove(name);
         Some(first)
     }
 
     /// Removes the lines whose name `is_removed`.
     pub fn remove_if(&mut self, mut is_removed: impl FnMut(&HeaderName) -> bool) {
-        let Self {
+        let Some(Block {
             lines, other_names, ..
-        } = self;
-        lines.retain(|line| !is_removed(name_of(line, other_names)));
+        }) = self.block.as_deref_mut()
+        else {
+            return;
+        };
+        lines.retain(|line| !is_removed(line.name.resolve(other_names).header_name()));
+
+        self.present = KnownSet::default();
+        for line in lines {
+            if let LineName::Known(known) = line.name {
+                self.present.insert(known);
+            }
+        }
     }
 
     /// Replaces the fields that `other` has.
     pub fn insert_all(&mut self, other: &Self) {
         self.remove_if(|name| other.contains(name));
-        self.extend(other.iter());
+        self.extend(other.lines());
     }
 
     /// Replaces the value of each line for which `change` returns one.
     pub fn edit(&mut self, mut change: impl FnMut(&HeaderName, Value<'_>) -> Option<HeaderValue>) {
-        for place in 0..self.lines.len() {
-            let line = self.lines[place];
-            if let Some(value) = change(self.name(&line), self.value(&line)) {
-                let (start, end) = self.add_text(value.as_bytes());
-                self.lines[place] = Line { start, end, ..line };
+        let Some(block) = &mut self.block else {
+            return;
+        };
+        for place in 0..block.lines.len() {
+            let line = block.lines[place];
+            if let Some(value) = change(block.name(&line).header_name(), block.value(&line)) {
+                let (start, end) = block.add_text(value.as_bytes());
+                block.lines[place] = Line { start, end, ..line };
             }
         }
     }
 
     /// Makes one line of all lines of a field (RFC 9110, section 5.3). Empty ones add no separator.
-    pub fn join(&mut self, name: &HeaderName, separator: Value<'_>) {
+    pub fn join(&mut self, name: impl AsName, separator: Value<'_>) {
+        let name = name.as_name();
         let Some(place) = self.position(name) else {
             return;
         };
 
         // The joined value is built at the end of the text, and the first line then refers to it.
-        let first = self.lines[place];
-        let start = self.text.len();
+        let block = self.block_mut();
+        let start = block.text.len();
         let mut is_sensitive = false;
-        for next in place..self.lines.len() {
-            let line = self.lines[next];
-            if self.is_of(&line, name, first.hash) {
-                if self.text.len() > start && line.end > line.start {
-                    self.text.extend_from_slice(separator.bytes);
+        for next in place..block.lines.len() {
+            let line = block.lines[next];
+            if block.is_of(&line, name) {
+                if block.text.len() > start && line.end > line.start {
+                    block.text.extend_from_slice(separator.bytes);
                 }
-                self.text
+                block
+                    .text
                     .extend_from_within(line.start as usize..line.end as usize);
                 is_sensitive |= line.is_sensitive;
             }
         }
 
-        self.lines[place] = Line {
+        block.lines[place] = Line {
             start: start as u32,
-            end: self.text.len() as u32,
+            end: block.text.len() as u32,
             is_sensitive,
-            ..first
+            ..block.lines[place]
         };
-        self.remove_from(place + 1, name);
+        block.remove_from(place + 1, name);
     }
 
     /// The lines for a `HeaderMap`. Their values share one buffer.
     pub fn owned(&self) -> impl Iterator<Item = (&HeaderName, HeaderValue)> {
-        let text = Bytes::copy_from_slice(&self.text);
-        self.lines.iter().filter_map(move |line| {
+        let block = self.block();
+        let text = Bytes::copy_from_slice(&block.text);
+        block.lines.iter().filter_map(move |line| {
             let mut value =
                 HeaderValue::from_maybe_shared(text.slice(line.start as usize..line.end as usize))
                     .ok()?;
             value.set_sensitive(line.is_sensitive);
-            Some((self.name(line), value))
+            Some((block.name(line).header_name(), value))
         })
     }
 
@@ -278,157 +304,94 @@ impl Fields {
     }
 
     #[inline]
-    fn name(&self, line: &Line) -> &HeaderName {
-        name_of(line, &self.other_names)
+    fn block(&self) -> &Block {
+        self.block.as_deref().unwrap_or(&block::EMPTY)
     }
 
     #[inline]
-    fn value(&self, line: &Line) -> Value<'_> {
-        let bytes = self
-            .text
-            .get(line.start as usize..line.end as usize)
-            .unwrap_or_default();
-        Value {
-            bytes,
-            is_sensitive: line.is_sensitive,
-        }
+    fn block_mut(&mut self) -> &mut Block {
+        self.block.get_or_insert_with(Block::take)
     }
 
-    /// The lines that a search for `hash` has to read: all or none.
-    #[inline]
-    fn candidates(&self, hash: u16) -> &[Line] {
-        if self.hashes.may_contain(hash) {
-            &self.lines
+    /// The lines that a search for `name` has to read: all or none.
+    #[inline(always)]
+    fn candidates(&self, name: Name<'_>) -> &[Line] {
+        let may_be_present = match name.0 {
+            Form::Known(known) => self.present.contains(known),
+            Form::Other(hash, _) => self.block().other_hashes.may_contain(hash),
+        };
+        if may_be_present {
+            &self.block().lines
         } else {
             &[]
         }
     }
 
-    #[inline]
-    fn is_of(&self, line: &Line, name: &HeaderName, hash: u16) -> bool {
-        line.hash == hash && self.name(line) == name
-    }
-
     #[inline(always)]
-    fn position(&self, name: &HeaderName) -> Option<usize> {
-        let hash = hash(name);
-        if self.hashes.may_contain(hash) {
-            self.search(name, hash)
-        } else {
-            None
-        }
+    fn position(&self, name: Name<'_>) -> Option<usize> {
+        let mut lines = self.candidates(name).iter();
+        lines.position(|line| self.block().is_of(line, name))
     }
 
-    fn search(&self, name: &HeaderName, hash: u16) -> Option<usize> {
-        self.lines
-            .iter()
-            .position(|line| self.is_of(line, name, hash))
-    }
+    fn push(&mut self, name: Name<'_>, value: Value<'_>) {
+        let name = match name.0 {
+            Form::Known(known) => {
+                self.present.insert(known);
+                LineName::Known(known)
+            }
+            Form::Other(hash, name) => self.block_mut().add_name(hash, name.clone()),
+        };
 
-    fn push(&mut self, name: &HeaderName, value: Value<'_>) {
-        let (start, end) = self.add_text(value.bytes);
-        let hash = hash(name);
-        let name =
-            known::number(name.as_ref(), hash).unwrap_or_else(|| self.add_name(name.clone()));
-        self.hashes.add(hash);
-        self.lines.push(Line {
+        let block = self.block_mut();
+        let (start, end) = block.add_text(value.bytes);
+        block.lines.push(Line {
             start,
             end,
             name,
-            hash,
             is_sensitive: value.is_sensitive,
         });
     }
 
-    fn replace(&mut self, place: usize, name: &HeaderName, value: Value<'_>) {
-        let (start, end) = self.add_text(value.bytes);
-        self.lines[place] = Line {
+    fn replace(&mut self, place: usize, name: Name<'_>, value: Value<'_>) {
+        let block = self.block_mut();
+        let (start, end) = block.add_text(value.bytes);
+        block.lines[place] = Line {
             start,
             end,
             is_sensitive: value.is_sensitive,
-            ..self.lines[place]
+            ..block.lines[place]
         };
-        self.remove_from(place + 1, name);
+        block.remove_from(place + 1, name);
     }
 
-    /// Removes the lines of `name` from `place` on, and keeps the order of the others.
-    fn remove_from(&mut self, place: usize, name: &HeaderName) {
-        let hash = hash(name);
-        let mut kept = place;
-        for next in place..self.lines.len() {
-            let line = self.lines[next];
-            if !self.is_of(&line, name, hash) {
-                self.lines[kept] = line;
-                kept += 1;
-            }
-        }
-        self.lines.truncate(kept);
+    fn remove_present(&mut self, names: KnownSet) {
+        self.present = self.present.without(names);
+        self.block_mut().lines.retain(|line| match line.name {
+            LineName::Known(known) => !names.contains(known),
+            LineName::Other { .. } => true,
+        });
     }
+}
 
-    fn add_name(&mut self, name: HeaderName) -> u32 {
-        self.other_names.push(name);
-        (known::NAMES.len() + self.other_names.len() - 1) as u32
-    }
-
+impl Drop for Fields {
     #[inline]
-    fn add_text(&mut self, text: &[u8]) -> (u32, u32) {
-        if self.text.capacity() - self.text.len() < text.len() {
-            self.make_room(text.len());
-        }
-        let start = self.text.len();
-        self.text.extend_from_slice(text);
-        (start as u32, self.text.len() as u32)
-    }
-
-    /// Drops the text of removed lines, so that rules that replace a long value again and again
-    /// take no more memory.
-    #[cold]
-    fn make_room(&mut self, more: usize) {
-        let used: usize = self
-            .lines
-            .iter()
-            .map(|line| (line.end - line.start) as usize)
-            .sum();
-        let old = mem::replace(
-            &mut self.text,
-            Vec::with_capacity(2 * used + more + SPARE_TEXT),
-        );
-
-        for line in &mut self.lines {
-            let start = self.text.len() as u32;
-            self.text.extend_from_slice(
-                old.get(line.start as usize..line.end as usize)
-                    .unwrap_or_default(),
-            );
-            line.start = start;
-            line.end = self.text.len() as u32;
+    fn drop(&mut self) {
+        if let Some(block) = self.block.take() {
+            block.release();
         }
     }
 }
 
-#[inline(always)]
-fn hash(name: &HeaderName) -> u16 {
-    known::hash(name.as_str().as_bytes())
-}
-
-#[inline]
-fn name_of<'a>(line: &Line, other_names: &'a [HeaderName]) -> &'a HeaderName {
-    let number = line.name as usize;
-    known::NAMES
-        .get(number)
-        .unwrap_or_else(|| &other_names[number - known::NAMES.len()])
-}
-
-impl<N: Borrow<HeaderName>, V: AsValue> Extend<(N, V)> for Fields {
+impl<N: AsName, V: AsValue> Extend<(N, V)> for Fields {
     /// Appends the lines, and keeps existing ones of the same name.
     fn extend<I: IntoIterator<Item = (N, V)>>(&mut self, lines: I) {
-        lines
-            .into_iter()
-            .for_each(|(name, value)| self.append(name, value));
+        for (name, value) in lines {
+            self.append(name, value);
+        }
     }
 }
 
-impl<N: Borrow<HeaderName>, V: AsValue> FromIterator<(N, V)> for Fields {
+impl<N: AsName, V: AsValue> FromIterator<(N, V)> for Fields {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(lines: I) -> Self {
         let mut fields = Self::new();
         fields.extend(lines);

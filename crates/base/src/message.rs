@@ -48,6 +48,10 @@ macro_rules! message {
                 (self.parts, self.body)
             }
 
+            pub fn parts_and_body(&mut self) -> (&$parts, &mut B) {
+                (&self.parts, &mut self.body)
+            }
+
             pub fn into_body(self) -> B {
                 self.body
             }

@@ -26,6 +26,7 @@ mod tests;
 
 /// Resolution of all deadlines.
 pub const TICK: Duration = Duration::from_millis(100);
+const TICKS_PER_SECOND: u64 = 1000 / TICK.subsec_millis() as u64;
 
 /// The most ticks that one sweep advances. A worker that was blocked for longer has not read from
 /// its sockets, and must read what has arrived before its peers time out.
@@ -39,10 +40,11 @@ impl Tick {
     const NEVER: Self = Self(u64::MAX);
 
     /// The first tick at which `duration` has certainly passed.
+    #[inline]
     fn after(self, duration: Duration) -> Self {
-        // Dividing 128 bits would be a function call.
-        let ticks = u64::try_from(duration.as_millis())
-            .map_or(u64::MAX, |ms| ms.div_ceil(TICK.as_millis() as u64));
+        let whole = duration.as_secs().saturating_mul(TICKS_PER_SECOND);
+        let rest = duration.subsec_millis().div_ceil(TICK.subsec_millis());
+        let ticks = whole.saturating_add(rest.into());
         Self(self.0.saturating_add(ticks).saturating_add(1))
     }
 
@@ -76,6 +78,7 @@ struct Table {
 
 impl Table {
     /// Whole ticks since `known`.
+    #[cold]
     fn passed(&self) -> u64 {
         let elapsed = self
             .known
@@ -130,6 +133,7 @@ impl Deadlines {
         }
     }
 
+    #[inline]
     pub fn now(&self) -> Tick {
         let now = self.0.now.get();
         if self.0.is_paused.get() {
@@ -140,17 +144,19 @@ impl Deadlines {
     }
 
     /// Resumes the interval, so that `at_tick` runs soon.
+    #[inline]
     pub fn wake(&self) {
-        if self.resume() {
+        if self.0.is_paused.get() {
+            self.resume();
             self.0.resumed.notify_one();
         }
     }
 
-    /// Resumes the interval. Returns whether it was paused.
-    fn resume(&self) -> bool {
+    /// Resumes the interval if it is paused.
+    fn resume(&self) {
         let table = &self.0;
         if !table.is_paused.get() {
-            return false;
+            return;
         }
 
         let passed = table.passed();
@@ -166,10 +172,10 @@ impl Deadlines {
             .and_then(|known| known.checked_add(whole_ticks));
         table.known.set(known);
         table.is_paused.set(false);
-        true
     }
 
     /// Returns a deadline `duration` from now. It wakes no task before it is polled.
+    #[inline]
     pub fn deadline(&self, duration: Duration) -> Deadline {
         Deadline {
             table: self.clone(),
@@ -244,11 +250,13 @@ impl Deadline {
         Poll::Pending
     }
 
+    #[inline]
     pub fn now(&self) -> Tick {
         self.table.now()
     }
 
     /// Moves the deadline to `duration` from now. Takes effect with the next poll.
+    #[inline]
     pub fn reset(&mut self, duration: Duration) {
         self.at = self.table.now().after(duration);
     }

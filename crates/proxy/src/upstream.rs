@@ -53,6 +53,7 @@ use std::{mem, ptr};
 use http::uri::Scheme;
 use http::{Method, header};
 use http_body::Body;
+use portcullis_base::fields::Known;
 use portcullis_base::message::{Request, RequestParts, Response};
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadlines, Tick};
@@ -88,7 +89,6 @@ use self::resolver::ApiServerAddresses;
 use self::retries::{Failure, Retries};
 use self::stream::BackendStream;
 use self::timer::{ResponseWait, Timeouts};
-use super::exchange::headers::X_ACCEL_REDIRECT;
 use super::exchange::headers::client_fields::ClientFields;
 use super::exchange::in_place::pin_in_place;
 use super::exchange::interim::Interim;
@@ -212,14 +212,13 @@ impl Upstream {
         self.pools.set_limits(limits);
     }
 
-    /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head.
-    /// `admit` is called for each endpoint before anything is sent to it.
+    /// Sends `request` to an endpoint of `backend`, which takes its body, and waits for the response
+    /// head. `admit` is called for each endpoint before anything is sent to it.
     ///
     /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then
     /// has the body [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and
     /// CONNECT is not forwarded. Interim responses other than 100 are added to `interim`. `bound`
-    /// belongs to the client connection, and is `None` for subrequests. `request` gets its head
-    /// back if the response has an `X-Accel-Redirect` to follow.
+    /// belongs to the client connection, and is `None` for subrequests.
     #[expect(
         clippy::too_many_arguments,
         reason = "a struct would be stored twice in the future"
@@ -236,12 +235,13 @@ impl Upstream {
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
         // The request is passed by reference, because each `async fn` on the way would store it
         // twice.
-        let (parts, body) = mem::take(request).into_parts();
+        let (parts, body) = request.parts_and_body();
+        let body = mem::take(body);
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
         let head = OutgoingHead {
-            parts: &parts,
+            parts,
             client_fields,
             interim,
             persistence: backend.policy.persistence,
@@ -340,9 +340,6 @@ impl Upstream {
                         choice.record_response(response, key.protocol, client_fields);
                         if let Some(binding) = &binding {
                             binding.answered(response);
-                        }
-                        if policy.follows_accel && response.headers().contains(X_ACCEL_REDIRECT) {
-                            restore_head(request, &parts);
                         }
                         if !retries.lists(response.status()) {
                             return outcome;
@@ -524,7 +521,7 @@ impl Upstream {
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send
             // `100 Continue`.
-            None if !head.parts.headers.contains(header::EXPECT) => {
+            None if !head.parts.headers.contains(Known::Expect) => {
                 poll_fn(|cx| Poll::Ready(body.read_ahead(cx))).await?
             }
             stated => stated,
@@ -659,11 +656,6 @@ fn max_earlier_streams(too_late: u32) -> u32 {
     } else {
         128_u32.checked_shr(too_late).unwrap_or(0)
     }
-}
-
-#[cold]
-fn restore_head<B: Default>(request: &mut Request<B>, parts: &RequestParts) {
-    *request = Request::from_parts(parts.clone(), B::default());
 }
 
 /// The thorough check costs a system call, which a request that can be repeated does not need.

@@ -130,7 +130,11 @@ impl MeshPolicies {
 
         let mut affected = Vec::new();
         for object in changed(&self.peer_authentications, &objects) {
-            affected.push(AffectedPods::new(&self.mesh, object.name(), &object.selector));
+            affected.push(AffectedPods::new(
+                &self.mesh,
+                object.name(),
+                &object.selector,
+            ));
         }
         self.peer_authentications = objects;
         self.transports = transports;
@@ -152,7 +156,11 @@ impl MeshPolicies {
         for object in changed(&before.objects, &after.objects) {
             // Without a selector it is sent as it is, and no pod refers to it.
             if !object.selector.is_empty() {
-                affected.push(AffectedPods::new(&self.mesh, object.name(), &object.selector));
+                affected.push(AffectedPods::new(
+                    &self.mesh,
+                    object.name(),
+                    &object.selector,
+                ));
             }
         }
         if !after.objects.is_empty() {

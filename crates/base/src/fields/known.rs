@@ -1,53 +1,225 @@
-//! Common field names. A message refers to them by number, so they need no allocation.
+//! Common field names, and those that the gateway asks about. A message refers to them by number,
+//! so they need no allocation, and one bit says whether it has such a field.
 
 use http::HeaderName;
 
 macro_rules! names {
-    ($($name:literal)*) => {
-        const TEXTS: &[&str] = &[$($name),*];
-        pub static NAMES: [HeaderName; TEXTS.len()] = [$(HeaderName::from_static($name)),*];
+    ($($variant:ident = $text:literal,)*) => {
+        /// A field name that has a number.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(u8)]
+        pub enum Known {
+            $($variant),*
+        }
+
+        const ALL: &[Known] = &[$(Known::$variant),*];
+        static TEXTS: [&str; ALL.len()] = [$($text),*];
+        static LINE_STARTS: [&str; ALL.len()] = [$(concat!($text, ": ")),*];
+        static HEADER_NAMES: [HeaderName; ALL.len()] = [$(HeaderName::from_static($text)),*];
     };
 }
 
 names! {
-    "accept" "accept-encoding" "accept-language" "accept-ranges" "access-control-allow-credentials"
-    "access-control-allow-origin" "access-control-expose-headers" "age" "alt-svc" "authorization" "baggage"
-    "cache-control" "connection" "content-disposition" "content-encoding" "content-language" "content-length"
-    "content-range" "content-security-policy" "content-type" "cookie" "cross-origin-opener-policy"
-    "cross-origin-resource-policy" "date" "dnt" "etag" "expect" "expires" "grpc-accept-encoding" "grpc-encoding"
-    "grpc-message" "grpc-status" "grpc-timeout" "host" "if-modified-since" "if-none-match" "keep-alive"
-    "last-modified" "link" "location" "origin" "permissions-policy" "pragma" "priority" "range" "referer"
-    "referrer-policy" "sec-ch-ua" "sec-ch-ua-mobile" "sec-ch-ua-platform" "sec-fetch-dest" "sec-fetch-mode"
-    "sec-fetch-site" "sec-fetch-user" "sec-gpc" "sec-websocket-accept" "sec-websocket-key" "sec-websocket-version"
-    "server" "set-cookie" "strict-transport-security" "te" "traceparent" "tracestate" "transfer-encoding" "upgrade"
-    "upgrade-insecure-requests" "user-agent" "vary" "via" "x-content-type-options" "x-forwarded-for"
-    "x-forwarded-host" "x-forwarded-port" "x-forwarded-proto" "x-frame-options" "x-powered-by" "x-real-ip"
-    "x-request-id" "x-requested-with" "x-xss-protection"
+    Accept = "accept",
+    AcceptEncoding = "accept-encoding",
+    AcceptLanguage = "accept-language",
+    AcceptRanges = "accept-ranges",
+    AccessControlAllowCredentials = "access-control-allow-credentials",
+    AccessControlAllowOrigin = "access-control-allow-origin",
+    AccessControlExposeHeaders = "access-control-expose-headers",
+    Age = "age",
+    AltSvc = "alt-svc",
+    Authorization = "authorization",
+    Baggage = "baggage",
+    CacheControl = "cache-control",
+    ClientCert = "client-cert",
+    ClientCertChain = "client-cert-chain",
+    Connection = "connection",
+    ContentDisposition = "content-disposition",
+    ContentEncoding = "content-encoding",
+    ContentLanguage = "content-language",
+    ContentLength = "content-length",
+    ContentRange = "content-range",
+    ContentSecurityPolicy = "content-security-policy",
+    ContentType = "content-type",
+    Cookie = "cookie",
+    CrossOriginOpenerPolicy = "cross-origin-opener-policy",
+    CrossOriginResourcePolicy = "cross-origin-resource-policy",
+    Date = "date",
+    Dnt = "dnt",
+    Etag = "etag",
+    Expect = "expect",
+    Expires = "expires",
+    Forwarded = "forwarded",
+    GrpcAcceptEncoding = "grpc-accept-encoding",
+    GrpcEncoding = "grpc-encoding",
+    GrpcMessage = "grpc-message",
+    GrpcStatus = "grpc-status",
+    GrpcTimeout = "grpc-timeout",
+    Host = "host",
+    Http2Settings = "http2-settings",
+    IfModifiedSince = "if-modified-since",
+    IfNoneMatch = "if-none-match",
+    KeepAlive = "keep-alive",
+    LastModified = "last-modified",
+    Link = "link",
+    Location = "location",
+    MaxForwards = "max-forwards",
+    Origin = "origin",
+    PermissionsPolicy = "permissions-policy",
+    Pragma = "pragma",
+    Priority = "priority",
+    Proxy = "proxy",
+    ProxyAuthorization = "proxy-authorization",
+    ProxyConnection = "proxy-connection",
+    Range = "range",
+    Referer = "referer",
+    ReferrerPolicy = "referrer-policy",
+    SecChUa = "sec-ch-ua",
+    SecChUaMobile = "sec-ch-ua-mobile",
+    SecChUaPlatform = "sec-ch-ua-platform",
+    SecFetchDest = "sec-fetch-dest",
+    SecFetchMode = "sec-fetch-mode",
+    SecFetchSite = "sec-fetch-site",
+    SecFetchUser = "sec-fetch-user",
+    SecGpc = "sec-gpc",
+    SecWebsocketAccept = "sec-websocket-accept",
+    SecWebsocketKey = "sec-websocket-key",
+    SecWebsocketVersion = "sec-websocket-version",
+    Server = "server",
+    SetCookie = "set-cookie",
+    SslClientCert = "ssl-client-cert",
+    SslClientIssuerDn = "ssl-client-issuer-dn",
+    SslClientSubjectDn = "ssl-client-subject-dn",
+    SslClientVerify = "ssl-client-verify",
+    StrictTransportSecurity = "strict-transport-security",
+    Te = "te",
+    Traceparent = "traceparent",
+    Tracestate = "tracestate",
+    Trailer = "trailer",
+    TransferEncoding = "transfer-encoding",
+    Upgrade = "upgrade",
+    UpgradeInsecureRequests = "upgrade-insecure-requests",
+    UserAgent = "user-agent",
+    Vary = "vary",
+    Via = "via",
+    XAccelRedirect = "x-accel-redirect",
+    XContentTypeOptions = "x-content-type-options",
+    XForwardedClientCert = "x-forwarded-client-cert",
+    XForwardedFor = "x-forwarded-for",
+    XForwardedHost = "x-forwarded-host",
+    XForwardedPort = "x-forwarded-port",
+    XForwardedPrefix = "x-forwarded-prefix",
+    XForwardedProto = "x-forwarded-proto",
+    XForwardedScheme = "x-forwarded-scheme",
+    XFrameOptions = "x-frame-options",
+    XOriginalForwardedFor = "x-original-forwarded-for",
+    XOriginalForwardedHost = "x-original-forwarded-host",
+    XPoweredBy = "x-powered-by",
+    XRealIp = "x-real-ip",
+    XRequestId = "x-request-id",
+    XRequestedWith = "x-requested-with",
+    XScheme = "x-scheme",
+    XXssProtection = "x-xss-protection",
+}
+
+impl Known {
+    #[inline]
+    pub fn header_name(self) -> &'static HeaderName {
+        &HEADER_NAMES[self as usize]
+    }
+
+    /// The name with the separator of HTTP/1.
+    #[inline]
+    pub fn line_start(self) -> &'static str {
+        LINE_STARTS[self as usize]
+    }
+
+    #[inline]
+    pub fn as_str(self) -> &'static str {
+        TEXTS[self as usize]
+    }
+
+    /// Finds `token` in any case. It must have no control characters, which would pass for digits
+    /// and `-`.
+    #[inline]
+    pub(super) fn find(token: &[u8], hash: u16) -> Option<Self> {
+        let known = (*BY_HASH.get(usize::from(hash))?)?;
+        let text = known.as_str().as_bytes();
+        let is_same = token.len() == text.len()
+            && match token.len() {
+                ..4 => are_alike::<1>(token, text),
+                4..8 => have_alike_ends::<4>(token, text),
+                8..=16 => have_alike_ends::<8>(token, text),
+                17.. => are_alike::<8>(token, text),
+            };
+        is_same.then_some(known)
+    }
+}
+
+/// A set of [`Known`] names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KnownSet([u64; 2]);
+
+const _: () = assert!(ALL.len() <= 128, "a KnownSet needs a bit for each name");
+
+impl KnownSet {
+    #[inline]
+    pub const fn of(names: &[Known]) -> Self {
+        let mut set = Self([0; 2]);
+        let mut place = 0;
+        while place < names.len() {
+            set.insert(names[place]);
+            place += 1;
+        }
+        set
+    }
+
+    #[inline]
+    pub const fn contains(self, name: Known) -> bool {
+        self.0[name as usize / 64] & 1 << (name as usize % 64) != 0
+    }
+
+    #[inline]
+    pub const fn insert(&mut self, name: Known) {
+        self.0[name as usize / 64] |= 1 << (name as usize % 64);
+    }
+
+    #[inline]
+    pub const fn overlaps(self, other: Self) -> bool {
+        (self.0[0] & other.0[0]) | (self.0[1] & other.0[1]) != 0
+    }
+
+    #[inline]
+    #[must_use]
+    pub const fn without(self, other: Self) -> Self {
+        Self([self.0[0] & !other.0[0], self.0[1] & !other.0[1]])
+    }
 }
 
 const HASH_BITS: u32 = 10;
 /// Any odd number that gives each of the names its own hash.
-const FACTOR: u32 = 0x9755_d4c1;
+const FACTOR: u32 = 0x07d4_bedd;
 
-/// A perfect hash table from the hash of a name to its number. Free places have `u8::MAX`.
-const BY_HASH: [u8; 1 << HASH_BITS] = {
-    let mut numbers = [u8::MAX; 1 << HASH_BITS];
+/// A perfect hash table.
+static BY_HASH: [Option<Known>; 1 << HASH_BITS] = {
+    let mut names = [None; 1 << HASH_BITS];
     let mut number = 0;
-    while number < TEXTS.len() {
+    while number < ALL.len() {
         let place = hash(TEXTS[number].as_bytes()) as usize;
         assert!(
-            numbers[place] == u8::MAX,
+            names[place].is_none(),
             "two names have the same hash: choose another FACTOR"
         );
-        numbers[place] = number as u8;
+        names[place] = Some(ALL[number]);
         number += 1;
     }
-    numbers
+    names
 };
 
-/// Ignores case. Inlined, because the compiler computes it for a constant name.
-#[inline(always)]
-pub const fn hash(name: &[u8]) -> u16 {
+/// Ignores case.
+#[inline]
+pub(super) const fn hash(name: &[u8]) -> u16 {
     let (Some(first), Some(last)) = (name.first(), name.last()) else {
         return 0;
     };
@@ -62,35 +234,28 @@ pub const fn hash(name: &[u8]) -> u16 {
     (key.wrapping_mul(FACTOR) >> (32 - HASH_BITS)) as u16
 }
 
-/// The place of `token` in [`NAMES`]. It must have no control characters, which would pass for
-/// digits and `-`.
-#[inline]
-pub fn number(token: &[u8], hash: u16) -> Option<u32> {
-    let number = *BY_HASH.get(usize::from(hash))?;
-    let known = TEXTS.get(usize::from(number))?.as_bytes();
-    let is_same = token.len() == known.len()
-        && match token.len() {
-            ..4 => are_alike::<1>(token, known),
-            4..8 => are_alike::<4>(token, known),
-            8.. => are_alike::<8>(token, known),
-        };
-    is_same.then_some(number.into())
-}
-
 /// Compares `N` bytes at a time; the last ones can overlap.
 #[inline]
 fn are_alike<const N: usize>(token: &[u8], known: &[u8]) -> bool {
-    let is_alike = |(a, b): (&[u8; N], &[u8; N])| word(a) | word(&[0x20; N]) == word(b);
-    token
-        .as_chunks()
-        .0
-        .iter()
-        .zip(known.as_chunks().0)
-        .all(is_alike)
+    let mut pairs = token.as_chunks::<N>().0.iter().zip(known.as_chunks().0);
+    pairs.all(is_alike)
         && token
-            .last_chunk()
+            .last_chunk::<N>()
             .zip(known.last_chunk())
             .is_some_and(is_alike)
+}
+
+/// Compares the first and the last `N` bytes.
+#[inline]
+fn have_alike_ends<const N: usize>(token: &[u8], known: &[u8]) -> bool {
+    let first = token.first_chunk::<N>().zip(known.first_chunk());
+    let last = token.last_chunk::<N>().zip(known.last_chunk());
+    first.is_some_and(is_alike) && last.is_some_and(is_alike)
+}
+
+#[inline]
+fn is_alike<const N: usize>((token, known): (&[u8; N], &[u8; N])) -> bool {
+    word(token) | word(&[0x20; N]) == word(known)
 }
 
 #[inline]

@@ -47,9 +47,9 @@ fn replacing_a_value_again_and_again_takes_no_more_memory() {
         fields.insert(http::header::COOKIE, Value::new(&value).unwrap());
     }
     assert!(
-        fields.text.capacity() < 4 * value.len(),
+        fields.block().text.capacity() < 4 * value.len(),
         "{}",
-        fields.text.capacity()
+        fields.block().text.capacity()
     );
 }
 
@@ -59,9 +59,58 @@ fn a_lookup_costs_more_among_names_with_its_hash() {
         let fields: Fields = [(HeaderName::from_static(name), HeaderValue::from(1))]
             .into_iter()
             .collect();
-        fields.lookup_cost(&http::header::USER_AGENT)
+        fields.lookup_cost(&HeaderName::from_static("uyer-agent"))
     };
     assert!(cost("cookie") == 0 && cost("uxer-agent") > 0);
+}
+
+#[test]
+fn a_reused_block_has_nothing_of_its_last_message() {
+    let first = parse(b"Cookie: a\r\nX_Own: b\r\n\r\n").unwrap();
+    let memory = first.block().text.as_ptr();
+    drop(first);
+
+    let second = parse(b"Accept: c\r\n\r\n").unwrap();
+    assert_eq!(second.block().text.as_ptr(), memory);
+    assert_eq!(format!("{second:?}"), r#"{"accept": "c"}"#);
+    assert!(!second.contains(Known::Cookie) && !second.may_have_odd_names());
+}
+
+#[test]
+fn a_thread_keeps_only_so_many_blocks_and_no_large_one() {
+    let reused = |count| {
+        let blocks: Vec<_> = (0..count).map(|_| Block::take()).collect();
+        blocks.iter().filter(|it| it.text.capacity() > 0).count()
+    };
+
+    drop(Fields::with_capacity(1, block::MAX_KEPT_TEXT));
+    assert_eq!(reused(1), 0);
+
+    let count = 2 * block::MAX_KEPT;
+    drop(Vec::from_iter(
+        (0..count).map(|_| Fields::with_capacity(30, 2000)),
+    ));
+    assert_eq!(reused(count), block::MAX_KEPT);
+}
+
+#[test]
+fn a_name_that_differs_from_a_known_one_in_one_letter_is_another() {
+    for known in [
+        Known::Te,
+        Known::Host,
+        Known::Expires,
+        Known::UserAgent,
+        Known::SslClientSubjectDn,
+    ] {
+        let text = known.as_str();
+        let fields = parse(format!("{}: a\r\n\r\n", text.to_uppercase()).as_bytes()).unwrap();
+        assert!(fields.contains(known) && fields.contains(known.header_name()));
+
+        for place in 0..text.len() {
+            let other = format!("{}q{}: a\r\n\r\n", &text[..place], &text[place + 1..]);
+            assert!(!parse(other.as_bytes()).unwrap().contains(known), "{other}");
+        }
+    }
 }
 
 proptest! {
@@ -89,6 +138,7 @@ proptest! {
             for name in NAMES.map(HeaderName::from_static) {
                 let found = fields.get_all(&name).map(|it| (it.as_bytes(), it.is_sensitive()));
                 prop_assert!(found.eq(map.get_all(&name).iter().map(|it| (it.as_bytes(), it.is_sensitive()))));
+                prop_assert_eq!(fields.contains(&name), map.contains_key(&name));
                 prop_assert_eq!(fields.get(&name), map.get(&name).map(AsValue::as_value));
             }
         }

@@ -1,9 +1,8 @@
 //! Validates the header blocks of requests and trailers (RFC 9113, section 8).
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, HOST, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{AsName, Fields, Known};
 use portcullis_net::turns::Priority;
 
 use super::hpack::Field;
@@ -138,11 +137,11 @@ impl FieldCollector {
             Field::Path(path) => self.path.replace(path.clone()).is_some(),
             Field::Scheme => std::mem::replace(&mut self.has_scheme, true),
             Field::Authority(authority) => {
-                self.headers.insert(HOST, authority);
+                self.headers.insert(Known::Host, authority);
                 std::mem::replace(&mut self.has_authority, true)
             }
             Field::Protocol(protocol) => {
-                self.headers.insert(UPGRADE, protocol);
+                self.headers.insert(Known::Upgrade, protocol);
                 std::mem::replace(&mut self.has_protocol, true)
             }
             Field::Status(_) | Field::Header(..) | Field::Padded(..) | Field::Malformed(_) => true,
@@ -152,7 +151,8 @@ impl FieldCollector {
 
     fn store_regular(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
         self.has_regular = true;
-        if name == CONTENT_LENGTH && self.kind == Kind::Request {
+        let name = name.as_name();
+        if name.known() == Some(Known::ContentLength) && self.kind == Kind::Request {
             if self.length.is_some() {
                 return None;
             }
@@ -160,12 +160,12 @@ impl FieldCollector {
         }
 
         // `:authority` has taken the place of Host. The caller compares the two.
-        if name == HOST && self.has_authority {
+        if name.known() == Some(Known::Host) && self.has_authority {
             let is_first = self.second_host.replace(value.clone()).is_none();
             return is_first.then_some(());
         }
 
-        if name.as_str() == "priority" {
+        if name.known() == Some(Known::Priority) {
             self.priority = Some(priority::parse(
                 value.as_bytes(),
                 self.priority.unwrap_or(priority::EMPTY),

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
-use http::Version;
-use portcullis_base::message::{Request, Response};
+use http::{Extensions, Version};
+use portcullis_base::message::{Request, RequestParts, Response};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::drain::DrainWatch;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};
@@ -271,24 +271,27 @@ async fn exchange<S: Service>(
     }
 }
 
+#[inline]
 fn request(connection: &Rc<Http1Connection>, head: Head) -> Request<RequestBody> {
     let body = if connection.is_body_read() {
         RequestBody::Empty
     } else {
         RequestBody::Http1(connection.request_body())
     };
-    let mut request = Request::new(body);
-    *request.method_mut() = head.method;
-    *request.uri_mut() = head.target;
-    *request.version_mut() = head.version;
-    *request.headers_mut() = head.headers;
+    let mut parts = RequestParts {
+        method: head.method,
+        uri: head.target,
+        version: head.version,
+        headers: head.headers,
+        extensions: Extensions::new(),
+    };
     if let Some(original) = head.original_target {
-        request.extensions_mut().insert(original);
+        parts.extensions.insert(original);
     }
     if let Some(received) = head.received {
-        request.extensions_mut().insert(*received);
+        parts.extensions.insert(*received);
     }
-    request
+    Request::from_parts(parts, body)
 }
 
 /// Waits for the response. Returns `None` if the client closes the connection; this drops the

@@ -1,5 +1,18 @@
 //! Field lines of HTTP/1 (RFC 9112, section 5), for requests, responses and trailers.
 
+use portcullis_base::fields::{Name, Value};
+
+/// Writes a line of a `Fields`.
+#[inline(always)]
+pub fn write_line(out: &mut Vec<u8>, name: Name<'_>, value: Value<'_>) {
+    let Some(known) = name.known() else {
+        return write_field(out, name.as_str(), value.as_bytes());
+    };
+    out.extend_from_slice(known.line_start().as_bytes());
+    out.extend_from_slice(value.as_bytes());
+    out.extend_from_slice(b"\r\n");
+}
+
 /// `name` and `value` must be valid, as those of a `Fields` are.
 #[inline(always)]
 pub fn write_field(out: &mut Vec<u8>, name: &str, value: &[u8]) {

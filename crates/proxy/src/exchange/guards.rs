@@ -73,7 +73,8 @@ struct Exchange {
     /// `None` for mesh connections, and for requests until an endpoint is selected.
     destination: Option<Destination>,
     service: Option<Box<ServiceExchange>>,
-    authorization: AuthorizationRecord,
+    /// `None` if it would only repeat the address of `destination`.
+    authorization: Option<Box<AuthorizationRecord>>,
     /// The grant, with the revision of the snapshot at its last check.
     grant: Option<(Rc<Grant>, Option<u64>)>,
     in_flight: Option<InFlight>,
@@ -186,6 +187,22 @@ impl Denial {
 }
 
 impl Exchange {
+    fn endpoint(&self) -> Option<SocketAddr> {
+        // ExternalName endpoints have the unspecified address until DNS resolution.
+        let address = self.destination.as_ref()?.address;
+        (!address.ip().is_unspecified()).then_some(address)
+    }
+
+    fn authorization(&self) -> AuthorizationRecord {
+        match &self.authorization {
+            Some(record) => AuthorizationRecord::clone(record),
+            None => AuthorizationRecord {
+                endpoint: self.endpoint(),
+                ..AuthorizationRecord::default()
+            },
+        }
+    }
+
     /// The end of the client certificate, or `Timestamp::MAX` without one.
     fn certificate_expiry(&self) -> Timestamp {
         self.peer
@@ -305,7 +322,7 @@ impl ExchangeRegistry {
             peer,
             destination: None,
             service: None,
-            authorization: AuthorizationRecord::default(),
+            authorization: None,
             grant: None,
             in_flight: None,
             has_foreign_backend: false,
@@ -510,25 +527,19 @@ impl ExchangeGuard {
             edge_principal: edge.and_then(|hop| hop.principal).cloned(),
         });
 
-        // ExternalName endpoints have the unspecified address until DNS resolution.
-        let endpoint = Some(address).filter(|address| !address.ip().is_unspecified());
-
         // Without a mesh, there is nothing to decide.
         if exchange.peer.client.is_none()
             && exchange.service.is_none()
             && snapshot.workloads.is_empty()
         {
-            exchange.authorization = AuthorizationRecord {
-                endpoint,
-                ..AuthorizationRecord::default()
-            };
+            exchange.authorization = None;
             return Ok(PolicyDecision::BY_DEFAULT);
         }
 
         let result = exchange.authorize(snapshot, clock::for_credentials);
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
-        exchange.authorization = AuthorizationRecord {
-            endpoint,
+        exchange.authorization = Some(Box::new(AuthorizationRecord {
+            endpoint: exchange.endpoint(),
             named: None,
             source: exchange.peer.principal().cloned(),
             destination: principal_in(workloads, service_namespace).cloned(),
@@ -536,7 +547,7 @@ impl ExchangeGuard {
                 Ok(decision) => decision.policy.clone(),
                 Err(denial) => denial.policy.clone(),
             },
-        };
+        }));
 
         let waypoint = exchange
             .service
@@ -605,7 +616,10 @@ impl ExchangeGuard {
     /// Follows [`Self::authorize`] for an endpoint that has no address.
     pub fn set_named(&self, endpoint: Endpoint) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
-            exchange.authorization.named = Some(endpoint);
+            exchange.authorization = Some(Box::new(AuthorizationRecord {
+                named: Some(endpoint),
+                ..exchange.authorization()
+            }));
         }
     }
 
@@ -613,7 +627,7 @@ impl ExchangeGuard {
         let exchanges = self.registry.0.exchanges.borrow();
         exchanges
             .get(self.key)
-            .map(|exchange| exchange.authorization.clone())
+            .map(Exchange::authorization)
             .unwrap_or_default()
     }
 

@@ -11,21 +11,16 @@ pub mod websocket;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use http::header::{CONNECTION, COOKIE, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::HOST;
 use http::{HeaderName, HeaderValue, StatusCode};
-use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::fields::{AsName, AsValue, Fields, Known, KnownSet, Value};
 
 pub use portcullis_snippets::readings::is_spelling_of;
 pub use via::ViaEntry;
 
 pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
-pub const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY: HeaderName = HeaderName::from_static("proxy");
-pub const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 pub const X_ORIGINAL_FORWARDED_FOR: HeaderName =
     HeaderName::from_static("x-original-forwarded-for");
-const X_ORIGINAL_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-original-forwarded-host");
 pub const FORWARDED: HeaderName = HeaderName::from_static("forwarded");
 pub const CLIENT_CERT: HeaderName = HeaderName::from_static("client-cert");
 pub const CLIENT_CERT_CHAIN: HeaderName = HeaderName::from_static("client-cert-chain");
@@ -46,50 +41,79 @@ pub const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 pub const X_SCHEME: HeaderName = HeaderName::from_static("x-scheme");
 
 /// What happens if a client sends a field that the gateway sets itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Handling {
     /// Removed.
     Dropped,
     /// Forwarded under this name, like in ingress-nginx.
-    Renamed(HeaderName),
+    Renamed(Known),
     /// Handled where the field is set.
     Decided,
 }
 
 /// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are
 /// not allowed in trailers. The new name of a renamed field must be listed before the field.
-const MANAGED: [(HeaderName, Handling); 20] = [
-    (X_ORIGINAL_FORWARDED_FOR, Handling::Dropped),
-    (X_ORIGINAL_FORWARDED_HOST, Handling::Dropped),
-    (X_FORWARDED_FOR, Handling::Renamed(X_ORIGINAL_FORWARDED_FOR)),
+const MANAGED: [(Known, Handling); 20] = [
+    (Known::XOriginalForwardedFor, Handling::Dropped),
+    (Known::XOriginalForwardedHost, Handling::Dropped),
     (
-        X_FORWARDED_HOST,
-        Handling::Renamed(X_ORIGINAL_FORWARDED_HOST),
+        Known::XForwardedFor,
+        Handling::Renamed(Known::XOriginalForwardedFor),
     ),
-    (X_FORWARDED_PORT, Handling::Dropped),
-    (X_FORWARDED_PROTO, Handling::Dropped),
-    (X_FORWARDED_SCHEME, Handling::Dropped),
-    (X_REAL_IP, Handling::Dropped),
-    (X_SCHEME, Handling::Dropped),
-    (FORWARDED, Handling::Dropped),
-    (CLIENT_CERT, Handling::Dropped),
-    (CLIENT_CERT_CHAIN, Handling::Dropped),
-    (SSL_CLIENT_CERT, Handling::Dropped),
-    (SSL_CLIENT_ISSUER_DN, Handling::Dropped),
-    (SSL_CLIENT_SUBJECT_DN, Handling::Dropped),
-    (SSL_CLIENT_VERIFY, Handling::Dropped),
-    (X_FORWARDED_CLIENT_CERT, Handling::Decided),
-    (X_FORWARDED_PREFIX, Handling::Decided),
-    (X_REQUEST_ID, Handling::Decided),
-    (HOST, Handling::Decided),
+    (
+        Known::XForwardedHost,
+        Handling::Renamed(Known::XOriginalForwardedHost),
+    ),
+    (Known::XForwardedPort, Handling::Dropped),
+    (Known::XForwardedProto, Handling::Dropped),
+    (Known::XForwardedScheme, Handling::Dropped),
+    (Known::XRealIp, Handling::Dropped),
+    (Known::XScheme, Handling::Dropped),
+    (Known::Forwarded, Handling::Dropped),
+    (Known::ClientCert, Handling::Dropped),
+    (Known::ClientCertChain, Handling::Dropped),
+    (Known::SslClientCert, Handling::Dropped),
+    (Known::SslClientIssuerDn, Handling::Dropped),
+    (Known::SslClientSubjectDn, Handling::Dropped),
+    (Known::SslClientVerify, Handling::Dropped),
+    (Known::XForwardedClientCert, Handling::Decided),
+    (Known::XForwardedPrefix, Handling::Decided),
+    (Known::XRequestId, Handling::Decided),
+    (Known::Host, Handling::Decided),
 ];
+
+/// The managed fields that the gateway removes or renames if a client sends them.
+const CLAIMS: KnownSet = {
+    let mut claims = KnownSet::of(&[]);
+    let mut place = 0;
+    while place < MANAGED.len() {
+        if let (name, Handling::Dropped | Handling::Renamed(_)) = MANAGED[place] {
+            claims.insert(name);
+        }
+        place += 1;
+    }
+    claims
+};
+
+/// The fields about a connection (RFC 9110, section 7.6.1), apart from `TE`.
+const OF_CONNECTION: KnownSet = KnownSet::of(&[
+    Known::Connection,
+    Known::KeepAlive,
+    Known::ProxyConnection,
+    Known::TransferEncoding,
+    Known::Upgrade,
+]);
+/// In a request, these end at the gateway too.
+const FOR_PROXIES: KnownSet = KnownSet::of(&[Known::Proxy, Known::Http2Settings]);
 
 /// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set.
 /// Returns the protocol if the client requests an upgrade.
 pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderValue> {
     // gRPC clients send `TE: trailers`, which is forwarded.
-    let is_kept = |headers: &Fields| headers.get_all(TE).eq(["trailers"]);
-    let has_hop_by_hop = has_hop_by_hop(headers) || (headers.contains(TE) && !is_kept(headers));
+    let is_kept = |headers: &Fields| headers.get_all(Known::Te).eq(["trailers"]);
+    let has_hop_by_hop = headers.contains_any(OF_CONNECTION)
+        || headers.contains_any(FOR_PROXIES)
+        || (headers.contains(Known::Te) && !is_kept(headers));
     let upgrade = if has_hop_by_hop {
         strip_hop_by_hop(headers)
     } else {
@@ -99,27 +123,15 @@ pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderVa
     if headers.may_have_odd_names() {
         strip_aliases(headers, underscores);
     }
-    if headers.names().any(is_claim) {
+    if headers.contains_any(CLAIMS) {
         strip_claims(headers);
     }
     upgrade
 }
 
-/// Like [`is_hop_by_hop`] for each name, except `TE`.
-#[inline]
-fn has_hop_by_hop(headers: &Fields) -> bool {
-    headers.contains(CONNECTION)
-        || headers.contains(&KEEP_ALIVE)
-        || headers.contains(&PROXY_CONNECTION)
-        || headers.contains(TRANSFER_ENCODING)
-        || headers.contains(UPGRADE)
-        || headers.contains(&PROXY)
-        || headers.contains(&HTTP2_SETTINGS)
-}
-
 /// Whether [`strip_request`] removes or renames a field that is not hop-by-hop, or may do so.
 pub fn has_reserved_names(headers: &Fields) -> bool {
-    headers.names().any(|name| is_claim(name) || is_odd(name))
+    headers.contains_any(CLAIMS) || headers.may_have_odd_names()
 }
 
 fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {
@@ -127,11 +139,10 @@ fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {
     let trailers = takes_trailers(headers);
 
     strip_connection(headers);
-    headers.remove(TE);
-    headers.remove(&PROXY);
-    headers.remove(&HTTP2_SETTINGS);
+    headers.remove(Known::Te);
+    headers.remove_all(FOR_PROXIES);
     if trailers {
-        headers.insert(TE, HeaderValue::from_static("trailers"));
+        headers.insert(Known::Te, HeaderValue::from_static("trailers"));
     }
     upgrade
 }
@@ -151,19 +162,8 @@ pub fn is_hop_by_hop(name: &str) -> bool {
     )
 }
 
-/// Whether the gateway removes or renames the field if a client sends it.
-fn is_claim(name: &HeaderName) -> bool {
-    // Excludes nearly all fields without a search.
-    matches!(
-        name.as_str().as_bytes(),
-        [b'x', b'-', ..] | [b'f', ..] | [b's', b's', ..] | [b'c', b'l', ..]
-    ) && MANAGED
-        .iter()
-        .any(|(managed, handling)| *handling != Handling::Decided && managed == name)
-}
-
 pub fn is_managed(name: &str) -> bool {
-    MANAGED.iter().any(|(managed, _)| managed == name)
+    MANAGED.iter().any(|(managed, _)| managed.as_str() == name)
 }
 
 /// Normalizes a name for backends that treat all punctuation alike.
@@ -187,8 +187,8 @@ fn has_odd_letter(name: &str) -> bool {
 }
 
 fn strip_claims(headers: &mut Fields) {
-    for (name, handling) in &MANAGED {
-        if *handling == Handling::Decided {
+    for (name, handling) in MANAGED {
+        if handling == Handling::Decided {
             continue;
         }
         if let Handling::Renamed(other) = handling
@@ -201,7 +201,7 @@ fn strip_claims(headers: &mut Fields) {
 }
 
 /// Joins the lines of a field (RFC 9110, section 5.3). Returns `None` if it is missing or empty.
-pub fn joined(headers: &Fields, name: &HeaderName, separator: &[u8]) -> Option<HeaderValue> {
+pub fn joined(headers: &Fields, name: impl AsName, separator: &[u8]) -> Option<HeaderValue> {
     let lines: Vec<&[u8]> = headers.get_all(name).map(Value::as_bytes).collect();
     // Valid values joined by a separator are valid.
     HeaderValue::from_bytes(&lines.join(separator))
@@ -210,26 +210,27 @@ pub fn joined(headers: &Fields, name: &HeaderName, separator: &[u8]) -> Option<H
 }
 
 /// Joins `Cookie` fields, which HTTP/2 clients may split (RFC 9113, section 8.2.3).
+#[inline]
 pub fn join_cookies(headers: &mut Fields) {
-    if headers.get_all(COOKIE).nth(1).is_some() {
-        headers.join(&COOKIE, HeaderValue::from_static("; ").as_value());
+    if headers.get_all(Known::Cookie).nth(1).is_some() {
+        headers.join(Known::Cookie, HeaderValue::from_static("; ").as_value());
     }
 }
 
 /// Removes hop-by-hop fields. `Upgrade` is kept in 101 and 426 responses, where it is meant for the
 /// client (RFC 9110, sections 15.2.2 and 15.5.22).
 pub fn strip_response(headers: &mut Fields, status: StatusCode) {
-    headers.remove(TE);
-    if !has_hop_by_hop(headers) {
+    headers.remove(Known::Te);
+    if !headers.contains_any(OF_CONNECTION) {
         return;
     }
 
-    let protocol = headers.take(UPGRADE);
+    let protocol = headers.take(Known::Upgrade);
     strip_connection(headers);
     if let Some(protocol) = protocol
         && keeps_upgrade_field(status)
     {
-        headers.insert(UPGRADE, protocol);
+        headers.insert(Known::Upgrade, protocol);
     }
 }
 
@@ -247,14 +248,14 @@ pub fn keeps_upgrade_field(status: StatusCode) -> bool {
 #[inline]
 pub fn strip_named_by_connection(headers: &mut Fields) {
     let is_usual = |value: Value<'_>| value == "keep-alive" || value == "close";
-    if !headers.get_all(CONNECTION).all(is_usual) {
+    if !headers.get_all(Known::Connection).all(is_usual) {
         strip_listed(headers);
     }
 }
 
 pub fn named_by_connection(headers: &Fields) -> impl Iterator<Item = HeaderName> {
     let names = headers
-        .get_all(CONNECTION)
+        .get_all(Known::Connection)
         .flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     names
         .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
@@ -270,22 +271,18 @@ fn strip_listed(headers: &mut Fields) {
 
 fn strip_connection(headers: &mut Fields) {
     strip_named_by_connection(headers);
-    headers.remove(CONNECTION);
-    headers.remove(&KEEP_ALIVE);
-    headers.remove(&PROXY_CONNECTION);
-    headers.remove(TRANSFER_ENCODING);
-    headers.remove(UPGRADE);
+    headers.remove_all(OF_CONNECTION);
 }
 
 /// Returns the protocol of an upgrade request. Upgrades that carry HTTP are ignored.
 fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
     let listed = headers
-        .get_all(CONNECTION)
+        .get_all(Known::Connection)
         .any(|value| has_token(value, "upgrade"));
     // Some proxies in front replace `Connection`. ingress-nginx opens their WebSockets anyway.
     if listed
         || headers
-            .get_all(UPGRADE)
+            .get_all(Known::Upgrade)
             .any(|value| has_token(value, "websocket"))
     {
         upgrade::offer(headers)
@@ -295,8 +292,11 @@ fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
 }
 
 /// Whether the client sent `TE: trailers`.
+#[inline]
 pub fn takes_trailers(headers: &Fields) -> bool {
-    headers.get_all(TE).any(|te| has_token(te, "trailers"))
+    headers
+        .get_all(Known::Te)
+        .any(|te| has_token(te, "trailers"))
 }
 
 fn has_token(value: Value<'_>, token: &str) -> bool {
@@ -327,7 +327,7 @@ pub fn exceeds(headers: &Fields, limit: usize) -> bool {
     if headers.len() <= limit {
         return false;
     }
-    let further_cookies = headers.get_all(COOKIE).count().saturating_sub(1);
+    let further_cookies = headers.get_all(Known::Cookie).count().saturating_sub(1);
     headers.len() - further_cookies > limit
 }
 

@@ -289,10 +289,10 @@ impl Journal {
             .append(&mut self.host_events.borrow_mut());
     }
 
-    /// Drops a request, which logs it with `reason`.
-    pub fn abort<T>(&self, request: T, reason: &'static str) {
+    /// Logs the request that `drop_request` ends with `reason`.
+    pub fn abort(&self, reason: &'static str, drop_request: impl FnOnce()) {
         self.aborting.set(reason);
-        drop(request);
+        drop_request();
         self.aborting.set("");
     }
 

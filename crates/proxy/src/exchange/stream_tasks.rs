@@ -27,8 +27,7 @@ struct Task {
 
 impl StreamTasks {
     /// Like `spawn_local`: the stream has a task to itself, and a panic ends only that task.
-    pub fn spawn(&self, stream: impl Future<Output = ()> + 'static) {
-        let stream: Stream = Box::pin(stream);
+    pub fn spawn(&self, stream: Stream) {
         let Some(task) = self.idle.borrow_mut().pop() else {
             spawn_local(self.clone().serve(stream));
             return;
@@ -64,7 +63,7 @@ mod tests {
 
     async fn task_of_next_stream(tasks: &StreamTasks) -> task::Id {
         let (sender, id) = oneshot::channel();
-        tasks.spawn(async { sender.send(task::id()).unwrap() });
+        tasks.spawn(Box::pin(async { sender.send(task::id()).unwrap() }));
         id.await.unwrap()
     }
 
@@ -75,11 +74,11 @@ mod tests {
             let first = task_of_next_stream(&tasks).await;
             assert_eq!(task_of_next_stream(&tasks).await, first);
 
-            tasks.spawn(pending());
+            tasks.spawn(Box::pin(pending()));
             let second = task_of_next_stream(&tasks).await;
             assert_ne!(second, first);
 
-            tasks.spawn(async { panic!("in a stream") });
+            tasks.spawn(Box::pin(async { panic!("in a stream") }));
             assert_ne!(task_of_next_stream(&tasks).await, second);
         };
         LocalSet::new().run_until(test).await;

@@ -13,7 +13,7 @@ use http::header::{
 };
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use portcullis_base::fields::{AsValue, Fields};
+use portcullis_base::fields::{AsValue, Fields, Known};
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::routing::paths::assembled_path;
@@ -93,7 +93,7 @@ pub fn strip<'a, R>(
 where
     R: Iterator<Item = &'a HeaderRules> + Clone,
 {
-    if headers.names().any(is_accel) {
+    if headers.contains(Known::XAccelRedirect) || headers.other_names().iter().any(is_accel) {
         remove_fields(headers, rules())
     } else {
         None

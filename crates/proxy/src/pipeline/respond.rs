@@ -22,14 +22,11 @@ mod substitutions;
 use std::mem;
 use std::time::Instant;
 
-use http::header::{
-    CACHE_CONTROL, EXPIRES, RETRY_AFTER, SERVER, SET_COOKIE, STRICT_TRANSPORT_SECURITY,
-    WWW_AUTHENTICATE,
-};
+use http::header::{CACHE_CONTROL, EXPIRES, RETRY_AFTER, SET_COOKIE, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
 use portcullis_base::clock;
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_base::message::{Request, Response};
 use portcullis_snippets::facts::Upstream;
 use portcullis_telemetry::logging::is_debug;
@@ -287,7 +284,7 @@ pub fn from_backend(
         via.append_to(headers, received);
     }
     if !context.settings.settings.allow_backend_server_header {
-        headers.remove(SERVER);
+        headers.remove(Known::Server);
     }
 
     match session.map(|field| *field) {
@@ -515,7 +512,7 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
     if let Some(hsts) = &settings.hsts
         && may_send_hsts(context.connection, &context.recipient)
     {
-        headers.insert(STRICT_TRANSPORT_SECURITY, hsts);
+        headers.insert(Known::StrictTransportSecurity, hsts);
     }
 
     if let Some(port) = context.recipient.http3_port
@@ -524,8 +521,8 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
     {
         alt_svc.insert_into(headers, port);
     }
-    if settings.settings.server_tokens && !headers.contains(SERVER) {
-        headers.insert(SERVER, HeaderValue::from_static("portcullis"));
+    if settings.settings.server_tokens && !headers.contains(Known::Server) {
+        headers.insert(Known::Server, HeaderValue::from_static("portcullis"));
     }
 }
 

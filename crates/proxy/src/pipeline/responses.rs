@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
 use http::{HeaderName, HeaderValue, StatusCode};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_base::message::Response;
 
 use crate::exchange::own_cookies::SetCookies;
@@ -100,9 +100,10 @@ fn grpc_status(status: StatusCode) -> &'static str {
 
 /// Returns the content type of gRPC responses for a request, or `None` if the client does not use
 /// gRPC. gRPC-Web clients get the type that they sent, because binary and text formats differ.
+#[inline]
 pub fn grpc_type(headers: &Fields) -> Option<HeaderValue> {
     const GRPC: &[u8] = b"application/grpc";
-    let sent = headers.get(CONTENT_TYPE)?;
+    let sent = headers.get(Known::ContentType)?;
     let (start, rest) = sent.as_bytes().split_at_checked(GRPC.len())?;
     if !start.eq_ignore_ascii_case(GRPC) {
         return None;

@@ -33,7 +33,7 @@ pub const DRAIN_TIME: Duration = Duration::from_secs(1);
 pub enum ResponseBody<B> {
     Empty,
     Full(Bytes),
-    Http1(Http1ResponseBody<B>),
+    Http1(Box<Http1ResponseBody<B>>),
     Http2(Box<Http2ResponseBody<B>>),
     /// Read ahead of a slow client.
     Buffered(Box<Buffered<Self, UpstreamError>>),

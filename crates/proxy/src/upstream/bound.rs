@@ -12,8 +12,8 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
-use portcullis_base::fields::Fields;
+use http::header::{PROXY_AUTHENTICATE, WWW_AUTHENTICATE};
+use portcullis_base::fields::{Fields, Known, Value};
 use portcullis_base::message::Response;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 
@@ -184,12 +184,9 @@ impl Preference for SelectedEndpoints<'_> {
 }
 
 fn has_credentials(headers: &Fields) -> bool {
-    let has = |name| {
-        headers
-            .get_all(name)
-            .any(|value| has_bound_scheme(value.as_bytes()))
-    };
-    has(AUTHORIZATION) || has(PROXY_AUTHORIZATION)
+    let is_bound = |value: Value<'_>| has_bound_scheme(value.as_bytes());
+    headers.get_all(Known::Authorization).any(is_bound)
+        || headers.get_all(Known::ProxyAuthorization).any(is_bound)
 }
 
 /// Compares only the start, because backends differ in what may follow the name of the scheme.

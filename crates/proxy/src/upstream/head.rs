@@ -1,6 +1,6 @@
 //! Request head for a backend, for HTTP/1 and HTTP/2.
 
-use http::header::CONTENT_LENGTH;
+use portcullis_base::fields::Known;
 use portcullis_base::message::RequestParts;
 use portcullis_snapshot::routing::hosts::Persistence;
 
@@ -28,7 +28,7 @@ impl OutgoingHead<'_> {
     pub fn states_no_body(&self) -> bool {
         self.parts
             .headers
-            .get(CONTENT_LENGTH)
+            .get(Known::ContentLength)
             .is_some_and(|length| length == "0")
     }
 }

@@ -45,6 +45,12 @@ impl BackendStream {
     /// data has arrived.
     pub fn is_quiet(&mut self) -> bool {
         let mut byte = [0];
+        if let Self::Tcp(tcp) = self {
+            return tcp
+                .try_read(&mut byte)
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        }
+
         let mut buffer = ReadBuf::new(&mut byte);
         // With TLS this can process session tickets, which return no data.
         Pin::new(self)

@@ -95,7 +95,7 @@ impl CountedConnection {
                 worker
                     .state
                     .journal
-                    .abort(serving.take(), Exhausted::Memory.name());
+                    .abort(Exhausted::Memory.name(), || *serving = None);
                 Poll::Ready(())
             }
         }));

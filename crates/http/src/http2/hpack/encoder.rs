@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::fields::{AsName, AsValue, Fields, Name, Value};
 
 use super::static_table::{
     self, AUTHORITY, FIRST_STATUS, METHOD_GET, METHOD_POST, PATH_ROOT, SCHEME_HTTP, SCHEME_HTTPS,
@@ -35,11 +35,12 @@ pub struct Encoder {
     recent: Box<[Recent; RECENT]>,
 }
 
-/// Recently sent field.
+/// The recently sent fields whose hashes have the same slot.
 #[derive(Clone, Copy, Default)]
 struct Recent {
-    hash: u32,
-    /// Number of its table entry, from 1. 0 if it was sent only once.
+    /// The hash of the last one that was sent as a literal.
+    literal: u32,
+    /// The number of the last one that entered the table, from 1. 0 if none has.
     number: u32,
 }
 
@@ -76,7 +77,7 @@ impl Encoder {
             Some(index) => output.push(INDEXED | index),
             None => pseudo_literal(FIRST_STATUS, status.as_str().as_bytes(), output),
         }
-        for (name, value) in headers.iter() {
+        for (name, value) in headers.lines() {
             self.field(name, value, output);
         }
     }
@@ -108,14 +109,14 @@ impl Encoder {
 
     /// Continues a block with a field that no table may hold.
     #[inline]
-    pub fn secret_field(name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
+    pub fn secret_field(name: Name<'_>, value: Value<'_>, output: &mut Vec<u8>) {
         literal(LITERAL_NEVER_INDEXED, NAME_BITS, name, value, output);
     }
 
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
         self.start(output);
         for (name, value) in trailers {
-            self.field(name, value.as_value(), output);
+            self.field(name.as_name(), value.as_value(), output);
         }
     }
 
@@ -131,7 +132,7 @@ impl Encoder {
     }
 
     /// Continues a block with a field: as a literal the first two times, and then as an index.
-    pub fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
+    pub fn field(&mut self, name: Name<'_>, value: Value<'_>, output: &mut Vec<u8>) {
         let size = name.as_str().len() + value.len() + OVERHEAD;
         if value.is_sensitive() || value.len() > MAX_INDEXED || size > self.limit {
             let form = if value.is_sensitive() {
@@ -143,26 +144,27 @@ impl Encoder {
             return;
         }
 
-        // A new field is only remembered, so that values that never repeat evict no entries.
         let hash = hash(name, value);
         let slot = hash as usize % RECENT;
-        let known = self.recent[slot];
-        if known.hash != hash {
-            self.recent[slot] = Recent { hash, number: 0 };
-            literal(LITERAL_WITHOUT_INDEXING, NAME_BITS, name, value, output);
+        let recent = self.recent[slot];
+
+        // Indexes count from the newest entry (RFC 7541, section 2.3.3). The entry may have been
+        // evicted, or belong to another field with this slot.
+        let age = self.added.wrapping_sub(recent.number) as usize;
+        if recent.number > 0
+            && let Some(place) = self.table.len().checked_sub(age + 1)
+            && let Some((entry_name, entry_value)) = self.table.get(place)
+            && value == entry_value
+            && entry_name == name.header_name()
+        {
+            integer(INDEXED, INDEX_BITS, static_table::LENGTH + 1 + age, output);
             return;
         }
 
-        // Indexes count from the newest entry (RFC 7541, section 2.3.3). The entry may have been
-        // evicted, or belong to another field with this hash.
-        let age = self.added.wrapping_sub(known.number) as usize;
-        if known.number > 0
-            && let Some(place) = self.table.len().checked_sub(age + 1)
-            && let Some((known_name, known_value)) = self.table.get(place)
-            && known_name == name
-            && value == known_value
-        {
-            integer(INDEXED, INDEX_BITS, static_table::LENGTH + 1 + age, output);
+        // A new field is only remembered, so that values that never repeat evict no entries.
+        if recent.literal != hash {
+            self.recent[slot].literal = hash;
+            literal(LITERAL_WITHOUT_INDEXING, NAME_BITS, name, value, output);
             return;
         }
 
@@ -174,28 +176,34 @@ impl Encoder {
             output,
         );
         self.insert(name, value, size);
-        self.recent[slot].number = self.added;
+        self.recent[slot] = Recent {
+            literal: 0,
+            number: self.added,
+        };
     }
 
     /// Adds an entry, and evicts the same old ones as the peer does (RFC 7541, section 4.4).
     #[inline]
-    fn insert(&mut self, name: &HeaderName, value: Value<'_>, size: usize) {
+    fn insert(&mut self, name: Name<'_>, value: Value<'_>, size: usize) {
         while self.size + size > self.limit
             && let Some((name, value)) = self.table.pop_front()
         {
             self.size -= name.as_str().len() + value.len() + OVERHEAD;
         }
-        self.table.push_back((name.clone(), value.owned()));
+        self.table
+            .push_back((name.header_name().clone(), value.owned()));
         self.size += size;
         self.added = self.added.wrapping_add(1).max(1);
     }
 }
 
 /// Collisions are allowed, because the fields are compared afterwards.
-fn hash(name: &HeaderName, value: Value<'_>) -> u32 {
+fn hash(name: Name<'_>, value: Value<'_>) -> u32 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let [first, last] = ends(value.as_bytes());
-    let [name, _] = ends(name.as_str().as_bytes());
+    // The starts of names are often the same, as in `x-forwarded-`.
+    let [start, end] = ends(name.as_str().as_bytes());
+    let name = start.wrapping_add(end);
     let mixed = (first ^ name.rotate_left(23)).wrapping_mul(FACTOR) ^ last.rotate_left(41);
     let mixed = (mixed ^ value.len() as u64).wrapping_mul(FACTOR);
     (mixed >> 32) as u32
@@ -214,8 +222,8 @@ fn ends(text: &[u8]) -> [u64; 2] {
 
 /// Encodes a literal field, with an indexed name if possible. `form` contains the bits before
 /// `prefix`.
-fn literal(form: u8, prefix: u32, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
-    match static_table::index_of(name) {
+fn literal(form: u8, prefix: u32, name: Name<'_>, value: Value<'_>, output: &mut Vec<u8>) {
+    match static_table::index_of(name.header_name()) {
         Some(index) => integer(form, prefix, usize::from(index), output),
         None => {
             output.push(form);

@@ -76,7 +76,7 @@ impl Name {
             Self::Method => Method::from_bytes(value).ok().map(Field::Method),
             Self::Scheme => is_http(value).then_some(Field::Scheme),
             Self::Authority => text(value).map(Field::Authority),
-            Self::Path => (!value.is_empty()).then(|| Field::Path(Bytes::copy_from_slice(value))),
+            Self::Path => (!value.is_empty()).then(|| Field::Path(shared(value))),
             Self::Protocol => text(value)
                 .filter(|value| !value.is_empty())
                 .map(Field::Protocol),
@@ -94,6 +94,18 @@ impl Name {
         };
         (field.unwrap_or(Field::Malformed(self)), size)
     }
+}
+
+/// Copies a path, which is cloned later. For a `Vec`, the first clone would be another allocation.
+fn shared(path: &[u8]) -> Bytes {
+    let mut short = [0; 96];
+    let Some(start) = short.get_mut(..path.len()) else {
+        return Bytes::copy_from_slice(path);
+    };
+    start.copy_from_slice(path);
+    let mut shared = Bytes::from_owner(short);
+    shared.truncate(path.len());
+    shared
 }
 
 fn is_http(scheme: &[u8]) -> bool {

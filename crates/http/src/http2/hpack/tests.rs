@@ -1,5 +1,5 @@
 use http::{HeaderName, HeaderValue, Method, StatusCode};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use proptest::prelude::*;
 
 use super::decoder::Malformed;
@@ -149,6 +149,26 @@ fn indexes_fields_that_were_sent_twice() {
         lengths,
         [1 + text + id, 1 + text + id, 1 + 1 + id, 1 + 1 + id]
     );
+}
+
+#[test]
+fn repeated_fields_become_indexes_although_their_names_start_alike() {
+    let mut encoder = Encoder::default();
+    let mut length = 0;
+    for id in 0..200 {
+        let mut headers = Fields::new();
+        headers.append(Known::XForwardedProto, HeaderValue::from_static("https"));
+        headers.append(Known::XForwardedScheme, HeaderValue::from_static("https"));
+        headers.append(Known::Age, HeaderValue::from(1000 + id));
+
+        let mut block = Vec::new();
+        encoder.encode_response(StatusCode::OK, &headers, &mut block);
+        if id >= 2 {
+            length = length.max(block.len());
+        }
+    }
+    // The status and two indexes. The value that never repeats displaces neither.
+    assert_eq!(length, 3 + 2 + 1 + "1000".len());
 }
 
 type TestResponse = (u16, Vec<(String, String)>, Option<u32>);

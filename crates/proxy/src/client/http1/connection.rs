@@ -141,37 +141,31 @@ impl Http1Connection {
         Poll::Pending
     }
 
-    /// Writes `head` and `data`, with one system call if possible.
-    pub async fn write(&self, head: &[u8], data: &[u8]) -> io::Result<()> {
-        let mut written = 0;
-        while written < head.len() + data.len() {
-            let first = head.get(written..).unwrap_or_default();
-            let second = data
-                .get(written.saturating_sub(head.len())..)
-                .unwrap_or_default();
-            let slices = [IoSlice::new(first), IoSlice::new(second)];
-            let slices = if first.is_empty() {
-                &slices[1..]
-            } else {
-                &slices[..]
-            };
+    /// Writes a start of `head` and `data` with one system call, and returns its length.
+    pub fn poll_write(
+        &self,
+        cx: &mut Context<'_>,
+        head: &[u8],
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let slices = [IoSlice::new(head), IoSlice::new(data)];
+        let slices = if head.is_empty() {
+            &slices[1..]
+        } else {
+            &slices[..]
+        };
 
-            let step = poll_fn(|cx| {
-                Pin::new(&mut self.io.borrow_mut().stream).poll_write_vectored(cx, slices)
-            });
-            match step.await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                n => {
-                    written += n;
-                    self.written.set(self.written.get() + n as u64);
-                }
-            }
+        let stream = &mut self.io.borrow_mut().stream;
+        let written = ready!(Pin::new(stream).poll_write_vectored(cx, slices))?;
+        if written == 0 {
+            return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
-        Ok(())
+        self.written.set(self.written.get() + written as u64);
+        Poll::Ready(Ok(written))
     }
 
-    pub async fn flush(&self) -> io::Result<()> {
-        poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
+    pub fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)
     }
 
     /// Adapts the socket's queues, which a long transfer needs.
@@ -221,7 +215,7 @@ impl Http1Connection {
             // Dropping the socket sends the FIN without another system call. Dropping a tunnel
             // would reset it.
             self.io.borrow_mut().stream.queue_close_notify();
-            return self.flush().await;
+            return poll_fn(|cx| self.poll_flush(cx)).await;
         }
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_shutdown(cx)).await
     }

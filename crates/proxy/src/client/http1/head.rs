@@ -2,11 +2,10 @@
 //! parse differently, to prevent request smuggling.
 
 use bytes::{Bytes, BytesMut};
-use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE};
 use http::{Method, StatusCode, Uri, Version};
 use httparse::Status;
 use memchr::memchr;
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_http::http2;
 
 use crate::exchange::field_case::ReceivedHead;
@@ -297,7 +296,7 @@ fn interpret(
 ) -> Result<Head, HeadError> {
     let http11 = version == Version::HTTP_11;
     // RFC 9112, section 3.2, requires 400 for these.
-    let hosts = headers.get_all(HOST).count();
+    let hosts = headers.get_all(Known::Host).count();
     if hosts > 1 || (http11 && hosts == 0) {
         return Err(HeadError::Host);
     }
@@ -306,7 +305,7 @@ fn interpret(
     let options = connection_options(&headers);
     // Both fields are ignored in HTTP/1.0 (RFC 9110, sections 10.1.1 and 7.8).
     let expect_continue = expects_continue(&headers)? && http11;
-    let upgrade = http11 && headers.contains(UPGRADE);
+    let upgrade = http11 && headers.contains(Known::Upgrade);
     let keep_alive = !options.close && (http11 || options.keep_alive);
 
     Ok(Head {
@@ -327,8 +326,8 @@ fn interpret(
 /// RFC 9112, section 6.3, but stricter: rejects both fields together, repeated fields and unusual
 /// values.
 fn framing(headers: &Fields, http11: bool) -> Result<Framing, HeadError> {
-    let mut encodings = headers.get_all(TRANSFER_ENCODING);
-    let mut lengths = headers.get_all(CONTENT_LENGTH);
+    let mut encodings = headers.get_all(Known::TransferEncoding);
+    let mut lengths = headers.get_all(Known::ContentLength);
     match (encodings.next(), lengths.next()) {
         (None, None) => Ok(Framing::Length(0)),
         (Some(_), Some(_)) => Err(HeadError::ContentLength),
@@ -358,7 +357,7 @@ fn parse_length(value: &[u8]) -> Option<u64> {
 /// Whether the client waits for `100 Continue` before it sends the body.
 #[inline]
 pub fn expects_continue(headers: &Fields) -> Result<bool, HeadError> {
-    match headers.get(EXPECT) {
+    match headers.get(Known::Expect) {
         Some(value) if value.as_bytes().eq_ignore_ascii_case(b"100-continue") => Ok(true),
         Some(_) => Err(HeadError::Expect),
         None => Ok(false),
@@ -374,7 +373,7 @@ struct ConnectionOptions {
 
 fn connection_options(headers: &Fields) -> ConnectionOptions {
     let mut found = ConnectionOptions::default();
-    for value in headers.get_all(CONNECTION) {
+    for value in headers.get_all(Known::Connection) {
         for option in value.as_bytes().split(|b| *b == b',') {
             let option = option.trim_ascii();
             found.close |= option.eq_ignore_ascii_case(b"close");

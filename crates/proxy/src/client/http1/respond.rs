@@ -1,17 +1,19 @@
 //! Writes responses to HTTP/1 clients (RFC 9112). The gateway sets the framing headers itself, and
 //! sends the head and the first data with one system call.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::future::poll_fn;
-use std::io::{self, Write as _};
+use std::io::Write as _;
+use std::mem;
 use std::pin::{Pin, pin};
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRAILER, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderValue, Method, StatusCode, Version};
 use http_body::Frame;
+use portcullis_base::fields::Known;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};
@@ -21,8 +23,16 @@ use super::connection::Http1Connection;
 use crate::client::date;
 use crate::client::service::DownloadBody;
 use crate::exchange::field_case::respell;
-use crate::exchange::field_line::write_field;
+use crate::exchange::field_line::{write_field, write_line};
 use crate::exchange::tolerant_http::ReasonPhrase;
+
+/// The initial room for a head, in bytes. A buffer of up to twice that size is reused.
+const HEAD_ROOM: usize = 1024;
+
+thread_local! {
+    /// Most responses are written at once, so one buffer serves all connections of a worker.
+    static SPARE_HEAD: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Properties of the request that determine the framing of its response.
 pub(super) struct RequestInfo {
@@ -76,9 +86,10 @@ pub(super) async fn respond(
     let mut client = ResponseWriter {
         connection,
         deadlines,
-        pause_limit,
+        stall: Stall::new(pause_limit),
         body,
         head,
+        head_written: 0,
         start,
         end: start,
         needs_reset,
@@ -100,7 +111,7 @@ fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Fra
         // A backend with HTTP/2 can send trailers beside a length. Here they need chunks.
         _ if request.trailers
             && request.version == Version::HTTP_11
-            && response.headers().contains(TRAILER) =>
+            && response.headers().contains(Known::Trailer) =>
         {
             Framing::Chunked
         }
@@ -112,8 +123,8 @@ fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Fra
 
 fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: bool) {
     // A sender of Upgrade must list it in Connection (RFC 9110, section 7.8).
-    let upgrades =
-        response.status() == StatusCode::UPGRADE_REQUIRED && response.headers().contains(UPGRADE);
+    let upgrades = response.status() == StatusCode::UPGRADE_REQUIRED
+        && response.headers().contains(Known::Upgrade);
     let options = match (upgrades, keep_alive) {
         _ if response.status() == StatusCode::SWITCHING_PROTOCOLS => "upgrade",
         (true, true) => "upgrade",
@@ -124,13 +135,14 @@ fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: b
     };
     response
         .headers_mut()
-        .insert(CONNECTION, HeaderValue::from_static(options));
+        .insert(Known::Connection, HeaderValue::from_static(options));
 }
 
 /// Encodes the status line and the fields. The framing fields come from `framing` and not from
 /// `response`, so that they agree with the body as it is sent.
 fn encode_head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
-    let mut out = Vec::with_capacity(512);
+    let mut out = SPARE_HEAD.take();
+    out.reserve(HEAD_ROOM);
     out.extend_from_slice(b"HTTP/1.1 ");
     out.extend_from_slice(response.status().as_str().as_bytes());
     out.push(b' ');
@@ -144,12 +156,12 @@ fn encode_head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Ve
     });
     out.extend_from_slice(b"\r\n");
 
-    let mut has_date = false;
-    for (name, value) in response.headers().iter() {
-        has_date |= name == DATE;
-        // HEAD responses may have the Content-Length of the GET response.
-        if name != TRANSFER_ENCODING && (is_head || name != CONTENT_LENGTH) {
-            write_field(&mut out, name.as_str(), value.as_bytes());
+    for (name, value) in response.headers().lines() {
+        match name.known() {
+            Some(Known::TransferEncoding) => {}
+            // HEAD responses may have the Content-Length of the GET response.
+            Some(Known::ContentLength) if !is_head => {}
+            _ => write_line(&mut out, name, value),
         }
     }
 
@@ -162,7 +174,7 @@ fn encode_head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Ve
         Framing::Chunked => write_field(&mut out, "transfer-encoding", b"chunked"),
         Framing::None | Framing::Close => {}
     }
-    if !has_date {
+    if !response.headers().contains(Known::Date) {
         date::with_now(|now| write_field(&mut out, "date", now.as_bytes()));
     }
     out.extend_from_slice(b"\r\n");
@@ -194,10 +206,11 @@ async fn next_frame_now<B: DownloadBody>(
 struct ResponseWriter<'a, B: DownloadBody> {
     connection: &'a Http1Connection,
     deadlines: &'a Deadlines,
-    pause_limit: Duration,
+    stall: Stall,
     body: &'a mut B,
     /// Precedes the next data: the head, or the framing of chunks.
     head: Vec<u8>,
+    head_written: usize,
     /// The part of the bytes of the connection that is not known to be delivered.
     start: u64,
     end: u64,
@@ -220,7 +233,6 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
                     Some(frame) => frame,
                     // No data yet: send what is buffered before waiting.
                     None => {
-                        self.write(&[]).await?;
                         self.flush().await?;
                         self.next_frame().await?
                     }
@@ -238,10 +250,14 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
                         self.head.extend_from_slice(b"\r\n");
                     }
                     Ok(data) => {
-                        if !keep_alive && self.body.is_end_stream() {
+                        let is_last = self.body.is_end_stream();
+                        if is_last && !keep_alive {
                             self.connection.cork();
                         }
                         self.write(&data).await?;
+                        if is_last {
+                            break;
+                        }
                     }
                     Err(frame) if framing == Framing::Chunked && request.trailers => {
                         write_last_chunk(&mut self.head, &frame);
@@ -257,7 +273,6 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
             }
         }
 
-        self.write(&[]).await?;
         self.flush().await?;
         self.needs_reset = false;
 
@@ -273,20 +288,25 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
     /// Waits until the response has left the gateway, or the client sends its next request.
     async fn deliver(&mut self, keep_alive: bool) -> Result<(), Incomplete> {
         let connection = self.connection;
-        let mut stall = Stall::new(self.pause_limit);
         self.body.set_queued();
         if !keep_alive {
             // The client may have the whole response, and have closed.
-            let _ = self.wait(connection.shutdown()).await;
+            let mut shutdown = pin!(connection.shutdown());
+            let _ = poll_fn(|cx| match shutdown.as_mut().poll(cx) {
+                Poll::Ready(_) => Poll::Ready(()),
+                Poll::Pending => self.poll_stalled(cx).map(drop),
+            })
+            .await;
         }
 
+        self.stall.reset();
         let is_delivered = poll_fn(|cx| {
             // A client that has closed its side may still read.
             let _ = connection.poll_closed(cx);
             if keep_alive && connection.with_input(|input| !input.is_empty()) {
                 return Poll::Ready(true);
             }
-            connection.poll_emptied(cx, SendQueue::unsent, &mut stall, self.deadlines)
+            connection.poll_emptied(cx, SendQueue::unsent, &mut self.stall, self.deadlines)
         });
         if is_delivered.await {
             Ok(())
@@ -311,45 +331,73 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
     }
 
     /// Writes and clears `head`, then writes `data`.
-    async fn write(&mut self, data: &[u8]) -> Result<(), Incomplete> {
-        if !self.head.is_empty() || !data.is_empty() {
-            let connection = self.connection;
-            let mut head = std::mem::take(&mut self.head);
-            self.end += (head.len() + data.len()) as u64;
-            self.wait(connection.write(&head, data)).await?;
-            connection.response_progress();
-            head.clear();
-            self.head = head;
-        }
-        Ok(())
+    fn write(&mut self, mut data: &[u8]) -> impl Future<Output = Result<(), Incomplete>> {
+        self.end += (self.head.len() + data.len()) as u64;
+        poll_fn(move |cx| self.poll_write(cx, &mut data))
     }
 
-    async fn flush(&mut self) -> Result<(), Incomplete> {
-        self.wait(self.connection.flush()).await
-    }
-
-    /// Fails if the client does not read.
-    async fn wait(&mut self, step: impl Future<Output = io::Result<()>>) -> Result<(), Incomplete> {
-        let mut step = pin!(step);
-        let mut stall = Stall::new(self.pause_limit);
+    /// Writes and clears `head`, and passes all that is written to the socket.
+    fn flush(&mut self) -> impl Future<Output = Result<(), Incomplete>> {
+        self.end += self.head.len() as u64;
         poll_fn(|cx| {
-            if let Poll::Ready(done) = step.as_mut().poll(cx) {
-                return Poll::Ready(Ok(done?));
+            if !self.head.is_empty() {
+                ready!(self.poll_write(cx, &mut &[][..]))?;
             }
-
-            // The client may wait for this data before it continues its request.
-            self.connection.response_progress();
-            self.connection.size_queues();
-            self.body.drive_upload(cx);
-            ready!(stall.poll(cx, self.deadlines, || self.connection.progress()));
-            Poll::Ready(Err(self.abandon()))
+            let Poll::Ready(flushed) = self.connection.poll_flush(cx) else {
+                return self.poll_stalled(cx).map(Err);
+            };
+            self.stall.reset();
+            Poll::Ready(Ok(flushed?))
         })
-        .await
+    }
+
+    /// Advances `data` by what is written.
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        data: &mut &[u8],
+    ) -> Poll<Result<(), Incomplete>> {
+        while self.head_written < self.head.len() || !data.is_empty() {
+            let head = self.head.get(self.head_written..).unwrap_or_default();
+            let Poll::Ready(written) = self.connection.poll_write(cx, head, data) else {
+                return self.poll_stalled(cx).map(Err);
+            };
+            let written = written?;
+            let of_head = written.min(head.len());
+            self.head_written += of_head;
+            *data = data.get(written - of_head..).unwrap_or_default();
+        }
+
+        self.head.clear();
+        self.head_written = 0;
+        self.stall.reset();
+        self.connection.response_progress();
+        Poll::Ready(Ok(()))
+    }
+
+    /// Ready if the client has not read for too long.
+    #[cold]
+    fn poll_stalled(&mut self, cx: &mut Context<'_>) -> Poll<Incomplete> {
+        // The client may wait for this data before it continues its request.
+        self.connection.response_progress();
+        self.connection.size_queues();
+        self.body.drive_upload(cx);
+        ready!(
+            self.stall
+                .poll(cx, self.deadlines, || self.connection.progress())
+        );
+        Poll::Ready(self.abandon())
     }
 }
 
 impl<B: DownloadBody> Drop for ResponseWriter<'_, B> {
     fn drop(&mut self) {
+        if self.head.capacity() <= 2 * HEAD_ROOM {
+            self.head.clear();
+            // The buffer is gone while the thread ends.
+            let _ = SPARE_HEAD.try_with(|spare| spare.set(mem::take(&mut self.head)));
+        }
+
         if self.needs_reset {
             self.connection.reset();
         }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, HOST, SEC_WEBSOCKET_KEY, UPGRADE};
-use http::{HeaderValue, Method, Uri, Version};
+use http::{Extensions, HeaderValue, Method, Uri, Version};
 use http_body::{Frame, SizeHint};
-use portcullis_base::message::Request;
+use portcullis_base::message::{Request, RequestParts};
 use portcullis_base::names::canonical_host;
 use portcullis_http::http2::{HeadFault, RequestHead};
 use portcullis_net::deadlines::{Deadline, Deadlines};
@@ -67,9 +67,9 @@ pub fn read_head(
         }
     }
 
-    let mut request = Request::new(());
+    let mut extensions = Extensions::new();
     let is_extended_connect = head.is_extended_connect();
-    *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
+    let uri = if head.method == Method::CONNECT && !is_extended_connect {
         host()
             .and_then(|host| Uri::try_from(host).ok())
             .ok_or(HeadError::Host)?
@@ -81,14 +81,19 @@ pub fn read_head(
         }
         let (target, original) = parse_target(&head.path, path)?;
         if let Some(original) = original {
-            request.extensions_mut().insert(original);
+            extensions.insert(original);
         }
         target
     };
-    *request.method_mut() = head.method;
-    *request.version_mut() = version;
-    *request.headers_mut() = head.headers;
 
+    let parts = RequestParts {
+        method: head.method,
+        uri,
+        version,
+        headers: head.headers,
+        extensions,
+    };
+    let mut request = Request::from_parts(parts, ());
     if is_extended_connect {
         if !rules.allows_websockets {
             return Err(HeadError::HeaderBlock);

@@ -8,9 +8,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, DATE};
 use http::{HeaderValue, Method, StatusCode};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_base::message::{Response, ResponseParts};
 use portcullis_http::http2;
 use portcullis_http::http2::{HeadFault, RequestHead};
@@ -41,25 +40,21 @@ pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream
 {
     let open = OpenStream::enter(connection);
     let tasks = &connection.worker.stream_tasks;
-    let connection = connection.clone();
-    // Boxed, because the future is moved and has several kilobytes.
-    let mut serving = Some(pin_in_place(
-        || async move { serve(&open, &mut request).await },
-    ));
-
-    // If the gateway closes the connection for abuse, the request is logged with that reason.
-    tasks.spawn(poll_fn(move |cx| {
-        match (connection.activity.abuse(), &mut serving) {
-            (None, Some(stream)) => stream.as_mut().poll(cx),
-            (Some(abuse), stream) => {
-                connection
-                    .worker
-                    .journal
-                    .abort(stream.take(), abuse.name(R::VERSION));
-                Poll::Ready(())
+    tasks.spawn(pin_in_place(|| async move {
+        let connection = open.connection();
+        let mut serving = pin!(Some(serve(&open, &mut request)));
+        poll_fn(|cx| {
+            // If the gateway closes the connection for abuse, the request is logged with that reason.
+            if let Some(abuse) = connection.activity.abuse() {
+                let journal = &connection.worker.journal;
+                journal.abort(abuse.name(R::VERSION), || serving.set(None));
             }
-            (None, None) => Poll::Ready(()),
-        }
+            match serving.as_mut().as_pin_mut() {
+                Some(stream) => stream.poll(cx),
+                None => Poll::Ready(()),
+            }
+        })
+        .await;
     }));
 }
 
@@ -276,13 +271,13 @@ fn finish_head<B: DownloadBody>(
     ) = response.into_parts();
 
     let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    if !headers.contains(CONTENT_LENGTH)
+    if !headers.contains(Known::ContentLength)
         && let Some(length @ 1..) = body.size_hint().exact()
     {
-        headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
+        headers.insert(Known::ContentLength, HeaderValue::from(length));
     }
-    if !headers.contains(DATE) {
-        date::with_now(|now| headers.insert(DATE, now));
+    if !headers.contains(Known::Date) {
+        date::with_now(|now| headers.insert(Known::Date, now));
     }
 
     let ends = bodiless || body.is_end_stream();

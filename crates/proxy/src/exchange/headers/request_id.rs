@@ -1,9 +1,7 @@
 //! `X-Request-ID`. Valid IDs from clients are kept, so that traces continue at the backend.
 
 use http::HeaderValue;
-use portcullis_base::fields::{Fields, Value};
-
-use super::X_REQUEST_ID;
+use portcullis_base::fields::{Fields, Known, Value};
 
 /// Longer IDs are replaced.
 const MAX_LENGTH: usize = 128;
@@ -11,22 +9,22 @@ const MAX_LENGTH: usize = 128;
 /// Returns the ID from the client if it is valid. If there are several fields, the first one
 /// counts.
 pub fn sent(headers: &Fields) -> Option<Value<'_>> {
-    headers.get(&X_REQUEST_ID).filter(|id| is_safe(*id))
+    headers.get(Known::XRequestId).filter(|id| is_safe(*id))
 }
 
 /// Keeps a valid ID from the client. Otherwise sets a new one if `generate` is set, or removes the
 /// field.
 pub fn ensure(headers: &mut Fields, generate: bool) -> Option<Value<'_>> {
     if let Some(sent) = sent(headers) {
-        if headers.get_all(&X_REQUEST_ID).nth(1).is_some() {
-            headers.insert(&X_REQUEST_ID, sent.owned());
+        if headers.get_all(Known::XRequestId).nth(1).is_some() {
+            headers.insert(Known::XRequestId, sent.owned());
         }
     } else if generate {
-        headers.insert(&X_REQUEST_ID, Value::new(&random())?);
+        headers.insert(Known::XRequestId, Value::new(&random())?);
     } else {
-        headers.remove(&X_REQUEST_ID);
+        headers.remove(Known::XRequestId);
     }
-    headers.get(&X_REQUEST_ID)
+    headers.get(Known::XRequestId)
 }
 
 /// Allows the characters of hexadecimal, UUID, Base64, ULID and hierarchical IDs, which need no

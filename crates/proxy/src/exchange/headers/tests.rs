@@ -135,19 +135,23 @@ fn renames_or_removes_client_information() {
         map.get(X_ORIGINAL_FORWARDED_FOR).unwrap(),
         "6.6.6.6, 7.7.7.7"
     );
-    assert_eq!(map.get(X_ORIGINAL_FORWARDED_HOST).unwrap(), "evil.example");
+    assert_eq!(
+        map.get(Known::XOriginalForwardedHost).unwrap(),
+        "evil.example"
+    );
 }
 
 #[test]
 fn clients_cannot_forge_managed_fields() {
-    for (name, handling) in &MANAGED {
+    for (name, handling) in MANAGED {
+        let name = name.header_name();
         let sent = [(name.as_str(), "forged")];
         let mut map = headers(&sent);
         strip_request(&mut map, true);
         let left: Vec<_> = map.names().cloned().collect();
         match handling {
             Handling::Dropped => assert!(left.is_empty(), "{name}: {left:?}"),
-            Handling::Renamed(other) => assert_eq!(left, [other], "{name}"),
+            Handling::Renamed(other) => assert_eq!(left, [other.header_name()], "{name}"),
             Handling::Decided => assert_eq!(left, [name], "{name}"),
         }
         let others = ["_", ".", "~", "+", "!"].map(|letter| name.as_str().replacen('-', letter, 1));
@@ -162,7 +166,8 @@ fn clients_cannot_forge_managed_fields() {
     let mut map = Fields::new();
     let value = HeaderValue::from_static("x");
     ClientFields::new(&value, &value, value.clone(), true).insert_into(&mut map);
-    assert!(map.names().all(is_claim), "{map:?}");
+    map.remove_all(CLAIMS);
+    assert!(map.is_empty(), "{map:?}");
 }
 
 #[test]

@@ -32,10 +32,7 @@ pub fn set(
         Sanitize | ForwardOnly | AlwaysForwardOnly => None,
     };
 
-    // Hashing the long name takes longer than a pass over the usual number of fields.
-    if headers.contains(&X_FORWARDED_CLIENT_CERT) {
-        headers.remove(X_FORWARDED_CLIENT_CERT);
-    }
+    headers.remove(X_FORWARDED_CLIENT_CERT);
     let value = match (received, own) {
         (Some(received), Some(own)) => {
             HeaderValue::from_bytes(&[received.as_bytes(), b",", own.as_bytes()].concat()).ok()

@@ -3,10 +3,9 @@
 
 use std::borrow::Cow;
 
-use http::header::HOST;
 use http::{HeaderValue, Uri, Version};
 use memchr::memrchr;
-use portcullis_base::fields::{AsValue, Value};
+use portcullis_base::fields::{AsValue, Known, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::names::domains::{is_address, is_for_development};
@@ -21,8 +20,9 @@ use crate::pipeline::refusal::Refusal;
 
 /// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have
 /// neither.
+#[inline]
 pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Box<Refusal>> {
-    let mut fields = request.headers().get_all(HOST);
+    let mut fields = request.headers().get_all(Known::Host);
     let field = fields.next();
     if fields.next().is_some() {
         return Err(Refusal::bad_request("the request has more than one Host"));
@@ -59,6 +59,7 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
 }
 
 /// Returns the canonical host.
+#[inline]
 pub fn host<'a>(
     authority: Option<&'a HeaderValue>,
     sni: Option<&'a str>,

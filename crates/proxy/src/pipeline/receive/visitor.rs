@@ -5,9 +5,8 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::header::{HOST, UPGRADE};
 use http::{HeaderValue, Version};
-use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::fields::{AsValue, Fields, Known, Value};
 use portcullis_base::names::canonical_host;
 use portcullis_snapshot::Snapshot;
 use portcullis_tls::client_auth::ChainError;
@@ -18,7 +17,7 @@ use super::sender::Sender;
 use super::target::authority_text;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
-use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip_request};
+use crate::exchange::headers::{request_id, strip_request};
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::settings::RequestSettings;
 
@@ -142,7 +141,7 @@ impl<'a> Visitor<'a> {
         if let Some(protocol) = strip_request(fields, keeps_underscores)
             && version >= Version::HTTP_11
         {
-            fields.insert(UPGRADE, protocol);
+            fields.insert(Known::Upgrade, protocol);
         }
 
         // A subrequest or a variable may have generated the ID already.
@@ -150,7 +149,7 @@ impl<'a> Visitor<'a> {
             && settings.generate_request_id
             && request_id::sent(fields).is_none()
         {
-            fields.insert(X_REQUEST_ID, id);
+            fields.insert(Known::XRequestId, id);
         }
         identified(request_id::ensure(fields, settings.generate_request_id));
 
@@ -160,12 +159,12 @@ impl<'a> Visitor<'a> {
         }
 
         if let Some(host) = self.forwarded_host().or(self.authority) {
-            fields.insert(&X_FORWARDED_HOST, host);
+            fields.insert(Known::XForwardedHost, host);
         }
         if let Some(authority) = self.authority
-            && !fields.get_all(HOST).eq([authority])
+            && !fields.get_all(Known::Host).eq([authority])
         {
-            fields.insert(HOST, authority);
+            fields.insert(Known::Host, authority);
         }
 
         connection.client_fields(
@@ -178,6 +177,10 @@ impl<'a> Visitor<'a> {
     #[inline]
     fn set_client_cert_header(&self, fields: &mut Fields) {
         let connection = self.connection;
+        if connection.mesh_client().is_none() && !fields.contains(Known::XForwardedClientCert) {
+            return;
+        }
+
         let settings = &self.settings.settings;
         let trusts_received = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
             && self.sender.is_peer();

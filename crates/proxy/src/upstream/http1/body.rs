@@ -20,7 +20,7 @@ type Item = Result<Decoded, UpstreamError>;
 /// A body that is still arriving. Dropping it before its end closes the connection.
 pub struct Http1ResponseBody<B> {
     /// `None` after the end or an error.
-    exchange: Option<Box<Http1Exchange<B>>>,
+    exchange: Option<Http1Exchange<B>>,
     decoder: BodyDecoder,
     keep_alive: Option<Duration>,
     read_ahead: Option<ReadAhead>,
@@ -48,13 +48,13 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         exchange: Http1Exchange<B>,
         decoder: BodyDecoder,
         keep_alive: Option<Duration>,
-    ) -> Self {
-        Self {
-            exchange: Some(Box::new(exchange)),
+    ) -> Box<Self> {
+        Box::new(Self {
+            exchange: Some(exchange),
             decoder,
             keep_alive,
             read_ahead: None,
-        }
+        })
     }
 
     pub fn poll_frame(

@@ -1,15 +1,25 @@
 //! Encodes request heads. Framing headers are always generated, never copied from the request.
 
-use http::header::{self, HeaderName};
 use http::{Method, Uri, Version};
 use http_body::Body;
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known, KnownSet};
 use portcullis_snapshot::routing::hosts::Persistence;
 
-use crate::exchange::field_line::write_field;
+use crate::exchange::field_line::{write_field, write_line};
 use crate::exchange::headers::upgrade;
 use crate::exchange::original_target::OriginalTarget;
 use crate::upstream::head::OutgoingHead;
+
+/// Fields that [`encode`] generates or omits.
+const NOT_COPIED: KnownSet = KnownSet::of(&[
+    Known::ContentLength,
+    Known::TransferEncoding,
+    Known::Connection,
+    Known::Expect,
+    Known::KeepAlive,
+    Known::ProxyConnection,
+    Known::Http2Settings,
+]);
 
 /// Length of the request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +61,7 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     });
 
     // HTTP/1.1 requires Host, which a client of HTTP/2 need not send (RFC 9112, section 3.2).
-    if !parts.headers.contains(header::HOST) {
+    if !parts.headers.contains(Known::Host) {
         let authority = parts
             .uri
             .authority()
@@ -59,27 +69,19 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         write_field(out, "host", authority.as_bytes());
     }
 
-    let mut upgrade = false;
-    let mut te = false;
-    let mut expect = false;
-    for (name, value) in parts.headers.iter() {
-        if *name == header::UPGRADE {
-            // Header rules can set the field after that of the client was checked.
-            upgrade = upgrade::is_offered(&parts.headers);
-            if !upgrade {
-                continue;
-            }
-        }
-        te |= *name == header::TE;
-        expect |= *name == header::EXPECT;
-        if !is_framing(name) {
-            write_field(out, name.as_str(), value.as_bytes());
+    // Header rules can set `Upgrade` after that of the client was checked.
+    let upgrade = parts.headers.contains(Known::Upgrade) && upgrade::is_offered(&parts.headers);
+    for (name, value) in parts.headers.lines() {
+        match name.known() {
+            Some(Known::Upgrade) if !upgrade => {}
+            Some(known) if NOT_COPIED.contains(known) => {}
+            _ => write_line(out, name, value),
         }
     }
     out.extend_from_slice(client_fields.lines());
 
     // `Connection` must list both fields (RFC 9110, sections 7.8 and 10.1.4).
-    out.extend_from_slice(match (upgrade, te) {
+    out.extend_from_slice(match (upgrade, parts.headers.contains(Known::Te)) {
         (false, false) => b"",
         (true, false) => b"connection: upgrade\r\n",
         (false, true) => b"connection: te\r\n",
@@ -89,7 +91,8 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         out.extend_from_slice(b"connection: close\r\n");
     }
 
-    let expect = expect && may_expect_continue(parts.version, framing);
+    let expect =
+        parts.headers.contains(Known::Expect) && may_expect_continue(parts.version, framing);
     if expect {
         out.extend_from_slice(b"expect: 100-continue\r\n");
     }
@@ -123,7 +126,7 @@ fn write_framing(head: &OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec
 fn needs_http11(headers: &Fields, framing: RequestFraming) -> bool {
     framing == RequestFraming::Chunked
         || upgrade::is_offered(headers)
-        || headers.contains(header::EXPECT)
+        || headers.contains(Known::Expect)
 }
 
 /// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110,
@@ -135,16 +138,4 @@ fn may_expect_continue(version: Version, framing: RequestFraming) -> bool {
 /// Returns the origin form (RFC 9112, section 3.2.1) or `*`.
 fn target(uri: &Uri) -> &str {
     uri.path_and_query().map_or("/", |target| target.as_str())
-}
-
-/// Fields that [`encode`] generates or omits.
-fn is_framing(name: &HeaderName) -> bool {
-    *name == header::CONTENT_LENGTH
-        || *name == header::TRANSFER_ENCODING
-        || *name == header::CONNECTION
-        || *name == header::EXPECT
-        || matches!(
-            name.as_str(),
-            "keep-alive" | "proxy-connection" | "http2-settings"
-        )
 }

@@ -8,13 +8,12 @@ use std::mem::MaybeUninit;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http::header::{self, HeaderName, HeaderValue};
-use http::{Method, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode};
 use memchr::memmem;
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::{Fields, Known, KnownSet, Value};
 
 use crate::exchange::field_case::ReceivedHead;
-use crate::exchange::headers::{KEEP_ALIVE, PROXY_CONNECTION, keeps_upgrade_field};
+use crate::exchange::headers::keeps_upgrade_field;
 use crate::exchange::tolerant_http::{self, ReasonPhrase};
 use crate::upstream::error::FailureReason;
 
@@ -208,7 +207,7 @@ struct HopByHop {
     /// Idle timeout of the backend, from `Keep-Alive`.
     idle_timeout: Option<Duration>,
     /// Fields that `Connection` lists.
-    listed: HashSet<HeaderName>,
+    listed: Vec<HeaderName>,
 }
 
 impl HopByHop {
@@ -219,24 +218,27 @@ impl HopByHop {
 
         // Fields about the connection end at this hop (RFC 9110, section 7.6.1).
         if status != StatusCode::SWITCHING_PROTOCOLS {
-            for value in headers.get_all(header::CONNECTION) {
+            for value in headers.get_all(Known::Connection) {
                 all.add_connection(value, status);
             }
-            headers.remove(header::CONNECTION);
+            headers.remove(Known::Connection);
         }
-        for value in headers.get_all(&KEEP_ALIVE) {
+        for value in headers.get_all(Known::KeepAlive) {
             all.add_keep_alive(value);
         }
 
-        headers.remove(header::TRANSFER_ENCODING);
-        headers.remove(&KEEP_ALIVE);
-        headers.remove(&PROXY_CONNECTION);
+        headers.remove_all(KnownSet::of(&[
+            Known::TransferEncoding,
+            Known::KeepAlive,
+            Known::ProxyConnection,
+        ]));
         // `Upgrade: h2c` in other responses is an offer to the gateway.
         if !keeps_upgrade_field(status) {
-            headers.remove(header::UPGRADE);
+            headers.remove(Known::Upgrade);
         }
         if !all.listed.is_empty() {
-            headers.remove_if(|name| all.listed.contains(name));
+            let listed: HashSet<_> = all.listed.iter().collect();
+            headers.remove_if(|name| listed.contains(name));
         }
         Ok(all)
     }
@@ -245,7 +247,7 @@ impl HopByHop {
     #[inline]
     fn read_framing(&mut self, headers: &mut Fields) -> Result<(), FailureReason> {
         let mut lengths = 0;
-        for value in headers.get_all(header::CONTENT_LENGTH) {
+        for value in headers.get_all(Known::ContentLength) {
             let length =
                 parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
             if self.length.is_some_and(|other| other != length) {
@@ -260,10 +262,10 @@ impl HopByHop {
         if lengths > 1
             && let Some(length) = self.length
         {
-            headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
+            headers.insert(Known::ContentLength, HeaderValue::from(length));
         }
 
-        for value in headers.get_all(header::TRANSFER_ENCODING) {
+        for value in headers.get_all(Known::TransferEncoding) {
             if self.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
                 return Err(FailureReason::InvalidResponse("unknown transfer-encoding"));
             }
@@ -285,7 +287,7 @@ impl HopByHop {
             } else if token.eq_ignore_ascii_case(b"upgrade") && keeps_upgrade_field(status) {
                 // The client needs `Upgrade` to see which protocol is required.
             } else if let Ok(name) = HeaderName::from_bytes(token) {
-                self.listed.insert(name);
+                self.listed.push(name);
             }
         }
     }
@@ -338,7 +340,7 @@ impl HopByHop {
             }
             Some(0) => ResponseFraming::Empty,
             Some(length) => ResponseFraming::Length(length),
-            None if self.chunked => ResponseFraming::Chunked(self.listed.into_iter().collect()),
+            None if self.chunked => ResponseFraming::Chunked(self.listed.into()),
             None => ResponseFraming::Close,
         };
 
@@ -347,7 +349,7 @@ impl HopByHop {
         let contradicts =
             never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
         if never_has_body {
-            headers.remove(header::CONTENT_LENGTH);
+            headers.remove(Known::ContentLength);
         }
 
         // HTTP/1.0 closes the connection unless it says otherwise (RFC 9112, section 9.3).

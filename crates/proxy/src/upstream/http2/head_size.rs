@@ -37,7 +37,7 @@ impl HeadSize {
             total: ADDED_FIELDS + line + about_client,
             longest_field: line.max(about_client),
         };
-        request.headers.iter().fold(start, |size, (name, value)| {
+        request.headers.lines().fold(start, |size, (name, value)| {
             size.with_field(name.as_str().len(), value.len())
         })
     }

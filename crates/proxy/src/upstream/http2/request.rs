@@ -1,12 +1,24 @@
 //! Encodes request heads for HTTP/2 (RFC 9113, section 8.3.1).
 
 use http::uri::Scheme;
-use http::{Method, Version, header};
+use http::{Method, Version};
 use http_body::Body;
-use portcullis_base::fields::{AsValue, Value};
+use portcullis_base::fields::{AsName, AsValue, Known, KnownSet, Value};
 use portcullis_http::http2::hpack::Encoder;
 
 use crate::upstream::head::OutgoingHead;
+
+/// These are generated, or specific to a connection (RFC 9113, section 8.2.2).
+const NOT_COPIED: KnownSet = KnownSet::of(&[
+    Known::Host,
+    Known::ContentLength,
+    Known::TransferEncoding,
+    Known::Connection,
+    Known::Upgrade,
+    Known::KeepAlive,
+    Known::ProxyConnection,
+    Known::Http2Settings,
+]);
 
 /// A request head that is ready to be encoded.
 pub struct Http2Request<'a> {
@@ -24,7 +36,7 @@ impl<'a> Http2Request<'a> {
         let parts = head.parts;
         let host = parts
             .headers
-            .get(header::HOST)
+            .get(Known::Host)
             .map(Value::as_bytes)
             .filter(|host| is_authority(host));
         let authority = host.or_else(|| Some(parts.uri.authority()?.as_str().as_bytes()))?;
@@ -33,7 +45,7 @@ impl<'a> Http2Request<'a> {
         // (RFC 9110, section 10.1.1).
         let expects = !body.is_end_stream()
             && parts.version >= Version::HTTP_11
-            && parts.headers.contains(header::EXPECT);
+            && parts.headers.contains(Known::Expect);
         let length = content_length(head, body);
         Some(Self {
             head,
@@ -62,31 +74,29 @@ impl<'a> Http2Request<'a> {
             output,
         );
 
-        for (name, value) in parts.headers.iter() {
-            match name.as_str() {
-                // These are generated, or specific to a connection (RFC 9113, section 8.2.2).
-                "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => {}
-                "keep-alive" | "proxy-connection" | "http2-settings" => {}
+        for (name, value) in parts.headers.lines() {
+            match name.known() {
+                Some(known) if NOT_COPIED.contains(known) => {}
                 // HTTP/2 allows only this value. gRPC requires it.
-                "te" if value != "trailers" => {}
-                "expect" if !self.expects => {}
+                Some(Known::Te) if value != "trailers" => {}
+                Some(Known::Expect) if !self.expects => {}
                 // Clients share the table, and the length of a block must not confirm a guess
                 // (RFC 7541, section 7.1).
-                "authorization" | "cookie" | "proxy-authorization" => {
+                Some(Known::Authorization | Known::Cookie | Known::ProxyAuthorization) => {
                     Encoder::secret_field(name, value, output)
                 }
                 _ => encoder.field(name, value, output),
             }
         }
         for (name, value) in client_fields.iter() {
-            encoder.field(name, value.as_value(), output);
+            encoder.field(name.as_name(), value.as_value(), output);
         }
 
         let mut digits = itoa::Buffer::new();
         if let Some(length) = self.length
             && let Some(length) = Value::new(digits.format(length).as_bytes())
         {
-            encoder.field(&header::CONTENT_LENGTH, length, output);
+            encoder.field(Known::ContentLength.as_name(), length, output);
         }
     }
 }
