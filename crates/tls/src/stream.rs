@@ -62,6 +62,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         self.buffered
     }
 
+    /// Whether a read has nothing to do until the socket is readable.
+    pub fn waits_for_socket(&self) -> bool {
+        !self.is_new && self.session.wants_read()
+    }
+
     /// Ends the session with the next flush.
     pub fn queue_close_notify(&mut self) {
         self.session.send_close_notify();
@@ -120,6 +125,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         Err(io::Error::new(ErrorKind::InvalidData, error))
     }
 
+    #[inline(always)]
     fn take_plaintext(&mut self, plaintext: &mut ReadBuf<'_>) -> io::Result<()> {
         while plaintext.remaining() > 0 && !self.session.wants_read() {
             let mut reader = self.session.reader();

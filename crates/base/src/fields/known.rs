@@ -270,18 +270,18 @@ mod tests {
     use super::*;
 
     fn find(token: &[u8]) -> Option<&'static HeaderName> {
-        number(token, hash(token)).map(|number| &NAMES[number as usize])
+        Known::find(token, hash(token)).map(Known::header_name)
     }
 
     #[test]
     fn a_name_with_one_changed_byte_is_found_only_if_it_differs_in_case() {
-        for name in &NAMES {
+        for name in &HEADER_NAMES {
             for (place, byte) in
                 (0..name.as_str().len()).flat_map(|at| (b' '..=255).map(move |it| (at, it)))
             {
                 let mut token = name.as_str().as_bytes().to_vec();
                 token[place] = byte;
-                let expected = NAMES
+                let expected = HEADER_NAMES
                     .iter()
                     .find(|it| token.eq_ignore_ascii_case(it.as_ref()));
                 assert_eq!(find(&token), expected, "{}", token.escape_ascii());

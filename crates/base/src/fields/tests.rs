@@ -93,26 +93,6 @@ fn a_thread_keeps_only_so_many_blocks_and_no_large_one() {
     assert_eq!(reused(count), block::MAX_KEPT);
 }
 
-#[test]
-fn a_name_that_differs_from_a_known_one_in_one_letter_is_another() {
-    for known in [
-        Known::Te,
-        Known::Host,
-        Known::Expires,
-        Known::UserAgent,
-        Known::SslClientSubjectDn,
-    ] {
-        let text = known.as_str();
-        let fields = parse(format!("{}: a\r\n\r\n", text.to_uppercase()).as_bytes()).unwrap();
-        assert!(fields.contains(known) && fields.contains(known.header_name()));
-
-        for place in 0..text.len() {
-            let other = format!("{}q{}: a\r\n\r\n", &text[..place], &text[place + 1..]);
-            assert!(!parse(other.as_bytes()).unwrap().contains(known), "{other}");
-        }
-    }
-}
-
 proptest! {
     #[test]
     fn behaves_like_a_header_map(steps in vec((0..6, 0..NAMES.len(), "[a-c]{0,90}", any::<bool>()), 0..40)) {

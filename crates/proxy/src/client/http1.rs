@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use http::{Extensions, Version};
 use portcullis_base::message::{Request, RequestParts, Response};
@@ -24,7 +24,7 @@ use portcullis_net::send_queue::{SendQueue, UNTRACKED};
 use portcullis_net::stall::{MIN_PROGRESS, Stall};
 
 use self::connection::Http1Connection;
-use self::head::{Head, HeadError, take_head};
+use self::head::{Head, HeadError, take_text};
 use self::respond::{RequestInfo, respond};
 use super::body::RequestBody;
 use super::service::{ClientLimits, DownloadBody, Service};
@@ -70,8 +70,7 @@ pub async fn serve(
             }
             Ok(None) => break,
             Err(error) => {
-                let response = service.refuse(error, Version::HTTP_11);
-                Box::pin(refuse(&connection, response, &limits, deadlines)).await;
+                Box::pin(refuse(&connection, error, service, &limits, deadlines)).await;
                 client_may_send = true;
                 break;
             }
@@ -139,14 +138,14 @@ enum Next<T> {
     Upgrade(T),
 }
 
-/// Waits for a request head. Returns `None` if the connection must close without a response.
+/// Waits for the text of a request head. Returns `None` if the connection must close without a response.
 async fn next_head(
     connection: &Rc<Http1Connection>,
     limits: &ClientLimits,
     is_first: bool,
     deadline: &mut Deadline,
     drain: &mut DrainWatch,
-) -> Result<Option<Head>, HeadError> {
+) -> Result<Option<Bytes>, HeadError> {
     let mut scanned = 0;
     let mut is_draining = false;
     let mut has_started = connection.with_input(|input| !input.is_empty());
@@ -164,7 +163,7 @@ async fn next_head(
             return Ok(None);
         }
         if let Some(head) =
-            connection.with_input(|input| take_head(input, &mut scanned, limits.head))?
+            connection.with_input(|input| take_text(input, &mut scanned, limits.head))?
         {
             return Ok(Some(head));
         }
@@ -206,12 +205,20 @@ async fn next_head(
 /// Serves one request: calls the service, sends its response, and decides what follows.
 async fn exchange<S: Service>(
     connection: &Rc<Http1Connection>,
-    head: Head,
+    text: Bytes,
     service: &S,
     limits: &ClientLimits,
     deadlines: &Deadlines,
     drain: &DrainWatch,
 ) -> Next<<S::Body as DownloadBody>::Tunnel> {
+    let head = match head::parse(text, limits.head) {
+        Ok(head) => head,
+        Err(error) => {
+            Box::pin(refuse(connection, error, service, limits, deadlines)).await;
+            return Next::Linger;
+        }
+    };
+
     connection.expect_body(&head, limits.body_timeout);
     // Data after a CONNECT is meant for a tunnel (RFC 9110, section 9.3.6).
     let keep_alive =
@@ -337,10 +344,12 @@ async fn discard(connection: &Rc<Http1Connection>) -> bool {
 /// Sends the response to an invalid head.
 async fn refuse(
     connection: &Rc<Http1Connection>,
-    mut response: Response<impl DownloadBody>,
+    error: HeadError,
+    service: &impl Service,
     limits: &ClientLimits,
     deadlines: &Deadlines,
 ) {
+    let mut response = service.refuse(error, Version::HTTP_11);
     let info = RequestInfo {
         method: http::Method::GET,
         version: Version::HTTP_11,

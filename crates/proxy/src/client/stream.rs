@@ -73,6 +73,18 @@ impl ClientStream {
         }
     }
 
+    /// Pending if a read would be. It costs half as much as that read.
+    #[inline]
+    pub fn poll_may_read(&self, cx: &mut Context<'_>) -> Poll<()> {
+        match self {
+            // The read reports an error.
+            Self::Tls(stream) if stream.waits_for_socket() => {
+                stream.socket().poll_read_ready(cx).map(drop)
+            }
+            _ => Poll::Ready(()),
+        }
+    }
+
     /// Bytes that the socket has not taken.
     fn buffered(&self) -> u64 {
         if let Self::Tls(stream) = self {

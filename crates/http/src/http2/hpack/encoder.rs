@@ -201,9 +201,14 @@ impl Encoder {
 fn hash(name: Name<'_>, value: Value<'_>) -> u32 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let [first, last] = ends(value.as_bytes());
-    // The starts of names are often the same, as in `x-forwarded-`.
-    let [start, end] = ends(name.as_str().as_bytes());
-    let name = start.wrapping_add(end);
+    let name = match name.known() {
+        Some(known) => known as u64,
+        None => {
+            // The starts of names are often the same, as in `x-forwarded-`.
+            let [start, end] = ends(name.as_str().as_bytes());
+            start.wrapping_add(end)
+        }
+    };
     let mixed = (first ^ name.rotate_left(23)).wrapping_mul(FACTOR) ^ last.rotate_left(41);
     let mixed = (mixed ^ value.len() as u64).wrapping_mul(FACTOR);
     (mixed >> 32) as u32
@@ -247,7 +252,7 @@ fn string(text: &[u8], output: &mut Vec<u8>) {
 }
 
 /// Encodes an integer that starts in the low `prefix` bits after `form` (RFC 7541, section 5.1).
-#[inline]
+#[inline(always)]
 pub fn integer(form: u8, prefix: u32, value: usize, output: &mut Vec<u8>) {
     let mask = (1 << prefix) - 1;
     if value < mask {
@@ -256,7 +261,11 @@ pub fn integer(form: u8, prefix: u32, value: usize, output: &mut Vec<u8>) {
     }
 
     output.push(form | mask as u8);
-    let mut rest = value - mask;
+    continue_integer(value - mask, output);
+}
+
+/// Encodes what exceeds the prefix, seven bits at a time.
+fn continue_integer(mut rest: usize, output: &mut Vec<u8>) {
     while rest >= 0x80 {
         output.push(rest as u8 | 0x80);
         rest >>= 7;

@@ -362,6 +362,7 @@ impl Io {
             self.is_large = false;
         }
 
+        ready!(self.stream.poll_may_read(cx));
         with_scratch(|buffer| {
             let mut buffer = ReadBuf::new(buffer);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;

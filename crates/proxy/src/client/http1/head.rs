@@ -127,13 +127,24 @@ pub struct HeadLimits {
     pub is_tolerant: bool,
 }
 
-/// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier
-/// calls have searched, so that no byte is searched twice.
+/// Both steps of reading a head: [`take_text`], then [`parse`].
+#[cfg(any(test, feature = "testing"))]
 pub fn take_head(
     input: &mut BytesMut,
     scanned: &mut usize,
     limits: HeadLimits,
 ) -> Result<Option<Head>, HeadError> {
+    let text = take_text(input, scanned, limits)?;
+    text.map(|text| parse(text, limits)).transpose()
+}
+
+/// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier
+/// calls have searched, so that no byte is searched twice.
+pub fn take_text(
+    input: &mut BytesMut,
+    scanned: &mut usize,
+    limits: HeadLimits,
+) -> Result<Option<Bytes>, HeadError> {
     skip_empty_lines(input, scanned);
     let Some(end) = find_end(input, scanned)? else {
         return if input.len() > limits.bytes {
@@ -147,7 +158,7 @@ pub fn take_head(
     }
 
     *scanned = 0;
-    parse(input.split_to(end).freeze(), limits).map(Some)
+    Ok(Some(input.split_to(end).freeze()))
 }
 
 /// RFC 9112, section 2.2: empty lines before a request line are ignored.
@@ -180,8 +191,8 @@ fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, HeadErro
     Ok(None)
 }
 
-/// Parses a complete head. One with a malformed field is left to [`parse_sloppy`].
-fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
+/// Parses the result of [`take_text`].
+pub fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let mut fields = [const { std::mem::MaybeUninit::uninit() }; MAX_FIELDS];
     let mut request = httparse::Request::new(&mut []);
     let fields = fields

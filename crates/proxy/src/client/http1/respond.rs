@@ -413,6 +413,8 @@ impl<B: DownloadBody> Drop for ResponseWriter<'_, B> {
 
 #[cfg(test)]
 mod tests {
+    use http::header::{CONNECTION, UPGRADE};
+
     use super::*;
 
     #[test]

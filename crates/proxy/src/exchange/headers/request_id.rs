@@ -73,6 +73,7 @@ fn hex(number: u32) -> [u8; 8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::exchange::headers::X_REQUEST_ID;
 
     fn settled(sent: &[&str], generate: bool) -> Vec<String> {
         let mut headers = Fields::new();

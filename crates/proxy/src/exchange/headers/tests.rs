@@ -1,4 +1,5 @@
 use http::Version;
+use http::header::{COOKIE, TE};
 use ipnet::IpNet;
 use portcullis_base::fields::Fields;
 use portcullis_http::testing::fields::name;
