@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use self::block::{Block, Line, LineName, SPARE_LINES, SPARE_TEXT};
 pub use self::known::{Known, KnownSet};
-pub use self::name::{AsName, Name};
+pub use self::name::{AsName, Name, OwnedName};
 use self::name::{Form, Key};
 pub use self::value::{AsValue, NotAscii, Value};
 

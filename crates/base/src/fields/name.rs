@@ -1,4 +1,6 @@
-//! Borrowed field names.
+//! Field names, borrowed and owned.
+
+use std::ops::Deref;
 
 use http::HeaderName;
 
@@ -16,7 +18,7 @@ pub(super) enum Form<'a> {
 }
 
 /// What can be compared without the text of a name. Equal names have equal keys.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     Known(Known),
     Hash(u16),
@@ -56,6 +58,40 @@ impl<'a> Name<'a> {
     }
 }
 
+/// A `HeaderName` that was looked up once, for tables whose names many messages use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnedName {
+    key: Key,
+    name: HeaderName,
+}
+
+impl From<HeaderName> for OwnedName {
+    fn from(name: HeaderName) -> Self {
+        Self {
+            key: name.as_name().key(),
+            name,
+        }
+    }
+}
+
+impl From<Name<'_>> for OwnedName {
+    fn from(name: Name<'_>) -> Self {
+        Self {
+            key: name.key(),
+            name: name.header_name().clone(),
+        }
+    }
+}
+
+impl Deref for OwnedName {
+    type Target = HeaderName;
+
+    #[inline]
+    fn deref(&self) -> &HeaderName {
+        &self.name
+    }
+}
+
 /// A field name. A [`Known`] costs nothing, while a `HeaderName` is hashed and compared first.
 pub trait AsName {
     fn as_name(&self) -> Name<'_>;
@@ -73,6 +109,16 @@ impl AsName for HeaderName {
         let text = self.as_str().as_bytes();
         let hash = known::hash(text);
         Name(Known::find(text, hash).map_or(Form::Other(hash, self), Form::Known))
+    }
+}
+
+impl AsName for OwnedName {
+    #[inline]
+    fn as_name(&self) -> Name<'_> {
+        Name(match self.key {
+            Key::Known(known) => Form::Known(known),
+            Key::Hash(hash) => Form::Other(hash, &self.name),
+        })
     }
 }
 

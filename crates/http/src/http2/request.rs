@@ -1,8 +1,8 @@
 //! Validates the header blocks of requests and trailers (RFC 9113, section 8).
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use portcullis_base::fields::{AsName, Fields, Known};
+use http::{HeaderMap, HeaderValue, Method};
+use portcullis_base::fields::{AsName, Fields, Known, OwnedName};
 use portcullis_net::turns::Priority;
 
 use super::hpack::Field;
@@ -149,7 +149,7 @@ impl FieldCollector {
         (!is_malformed).then_some(())
     }
 
-    fn store_regular(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
+    fn store_regular(&mut self, name: &OwnedName, value: &HeaderValue) -> Option<()> {
         self.has_regular = true;
         let name = name.as_name();
         if name.known() == Some(Known::ContentLength) && self.kind == Kind::Request {

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 
 use http::HeaderName;
-use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION, USER_AGENT};
-use portcullis_base::fields::{Fields, Value};
+use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
+use portcullis_base::fields::{Fields, Known, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_settings::log_line::{LogLineFormat, Variable};
@@ -185,7 +185,7 @@ impl LogFields {
             .path_and_query()
             .map_or("", |target| target.as_str());
         self.target = self.texts.add(target.as_bytes());
-        let user_agent = request.headers().get(USER_AGENT);
+        let user_agent = request.headers().get(Known::UserAgent);
         self.user_agent = self.texts.add(user_agent.map_or(&[], Value::as_bytes));
 
         // The query of a login callback has an authorization code.

@@ -5,10 +5,9 @@ use std::iter;
 use std::sync::LazyLock;
 
 use http::HeaderValue;
-use http::header::SET_COOKIE;
 use memchr::memchr_iter;
 use memchr::memmem::Finder;
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::{Fields, Known, Value};
 
 /// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of
 /// its domain.
@@ -81,15 +80,15 @@ fn join_others(field: &[u8]) -> Vec<u8> {
 
 /// Removes the lines of `Set-Cookie` with which another server would replace the session of a user.
 pub fn remove_planted(response: &mut Fields) {
-    if response.get_all(SET_COOKIE).any(are_in) {
+    if response.get_all(Known::SetCookie).any(are_in) {
         let kept: Vec<_> = response
-            .get_all(SET_COOKIE)
+            .get_all(Known::SetCookie)
             .filter(|line| !are_in(*line))
             .map(Value::owned)
             .collect();
-        response.remove(SET_COOKIE);
+        response.remove(Known::SetCookie);
         for line in kept {
-            response.append(SET_COOKIE, line);
+            response.append(Known::SetCookie, line);
         }
     }
 }

@@ -6,10 +6,9 @@ use std::num::NonZeroU16;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use http::header::HOST;
 use http::{HeaderValue, Uri};
 use portcullis_base::cipher_suites::SuiteSet;
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::{Fields, Known, Value};
 use portcullis_base::names::HostName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
@@ -209,7 +208,7 @@ impl ClientConnection {
         if !is_served {
             return None;
         }
-        alt_svc.port(request.get(HOST).and_then(port))
+        alt_svc.port(request.get(Known::Host).and_then(port))
     }
 
     /// Registers an exchange of this client with a backend, for mesh policies to authorize.

@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use portcullis_base::fields::{AsName, AsValue, Fields, Name, Value};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use portcullis_base::fields::{AsName, AsValue, Fields, Name, OwnedName, Value};
 
 use super::static_table::{
     self, AUTHORITY, FIRST_STATUS, METHOD_GET, METHOD_POST, PATH_ROOT, SCHEME_HTTP, SCHEME_HTTPS,
@@ -25,7 +25,7 @@ const MAX_INDEXED: usize = 512;
 /// Encoder state of a connection.
 pub struct Encoder {
     /// Newest entry last.
-    table: VecDeque<(HeaderName, HeaderValue)>,
+    table: VecDeque<(OwnedName, HeaderValue)>,
     size: usize,
     limit: usize,
     /// A table size update is due.
@@ -155,7 +155,7 @@ impl Encoder {
             && let Some(place) = self.table.len().checked_sub(age + 1)
             && let Some((entry_name, entry_value)) = self.table.get(place)
             && value == entry_value
-            && entry_name == name.header_name()
+            && entry_name.as_name() == name
         {
             integer(INDEXED, INDEX_BITS, static_table::LENGTH + 1 + age, output);
             return;
@@ -190,8 +190,7 @@ impl Encoder {
         {
             self.size -= name.as_str().len() + value.len() + OVERHEAD;
         }
-        self.table
-            .push_back((name.header_name().clone(), value.owned()));
+        self.table.push_back((name.into(), value.owned()));
         self.size += size;
         self.added = self.added.wrapping_add(1).max(1);
     }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
+use portcullis_base::fields::OwnedName;
 
 use super::OVERHEAD;
 
@@ -17,9 +18,9 @@ pub enum Field {
     /// RFC 8441, section 4.
     Protocol(HeaderValue),
     Status(StatusCode),
-    Header(HeaderName, HeaderValue),
+    Header(OwnedName, HeaderValue),
     /// A field whose value had whitespace around it, which was removed.
-    Padded(HeaderName, HeaderValue),
+    Padded(OwnedName, HeaderValue),
     /// Makes the message malformed (RFC 9113, sections 8.2 and 8.3).
     Malformed(Name),
 }
@@ -87,7 +88,7 @@ impl Name {
                 None
             }
             Self::Header(name) => text(value)
-                .map(|value| Field::Header(name.clone(), value))
+                .map(|value| Field::Header(name.clone().into(), value))
                 .or_else(|| padded(name, value)),
             Self::Status => StatusCode::from_bytes(value).ok().map(Field::Status),
             Self::Quoted(_) | Self::Malformed(_) => None,
@@ -129,7 +130,7 @@ fn padded(name: &HeaderName, value: &[u8]) -> Option<Field> {
     // The untrimmed value is validated too, to reject whitespace other than spaces and tabs.
     HeaderValue::from_bytes(value).ok()?;
     let trimmed = HeaderValue::from_bytes(value.trim_ascii()).ok()?;
-    Some(Field::Padded(name.clone(), trimmed))
+    Some(Field::Padded(name.clone().into(), trimmed))
 }
 
 impl Field {
@@ -141,7 +142,7 @@ impl Field {
             Self::Path(_) => Name::Path,
             Self::Protocol(_) => Name::Protocol,
             Self::Status(_) => Name::Status,
-            Self::Header(name, _) | Self::Padded(name, _) => Name::Header(name.clone()),
+            Self::Header(name, _) | Self::Padded(name, _) => Name::Header(HeaderName::clone(name)),
             Self::Malformed(name) => name.clone(),
         }
     }

@@ -108,7 +108,7 @@ pub fn field(index: usize) -> Option<(Field, usize)> {
         ACCEPT_ENCODING => {
             let value = HeaderValue::from_static("gzip, deflate");
             (
-                Field::Header(header::ACCEPT_ENCODING, value),
+                Field::Header(header::ACCEPT_ENCODING.into(), value),
                 size("accept-encoding", "gzip, deflate"),
             )
         }

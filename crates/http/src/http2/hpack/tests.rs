@@ -26,7 +26,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 
 fn header(name: &'static str, value: &'static str) -> Field {
     Field::Header(
-        HeaderName::from_static(name),
+        HeaderName::from_static(name).into(),
         HeaderValue::from_static(value),
     )
 }
@@ -209,7 +209,7 @@ proptest! {
             encoder.encode_response(StatusCode::from_u16(status).unwrap(), &headers, &mut block);
             let decoded = decode(&mut decoder, &block).unwrap();
             let sent: Vec<_> =
-                headers.iter().map(|(name, value)| Field::Header(name.clone(), value.owned())).collect();
+                headers.iter().map(|(name, value)| Field::Header(name.clone().into(), value.owned())).collect();
             prop_assert_eq!(&decoded[1..], sent);
         }
     }

@@ -5,17 +5,17 @@
 use std::net::IpAddr;
 
 use http::{HeaderName, HeaderValue};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{AsName, Fields, Known, OwnedName};
 
-use super::{
-    X_FORWARDED_FOR, X_FORWARDED_PORT, X_FORWARDED_PROTO, X_FORWARDED_SCHEME, X_REAL_IP, X_SCHEME,
-};
+use super::{X_FORWARDED_PROTO, X_REAL_IP};
 use crate::exchange::field_line::write_field;
+
+type Field = (OwnedName, HeaderValue);
 
 /// An immutable set of these fields. Each change returns a copy.
 #[derive(Default)]
 pub struct ClientFields {
-    fields: Vec<(HeaderName, HeaderValue)>,
+    fields: Vec<Field>,
     /// Encoded for HTTP/1.1.
     lines: Vec<u8>,
     /// The request comes from a trusted proxy.
@@ -28,17 +28,17 @@ impl ClientFields {
     pub fn new(client: &HeaderValue, chain: &HeaderValue, port: HeaderValue, https: bool) -> Self {
         let scheme = HeaderValue::from_static(if https { "https" } else { "http" });
         let fields = vec![
-            (X_REAL_IP, client.clone()),
-            (X_FORWARDED_FOR, chain.clone()),
-            (X_FORWARDED_PORT, port),
-            (X_FORWARDED_PROTO, scheme.clone()),
-            (X_FORWARDED_SCHEME, scheme.clone()),
-            (X_SCHEME, scheme),
+            (Known::XRealIp.as_name().into(), client.clone()),
+            (Known::XForwardedFor.as_name().into(), chain.clone()),
+            (Known::XForwardedPort.as_name().into(), port),
+            (Known::XForwardedProto.as_name().into(), scheme.clone()),
+            (Known::XForwardedScheme.as_name().into(), scheme.clone()),
+            (Known::XScheme.as_name().into(), scheme),
         ];
         Self::of(fields)
     }
 
-    fn of(fields: Vec<(HeaderName, HeaderValue)>) -> Self {
+    fn of(fields: Vec<Field>) -> Self {
         let length = fields
             .iter()
             .map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len())
@@ -54,7 +54,7 @@ impl ClientFields {
         }
     }
 
-    fn with_fields(&self, fields: Vec<(HeaderName, HeaderValue)>) -> Self {
+    fn with_fields(&self, fields: Vec<Field>) -> Self {
         Self {
             is_proxied: self.is_proxied,
             connection_has_tls: self.connection_has_tls,
@@ -78,7 +78,7 @@ impl ClientFields {
     /// Returns a copy with a different value for a field, or without the field. `None` if `name` is
     /// not one of the fields.
     pub fn with(&self, name: &HeaderName, value: Option<&HeaderValue>) -> Option<Self> {
-        let position = self.fields.iter().position(|(known, _)| known == name)?;
+        let position = self.fields.iter().position(|(known, _)| **known == *name)?;
         let mut fields = self.fields.clone();
         match value {
             Some(value) => fields.get_mut(position)?.1 = value.clone(),
@@ -90,7 +90,7 @@ impl ClientFields {
     /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of
     /// the fields.
     pub fn extended(&self, name: &HeaderName, value: &HeaderValue) -> Option<Self> {
-        let (_, first) = self.fields.iter().find(|(known, _)| known == name)?;
+        let (_, first) = self.fields.iter().find(|(known, _)| **known == *name)?;
         let joined =
             HeaderValue::from_bytes(&[first.as_bytes(), b", ", value.as_bytes()].concat()).ok()?;
         self.with(name, Some(&joined))
@@ -98,19 +98,23 @@ impl ClientFields {
 
     /// Returns a copy with further fields.
     pub fn and(&self, more: &[(HeaderName, HeaderValue)]) -> Self {
-        self.with_fields([&self.fields, more].concat())
+        let mut fields = self.fields.clone();
+        for (name, value) in more {
+            fields.push((name.clone().into(), value.clone()));
+        }
+        self.with_fields(fields)
     }
 
     /// The client address as the backend gets it.
     pub fn address(&self) -> Option<IpAddr> {
-        let (_, value) = self.fields.iter().find(|(name, _)| name == X_REAL_IP)?;
+        let (_, value) = self.fields.iter().find(|(name, _)| **name == X_REAL_IP)?;
         value.to_str().ok()?.parse().ok()
     }
 
     pub fn is_https(&self) -> bool {
         self.fields
             .iter()
-            .any(|(name, value)| name == X_FORWARDED_PROTO && value == "https")
+            .any(|(name, value)| **name == X_FORWARDED_PROTO && value == "https")
     }
 
     pub fn lines(&self) -> &[u8] {
@@ -124,7 +128,7 @@ impl ClientFields {
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {
+    pub fn iter(&self) -> impl Iterator<Item = &Field> {
         self.fields.iter()
     }
 }

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use http::HeaderValue;
-use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::header::WWW_AUTHENTICATE;
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
-use portcullis_base::fields::{Fields, Value};
+use portcullis_base::fields::{Fields, Known, Value};
 use portcullis_snapshot::access::tokens::{ACCESS_TOKEN, TokenAuth, TokenIssuer, TokenSource};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
@@ -224,7 +224,7 @@ pub(super) fn find<'a>(
 ) -> Result<Option<&'a [u8]>, Repeated> {
     let token = match source {
         TokenSource::Bearer => {
-            let line = only(headers.get_all(AUTHORIZATION))?;
+            let line = only(headers.get_all(Known::Authorization))?;
             line.and_then(|line| {
                 strip_scheme(b"bearer ", line).or_else(|| strip_scheme(b"bearer\t", line))
             })

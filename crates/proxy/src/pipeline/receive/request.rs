@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, UPGRADE};
 use http::{HeaderName, HeaderValue, Method, Uri};
 use http_body::Body;
-use portcullis_base::fields::{AsValue, Fields, Value};
+use portcullis_base::fields::{AsValue, Fields, Known, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::work;
@@ -335,12 +335,12 @@ impl<'a> ClientRequest<'a> {
     pub fn take_own_cookies(&mut self) -> Option<HeaderValue> {
         let headers = self.head.headers_mut();
         let sent = headers
-            .get(COOKIE)
+            .get(Known::Cookie)
             .filter(|field| own_cookies::are_in(*field))?
             .owned();
         match own_cookies::others(sent.as_value()) {
-            Some(others) => headers.insert(COOKIE, others),
-            None => headers.remove(COOKIE),
+            Some(others) => headers.insert(Known::Cookie, others),
+            None => headers.remove(Known::Cookie),
         }
         Some(sent)
     }

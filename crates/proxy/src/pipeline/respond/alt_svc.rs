@@ -4,8 +4,7 @@ use std::cell::RefCell;
 use std::num::NonZeroU16;
 
 use http::HeaderValue;
-use http::header::ALT_SVC;
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_settings::Settings;
 
 /// Writes the `Alt-Svc` field for the settings of a worker.
@@ -37,7 +36,7 @@ impl AltSvc {
         let mut last = self.last.borrow_mut();
         last.take_if(|(known, _)| *known != port);
         let (_, value) = last.get_or_insert_with(|| (port, self.value(port)));
-        headers.insert(ALT_SVC, value.clone());
+        headers.insert(Known::AltSvc, value.clone());
     }
 
     fn value(&self, port: NonZeroU16) -> HeaderValue {

@@ -5,12 +5,9 @@ pub mod encoder;
 
 use std::borrow::Cow;
 
-use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, ETAG, USER_AGENT,
-    VARY,
-};
+use http::header::{ACCEPT_RANGES, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, USER_AGENT, VARY};
 use http::{HeaderValue, StatusCode, Version};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_base::message::{Request, Response};
 use portcullis_settings::Settings;
 use portcullis_settings::user_agents::UserAgents;
@@ -207,7 +204,7 @@ impl Compression {
         }
 
         let headers = response.headers_mut();
-        let must_stay = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
+        let must_stay = headers.contains(Known::ContentEncoding) || is_no_transform(headers);
         let media_type = media_type(headers)?;
         let suits = |enabled: &&EnabledCoding| {
             length.is_none_or(|length| length >= enabled.min_length)
@@ -259,7 +256,7 @@ pub(super) fn covers(types: &[String], media_type: &str) -> bool {
 
 /// The type of the content, in lower case and without parameters.
 pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
-    let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
+    let value = headers.get(Known::ContentType)?.to_str().ok()?;
     let media_type = value.split(';').next().unwrap_or_default().trim();
     if media_type.eq_ignore_ascii_case(ALWAYS) {
         return Some(ALWAYS.into());
@@ -270,7 +267,7 @@ pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
 /// Whether the response forbids changes to its content (RFC 9111, section 5.2.2.6).
 fn is_no_transform(headers: &Fields) -> bool {
     let directives = headers
-        .get_all(CACHE_CONTROL)
+        .get_all(Known::CacheControl)
         .filter_map(|value| value.to_str().ok());
     directives
         .flat_map(|value| value.split(','))

@@ -3,7 +3,6 @@
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
 use http_body::{Frame, SizeHint};
 
 use super::exchange::{Http2Exchange, to_upstream_error};
@@ -12,6 +11,7 @@ use crate::upstream::error::{Retry, UpstreamError};
 use crate::upstream::multiplexed::error::Http2Error;
 use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
+use portcullis_base::fields::Known;
 
 /// A body that is still arriving. Dropping it before its end resets the stream.
 pub struct Http2ResponseBody<B> {
@@ -25,7 +25,7 @@ pub struct Http2ResponseBody<B> {
 
 impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, head: &ResponseHead) -> Self {
-        let media_type = head.headers.get(CONTENT_TYPE);
+        let media_type = head.headers.get(Known::ContentType);
         let is_grpc =
             media_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         Self {

@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 
 use http::Version;
-use http::header::TRAILER;
 use http::uri::Scheme;
+use portcullis_base::fields::Known;
 use portcullis_base::message::{Response, ResponseParts};
 
 use super::body::Http2ResponseBody;
@@ -24,7 +24,7 @@ use crate::upstream::timer::{ExchangeTimer, ResponseWait};
 /// nginx closes its connection for request trailers, so a request that announces them needs its
 /// own. Those of other requests are dropped (RFC 9110, section 6.5.1).
 pub fn forwards_trailers(head: OutgoingHead<'_>) -> bool {
-    head.parts.headers.contains(TRAILER)
+    head.parts.headers.contains(Known::Trailer)
 }
 
 /// Opens the stream of `lease`, and waits for the response head while the body is sent.

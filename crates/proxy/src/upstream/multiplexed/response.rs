@@ -1,8 +1,7 @@
 //! Validates the header blocks of responses (RFC 9113, section 8.3.2).
 
-use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use portcullis_base::fields::Fields;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use portcullis_base::fields::{AsName, Fields, Known, OwnedName};
 use portcullis_http::http2::hpack::{Field, Name};
 use portcullis_http::http2::parse_length;
 
@@ -87,9 +86,9 @@ impl BlockCollector {
 }
 
 impl Block {
-    fn add(&mut self, name: &HeaderName, value: &HeaderValue) -> Result<(), &'static str> {
+    fn add(&mut self, name: &OwnedName, value: &HeaderValue) -> Result<(), &'static str> {
         match self {
-            Self::Head(head) if name == CONTENT_LENGTH => {
+            Self::Head(head) if name.as_name().known() == Some(Known::ContentLength) => {
                 let length = parse_length(value.as_bytes()).ok_or("Content-Length is invalid")?;
                 match head.length.replace(length) {
                     None => head.headers.append(name, value),
@@ -99,7 +98,7 @@ impl Block {
             }
             Self::Head(head) => head.headers.append(name, value),
             Self::Trailers(all) => {
-                all.try_append(name, value.clone())
+                all.try_append(&**name, value.clone())
                     .map_err(|_| "too many trailers")?;
             }
         }
