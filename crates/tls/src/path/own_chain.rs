@@ -15,13 +15,15 @@ use crate::peer_verifier::PresentedChain;
 /// Whether it verifies against Mozilla's roots or those of the machine. Those are read from disk on
 /// first use.
 pub fn is_public(pair: &KeyPair, now: Timestamp) -> bool {
-    check_leaf(pair, Purpose::Server).is_ok()
+    let chain = PresentedChain {
+        leaf: &pair.leaf().into(),
+        above: above(pair),
+        now: UnixTime::since_unix_epoch(now.since_epoch()),
+    };
+    // The roots come first, because they rule out the chain of a private CA at the lowest cost.
+    default_roots::admit(&chain)
+        && check_leaf(pair, Purpose::Server).is_ok()
         && check_issuer_serials(pair, &[]).is_ok()
-        && default_roots::admit(&PresentedChain {
-            leaf: &pair.leaf().into(),
-            above: above(pair),
-            now: UnixTime::since_unix_epoch(now.since_epoch()),
-        })
 }
 
 /// The refusal names the certificate at fault. Malformed `authorities` give `UnknownIssuer`.
@@ -113,14 +115,18 @@ fn check_leaf(pair: &KeyPair, purpose: Purpose) -> Result<(), ChainRefusal> {
         return refuse(ChainError::KeyUsage);
     }
 
-    // Its own key shows whether it is self-signed, and whether its algorithm is still accepted.
-    let seems_self_signed = leaf.is_self_issued() && leaf.extensions.issuer_key_id.is_none();
-    match leaf.signed.verify(&leaf.key, &mut SignatureBudget(1)) {
+    if !leaf.is_self_issued() {
+        // The issuer's key may be unknown, so its own stands in to check the signature's algorithm.
+        if leaf.signed.check_support(&leaf.key) == Err(ChainError::Algorithm) {
+            return refuse(ChainError::Algorithm);
+        }
+    } else if leaf.extensions.issuer_key_id.is_none()
+        && leaf.signed.verify(&leaf.key, &mut SignatureBudget(1)) == Err(ChainError::BadSignature)
+    {
         // It has the subject of its CA, so OpenSSL looks for no issuer.
-        Err(ChainError::BadSignature) if seems_self_signed => refuse(ChainError::SelfSigned),
-        Err(ChainError::Algorithm) if !leaf.is_self_issued() => refuse(ChainError::Algorithm),
-        _ => Ok(()),
+        return refuse(ChainError::SelfSigned);
     }
+    Ok(())
 }
 
 /// A certificate can name its issuer's serial number. To RFC 5280 that is a hint, but OpenSSL then

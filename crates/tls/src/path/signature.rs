@@ -81,14 +81,32 @@ impl PublicKey {
             && pss::verify(&self.bits, parameters, message, signature)
     }
 
-    fn verify(&self, signed: &Signed<'_>) -> Result<(), ChainError> {
+    /// Checks that this key and the algorithm of the signature are supported. It verifies nothing.
+    fn check_support(&self, signed: &Signed<'_>) -> Result<(), ChainError> {
         self.check_size()?;
+
+        let is_supported = if let Some(parameters) = signed.algorithm.strip_prefix(RSA_PSS) {
+            pss_parameters(parameters).is_some()
+        } else {
+            let mut all = webpki::ALL_VERIFICATION_ALGS.iter();
+            let is_key_supported = self.is_rsa() || all.any(|algorithm| self.fits(*algorithm));
+            is_key_supported && algorithms_for(signed).next().is_some()
+        };
+        if is_supported {
+            Ok(())
+        } else {
+            Err(ChainError::Algorithm)
+        }
+    }
+
+    fn verify(&self, signed: &Signed<'_>) -> Result<(), ChainError> {
+        self.check_support(signed)?;
 
         let is_valid = if let Some(parameters) = signed.algorithm.strip_prefix(RSA_PSS) {
             let parameters = pss_parameters(parameters).ok_or(ChainError::Algorithm)?;
             self.is_rsa() && pss::verify(&self.bits, parameters, signed.message, signed.signature)
         } else {
-            self.verify_with_webpki(signed)?
+            self.verify_with_webpki(signed)
         };
         if is_valid {
             Ok(())
@@ -97,32 +115,27 @@ impl PublicKey {
         }
     }
 
-    /// Returns whether the signature is valid, or an error if its algorithm or the key is
-    /// unsupported.
     #[inline]
-    fn verify_with_webpki(&self, signed: &Signed<'_>) -> Result<bool, ChainError> {
-        // webpki has one algorithm for each combination of a signature type and a key type.
-        let all = webpki::ALL_VERIFICATION_ALGS;
-        let fits_key = |algorithm: &&dyn SignatureVerificationAlgorithm| {
-            *algorithm.public_key_alg_id() == *self.algorithm
-        };
-        let mut candidates = all
-            .iter()
-            .copied()
-            .filter(|algorithm| *algorithm.signature_alg_id() == *signed.algorithm)
-            .peekable();
-
-        let is_key_supported = self.is_rsa() || all.iter().any(fits_key);
-        if candidates.peek().is_none() || !is_key_supported {
-            return Err(ChainError::Algorithm);
-        }
-
-        Ok(candidates.filter(fits_key).any(|algorithm| {
+    fn verify_with_webpki(&self, signed: &Signed<'_>) -> bool {
+        let mut candidates = algorithms_for(signed).filter(|algorithm| self.fits(*algorithm));
+        candidates.any(|algorithm| {
             algorithm
                 .verify_signature(&self.bits, signed.message, signed.signature)
                 .is_ok()
-        }))
+        })
     }
+
+    fn fits(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {
+        *algorithm.public_key_alg_id() == *self.algorithm
+    }
+}
+
+/// webpki has one algorithm for each combination of a signature type and a key type.
+fn algorithms_for(
+    signed: &Signed<'_>,
+) -> impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm> {
+    let all = webpki::ALL_VERIFICATION_ALGS.iter().copied();
+    all.filter(|algorithm| *algorithm.signature_alg_id() == *signed.algorithm)
 }
 
 /// Reads `RSASSA-PSS-params` (RFC 4055, section 3.1). Returns `None` if they are malformed or have
@@ -211,12 +224,20 @@ impl SignedBytes {
         }
 
         left.0 = left.0.checked_sub(1).ok_or(ChainError::TooComplex)?;
-        let signed = match Signed::read(&self.der) {
-            Ok(signed) if signed.rest.is_empty() => signed,
-            _ => return Err(ChainError::Rejected),
-        };
-        key.verify(&signed)?;
+        key.verify(&self.parts()?)?;
         self.signer.get_or_init(|| key.clone());
         Ok(())
+    }
+
+    /// The checks of [`verify`](Self::verify) that precede the verification itself.
+    pub fn check_support(&self, key: &PublicKey) -> Result<(), ChainError> {
+        key.check_support(&self.parts()?)
+    }
+
+    fn parts(&self) -> Result<Signed<'_>, ChainError> {
+        match Signed::read(&self.der) {
+            Ok(signed) if signed.rest.is_empty() => Ok(signed),
+            _ => Err(ChainError::Rejected),
+        }
     }
 }
