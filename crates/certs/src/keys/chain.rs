@@ -1,7 +1,10 @@
 //! The certificate chain of a key pair: finds the leaf, sorts the other certificates and reads the
 //! leaf's fields.
 
+use std::cell::RefCell;
+use std::mem;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
@@ -108,15 +111,37 @@ impl KeyPair {
 }
 
 /// A parsed certificate, with its line in the input and its names prepared for comparison.
+#[derive(Clone)]
 pub(super) struct ChainCertificate<'a> {
     line: usize,
     pub subject: NameId,
     pub issuer: NameId,
-    pub x509: X509Certificate<'a>,
+    pub x509: Rc<X509Certificate<'a>>,
+}
+
+thread_local! {
+    /// The shared intermediate that this thread parsed last.
+    static LAST_ISSUER: RefCell<Option<ChainCertificate<'static>>> = const { RefCell::new(None) };
 }
 
 impl<'a> ChainCertificate<'a> {
+    /// Thousands of chains can have the same intermediate, which is then parsed only once.
     pub fn parse(line: usize, der: &'a [u8]) -> Result<Self, KeyPairError> {
+        if let Some(last) = LAST_ISSUER.with_borrow(Option::clone)
+            && last.x509.as_raw() == der
+        {
+            return Ok(ChainCertificate { line, ..last });
+        }
+
+        let Some(shared) = interned::find(der) else {
+            return Self::parse_der(line, der);
+        };
+        let issuer = ChainCertificate::parse_der(line, shared)?;
+        LAST_ISSUER.set(Some(issuer.clone()));
+        Ok(issuer)
+    }
+
+    fn parse_der(line: usize, der: &'a [u8]) -> Result<Self, KeyPairError> {
         let Ok(([], x509)) = X509Certificate::from_der(der) else {
             return Err(KeyPairError::CertificateInvalid { line });
         };
@@ -124,7 +149,7 @@ impl<'a> ChainCertificate<'a> {
             line,
             subject: NameId::of(x509.subject()),
             issuer: NameId::of(x509.issuer()),
-            x509,
+            x509: Rc::new(x509),
         })
     }
 }
@@ -227,9 +252,10 @@ pub(super) fn decode(
         if count > MAX_CERTIFICATES {
             return Err(KeyPairError::TooManyCertificates);
         }
-        let der = block.der()?;
-        if !ders.iter().any(|(_, known)| *known == *der) {
-            ders.push((block.line, der.to_vec()));
+        // A certificate is public, so it need not be wiped.
+        let der = mem::take(&mut *block.der()?);
+        if !ders.iter().any(|(_, known)| *known == der) {
+            ders.push((block.line, der));
         }
     }
 

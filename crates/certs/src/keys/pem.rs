@@ -179,19 +179,17 @@ impl<'a> Block<'a> {
 /// Ignores whitespace. The buffers have their final size, because a reallocation would leave a copy
 /// of a key in memory.
 pub(super) fn decode_base64(lines: &[&[u8]]) -> Option<Zeroizing<Vec<u8>>> {
-    let mut text = Zeroizing::new(Vec::with_capacity(
-        lines.iter().map(|line| line.len()).sum(),
-    ));
-    text.extend(
-        lines
-            .iter()
-            .copied()
-            .flatten()
-            .filter(|byte| !byte.is_ascii_whitespace()),
-    );
-
+    let mut text = Zeroizing::new(lines.concat());
     let mut decoded = Zeroizing::new(vec![0; text.len().div_ceil(4) * 3]);
-    let length = BASE64.decode_slice(&*text, &mut decoded).ok()?;
+
+    // Whitespace within a line is rare, so it is only removed if the decoder rejects the text.
+    let length = match BASE64.decode_slice(&*text, &mut decoded) {
+        Ok(length) => length,
+        Err(_) => {
+            text.retain(|byte| !byte.is_ascii_whitespace());
+            BASE64.decode_slice(&*text, &mut decoded).ok()?
+        }
+    };
     decoded.truncate(length);
     Some(decoded)
 }

@@ -607,16 +607,17 @@ fn decode_data(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {
 
 /// Standard base64 with optional line breaks, as the API server accepts it.
 fn decode_base64(text: &str) -> Option<Bytes> {
-    let mut joined = Zeroizing::new(Vec::new());
-    let mut input = text.as_bytes();
-    if input.iter().any(u8::is_ascii_whitespace) {
-        joined.reserve_exact(input.len());
-        joined.extend(input.iter().filter(|byte| !byte.is_ascii_whitespace()));
-        input = &joined;
-    }
+    let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(text.len())]);
 
-    let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(input.len())]);
-    let length = STANDARD.decode_slice(input, &mut bytes).ok()?;
+    // Line breaks are rare, so they are only removed if the decoder rejects the text.
+    let length = match STANDARD.decode_slice(text, &mut bytes) {
+        Ok(length) => length,
+        Err(_) => {
+            let mut joined = Zeroizing::new(text.as_bytes().to_vec());
+            joined.retain(|byte| !byte.is_ascii_whitespace());
+            STANDARD.decode_slice(&*joined, &mut bytes).ok()?
+        }
+    };
     bytes.truncate(length);
     Some(bytes)
 }
