@@ -129,17 +129,14 @@ impl Directory {
             return;
         }
 
-        // Watches start after the first scan, because each opened file would cause an event. The
-        // second scan reads only the files that changed meanwhile.
+        // Watches start after the first scan, because each opened file would cause an event.
         let inbox = Arc::new(Inbox::new(tree.roots()));
         let watcher = Watcher::new(inbox.clone());
-        tree = blocking(tree, |tree| {
-            tree.watch(watcher);
-            tree.scan(Instant::now());
-        })
-        .await;
+        tree = blocking(tree, |tree| tree.watch(watcher)).await;
 
-        // This task shares its thread with the first compile, so it does not get here during that.
+        // This task shares its thread with the first compile, so the rest does not compete with
+        // that for a core. The second scan reads only the files that changed before the watches.
+        tree = blocking(tree, |tree| tree.scan(Instant::now())).await;
         tree.finish_start();
         follow_changes(tree, &inbox, &batches).await;
     }
