@@ -58,7 +58,15 @@ impl<T> From<Vec<T>> for Few<T> {
 
 impl<T> FromIterator<T> for Few<T> {
     fn from_iter<I: IntoIterator<Item = T>>(all: I) -> Self {
-        Vec::from_iter(all).into()
+        let mut all = all.into_iter();
+        let Some(first) = all.next() else {
+            return Self::default();
+        };
+        let Some(second) = all.next() else {
+            return Self::one(first);
+        };
+        let all = [first, second].into_iter().chain(all);
+        Self(Layout::Other(all.collect()))
     }
 }
 

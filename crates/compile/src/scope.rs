@@ -67,16 +67,15 @@ impl Scope {
                 .is_some_and(|secret| changes.secrets.contains(secret))
         };
 
+        let hosts: BTreeSet<_> = changes.hosts.iter().cloned().collect();
+        let mut certificates = hosts.clone();
+        certificates.extend(changes.certificates.iter().cloned());
+        certificates.extend(previous.certificates.inherited.hosts().cloned());
+
         let mut scope = Self {
             new_settings: has_new_settings(settings, previous),
-            hosts: changes.hosts.iter().cloned().collect(),
-            certificates: changes
-                .hosts
-                .iter()
-                .chain(&changes.certificates)
-                .chain(previous.certificates.inherited.hosts())
-                .cloned()
-                .collect(),
+            hosts,
+            certificates,
             clusters: changes
                 .clusters
                 .iter()

@@ -1,9 +1,9 @@
 //! Files of objects, so that diagnostics can refer to them. Only the directory source has files.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 
 pub use portcullis_store::batch::ObjectOrigin;

@@ -265,7 +265,8 @@ fn write_objects(
         .or(implied_kind)
         .unwrap_or_default()
         .to_owned();
-    let is_foreign_policy = ForeignPolicy::recognize(&version, &kind, element).is_some();
+    let is_stored =
+        is_cached(&version, &kind) || ForeignPolicy::recognize(&version, &kind, element).is_some();
     let Element::Map(entries) = element else {
         return Ok(());
     };
@@ -283,7 +284,7 @@ fn write_objects(
 
     // A compiled policy has no type. Other objects get theirs, which a list may only have implied.
     if !is_policy {
-        if !is_cached(&version, &kind) && !is_foreign_policy {
+        if !is_stored {
             return Ok(());
         }
         entries.retain(|(key, _)| key != "apiVersion" && key != "kind");

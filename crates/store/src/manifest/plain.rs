@@ -64,7 +64,7 @@ impl<'a> Parser<'a> {
     }
 
     fn peek(&self) -> Option<u8> {
-        self.rest().first().copied()
+        self.text.as_bytes().get(self.at).copied()
     }
 
     fn eat(&mut self, byte: u8) -> bool {
@@ -83,7 +83,7 @@ impl<'a> Parser<'a> {
     }
 
     fn skip_spaces(&mut self) {
-        while self.eat(b' ') {}
+        self.at += length_of_run(self.rest(), |byte| byte == b' ');
     }
 
     /// Skips spaces, comments and line breaks. Returns whether the line has ended.
@@ -93,11 +93,7 @@ impl<'a> Parser<'a> {
             let start = self.at;
             self.skip_spaces();
             if self.peek() == Some(b'#') && (self.at > start || self.at == self.line_start) {
-                self.at += self
-                    .rest()
-                    .iter()
-                    .take_while(|byte| **byte != b'\n')
-                    .count();
+                self.at += length_of_run(self.rest(), |byte| byte != b'\n');
             }
             if !self.eat(b'\n') {
                 return self.line_start != line || self.peek().is_none();
@@ -218,15 +214,21 @@ impl<'a> Parser<'a> {
                 .then_some(Element::String(Cow::Borrowed(text)));
         }
 
-        let length = rest
-            .iter()
-            .take_while(|byte| IS_IN_WORD[usize::from(**byte)])
-            .count();
+        let length = length_of_run(rest, |byte| IS_IN_WORD[usize::from(byte)]);
         let word = self.text.get(start..start + length)?;
         let word = word.strip_suffix(':').unwrap_or(word);
         self.at += word.len();
         resolve(word)
     }
+}
+
+/// The number of bytes at the start of `text` that satisfy `belongs`.
+fn length_of_run(text: &[u8], belongs: impl Fn(u8) -> bool) -> usize {
+    let mut length = 0;
+    while length < text.len() && belongs(text[length]) {
+        length += 1;
+    }
+    length
 }
 
 const IS_IN_WORD: [bool; 256] = {
