@@ -20,7 +20,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
-use portcullis_snapshot::routing::hosts::{HostOwner, HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::routing::hosts::{CommonSnippets, HostOwner, HttpsRedirect, RoutePolicy};
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_snippets::Snippet;
 use portcullis_store::routes::RouteSet;
@@ -162,7 +162,7 @@ impl HostWide {
             restricts_access: with_snippet
                 .clone()
                 .any(|(_, snippet)| !snippet.is_passive()),
-            common_snippets: BTreeMap::new(),
+            common_snippets: CommonSnippets::default(),
         };
 
         let mut host = Self {
@@ -242,15 +242,8 @@ impl HostWide {
         if let Some(snippet) = snippet
             && let Some(common) = of_owner.find(|other| derived.equal(other, snippet))
         {
-            let known = self
-                .owner
-                .as_mut()?
-                .common_snippets
-                .entry(guest.name().namespace.clone())
-                .or_default();
-            if !known.iter().any(|known| Arc::ptr_eq(known, common)) {
-                known.push(common.clone());
-            }
+            let owner = self.owner.as_mut()?;
+            owner.common_snippets.add(&guest.name().namespace, common);
             return None;
         }
 

@@ -180,8 +180,30 @@ pub struct HostOwner {
     pub namespace: Arc<str>,
     /// Its `server-snippet` can deny requests.
     pub restricts_access: bool,
-    /// Its snippets that a guest has too, by the namespace of the guest. They run once for both.
-    pub common_snippets: BTreeMap<Arc<str>, Vec<Arc<Snippet>>>,
+    pub common_snippets: CommonSnippets,
+}
+
+/// The owner's snippets that a guest has too. They run once for both.
+///
+/// Few hosts have any, so the map is behind a pointer.
+#[derive(Clone, Default, PartialEq)]
+pub struct CommonSnippets(Option<Arc<SnippetsByNamespace>>);
+
+type SnippetsByNamespace = BTreeMap<Arc<str>, Vec<Arc<Snippet>>>;
+
+impl CommonSnippets {
+    pub fn get(&self, guest: &str) -> Option<&Vec<Arc<Snippet>>> {
+        self.0.as_ref()?.get(guest)
+    }
+
+    /// Records that the namespace `guest` has `snippet` too.
+    pub fn add(&mut self, guest: &Arc<str>, snippet: &Arc<Snippet>) {
+        let all = Arc::make_mut(self.0.get_or_insert_default());
+        let known = all.entry(guest.clone()).or_default();
+        if !known.iter().any(|known| Arc::ptr_eq(known, snippet)) {
+            known.push(snippet.clone());
+        }
+    }
 }
 
 /// The owner of a host on a listener.

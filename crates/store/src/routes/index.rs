@@ -14,15 +14,14 @@ pub struct RuleIndex {
     pub has_only_challenges: bool,
 }
 
-/// Positions of a host and of one of its rules.
-type Position = (usize, usize);
+/// Positions of a host and of one of its rules. The size limit of an object keeps them small.
+type Position = (u32, u32);
 
 impl RuleIndex {
     pub fn new(hosts: &[HostRules], default: Option<&Rule>) -> Self {
-        let positions = hosts
-            .iter()
-            .enumerate()
-            .flat_map(|(host, entry)| (0..entry.rules.len()).map(move |rule| (host, rule)));
+        let positions = (0..)
+            .zip(hosts)
+            .flat_map(|(host, entry)| (0..entry.rules.len() as u32).map(move |rule| (host, rule)));
         let mut by_backend: Vec<_> = positions
             .filter(|at| backend_at(hosts, *at).is_some())
             .collect();
@@ -61,7 +60,7 @@ impl RuleIndex {
 }
 
 fn rule_at(hosts: &[HostRules], (host, rule): Position) -> Option<&Rule> {
-    hosts.get(host)?.rules.get(rule)
+    hosts.get(host as usize)?.rules.get(rule as usize)
 }
 
 fn backend_at(hosts: &[HostRules], at: Position) -> Option<&ServiceBackend> {
