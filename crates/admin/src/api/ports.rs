@@ -17,6 +17,7 @@ use super::query::{Query, Rejection, Search};
 use super::routes::{Address, EndpointCounts, PerBackend, addresses};
 use crate::monitor::configuration::Configuration;
 use crate::monitor::hosts::Weight;
+use crate::monitor::inventory::ListenerSource;
 use crate::monitor::problem::{State, sentence};
 use crate::monitor::relays::{Port, Relay, Transport};
 use crate::monitor::survey::Survey;
@@ -299,7 +300,7 @@ impl<'a> Row<'a> {
             Self::Listener { listener, .. } => configuration
                 .inventory
                 .listener(&listener.id)
-                .is_some_and(|source| search.finds(&source.host)),
+                .is_some_and(|source| search.finds(source.host())),
             Self::Relay(relay) => {
                 relay.owner.iter().any(|owner| search.finds(owner))
                     || relay
@@ -359,7 +360,7 @@ impl<'a> Row<'a> {
                 json.hostname = configuration
                     .inventory
                     .listener(&listener.id)
-                    .map(|source| &source.host);
+                    .map(ListenerSource::host);
                 json.hosts =
                     Some(listener.hosts.values().count() + listener.backends.values().count());
                 json.message = configuration

@@ -117,9 +117,10 @@ impl Configuration {
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {
         let source = self.inventory.listener(id)?;
+        let field = source.field();
         self.about(&source.owner).find(|diagnostic| {
             matches!(
-                diagnostic.field.strip_prefix(&source.field),
+                diagnostic.field.strip_prefix(&field),
                 Some("" | ".tls.certificateRefs")
             ) && diagnostic.severity == Severity::Error
         })

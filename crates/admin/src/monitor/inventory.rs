@@ -78,8 +78,18 @@ impl CertificateFiles {
 pub struct ListenerSource {
     spec: Arc<ListenerSpec>,
     pub owner: ObjectRef,
-    pub field: String,
-    pub host: HostPattern,
+    /// The position in `spec.listeners`.
+    index: usize,
+}
+
+impl ListenerSource {
+    pub fn field(&self) -> String {
+        format!("spec.listeners[{}]", self.index)
+    }
+
+    pub fn host(&self) -> &HostPattern {
+        &self.spec.host
+    }
 }
 
 impl Inventory {
@@ -160,8 +170,7 @@ impl Inventory {
             sources.push(ListenerSource {
                 spec: listener.clone(),
                 owner: owner.clone(),
-                field: format!("spec.listeners[{index}]"),
-                host: listener.host.clone(),
+                index,
             });
         }
         sources.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
@@ -204,7 +213,7 @@ impl Inventory {
             .get(found.object.as_ref()?.to_string().as_str())?;
         let source = sources
             .iter()
-            .find(|source| found.field.starts_with(&source.field))?;
+            .find(|source| found.field.starts_with(&source.field()))?;
         Some(&source.spec)
     }
 

@@ -93,7 +93,7 @@ pub struct Listener {
     /// Backends of TLS connections without HTTP.
     pub backends: HostTree<Arc<Passthrough>>,
     /// Hosts that stay with a wider listener, because they belong to another namespace.
-    pub ceded: Option<HostTree<()>>,
+    pub ceded: Option<Box<HostTree<()>>>,
     /// The guards in the annotations of the Gateway, as a route without backends. They precede the
     /// filters.
     pub guards: Option<Arc<Route>>,
@@ -186,7 +186,7 @@ impl Site {
         let cedes = |ceded: &HostTree<()>| ceded.covering(host).next().is_some();
         self.listeners
             .covering(host)
-            .find(|listener| !listener.ceded.as_ref().is_some_and(cedes))
+            .find(|listener| !listener.ceded.as_deref().is_some_and(cedes))
     }
 }
 

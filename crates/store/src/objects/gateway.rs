@@ -177,7 +177,7 @@ pub struct ListenerTls {
     /// The option [`DEFAULT_CERTIFICATE`].
     pub allows_default: bool,
     /// The versions and cipher suites in `options`.
-    pub options: Option<TlsOptions>,
+    pub options: Option<Box<TlsOptions>>,
 }
 
 /// Namespaces whose routes a listener accepts.
@@ -185,7 +185,7 @@ pub struct ListenerTls {
 pub enum AllowedNamespaces {
     All,
     Same,
-    Selected(LabelSelector),
+    Selected(Box<LabelSelector>),
     None,
 }
 
@@ -368,7 +368,7 @@ impl ListenerSpec {
             }),
             allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE)
                 == Some("true"),
-            options: tls_options.clone().unwrap_or_default(),
+            options: tls_options.clone().unwrap_or_default().map(Box::new),
         });
 
         let allowed = item.member("allowedRoutes");
@@ -507,7 +507,10 @@ fn decode_namespaces(
             let selector = namespaces.get("selector");
             let selector =
                 selector.and_then(|selector| LabelSelector::decode(&selector, diagnostics));
-            selector.map_or(AllowedNamespaces::None, AllowedNamespaces::Selected)
+            match selector {
+                Some(selector) => AllowedNamespaces::Selected(Box::new(selector)),
+                None => AllowedNamespaces::None,
+            }
         }
         _ => AllowedNamespaces::None,
     }

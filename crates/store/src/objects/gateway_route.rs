@@ -22,7 +22,7 @@ use filters::{FilterContext, decode_backend, decode_filters};
 use matches::PatternText;
 pub(super) use matches::path_problem;
 use portcullis_base::diagnostics::Reason;
-use portcullis_base::names::HostPattern;
+use portcullis_base::names::{HostPattern, shared_name};
 use portcullis_snapshot::routing::paths::PathMatch;
 use solver::is_solver;
 use values::list;
@@ -254,14 +254,12 @@ fn is_empty(list: &Field<'_>) -> bool {
 }
 
 fn decode_parent(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ParentRef> {
-    let text = |key, diagnostics: &mut Diagnostics| -> Option<Box<str>> {
-        item.text_of(key, diagnostics).map(Into::into)
-    };
+    let text = |key, diagnostics: &mut Diagnostics| item.text_of(key, diagnostics).map(shared_name);
     Some(ParentRef {
         group: text("group", diagnostics),
         kind: text("kind", diagnostics),
         namespace: text("namespace", diagnostics),
-        name: item.member("name").some_text(diagnostics)?.into(),
+        name: shared_name(item.member("name").some_text(diagnostics)?),
         section: text("sectionName", diagnostics),
         // No listener has port 0. Without a port, an invalid one would select all listeners.
         port: item

@@ -62,11 +62,10 @@ impl GatewayRoute {
             (None | Some(GROUP), Some("ListenerSet")) => Kind::ListenerSet,
             _ => return None,
         };
-        let namespace = parent
-            .namespace
-            .as_deref()
-            .map_or_else(|| self.owner.name.namespace.clone(), Arc::from);
-        Some((kind, ObjectName::new(namespace, &*parent.name)))
+        let own = &self.owner.name;
+        let namespace = parent.namespace.as_ref().unwrap_or(&own.namespace);
+        let name = ObjectName::new(namespace.clone(), parent.name.clone());
+        Some((kind, name))
     }
 
     /// The Services among the parents, which make it a route for a mesh.
@@ -212,14 +211,14 @@ pub fn alternative_to(annotation: &str) -> Option<&'static str> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ParentRef {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub group: Option<Box<str>>,
+    pub group: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub kind: Option<Box<str>>,
+    pub kind: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub namespace: Option<Box<str>>,
-    pub name: Box<str>,
+    pub namespace: Option<Arc<str>>,
+    pub name: Arc<str>,
     #[serde(skip_serializing_if = "Option::is_none", rename = "sectionName")]
-    pub section: Option<Box<str>>,
+    pub section: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
 }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -33,7 +34,7 @@ pub struct Condition {
     /// `None` if nothing is wrong.
     pub reason: Option<Reason>,
     /// What to report for a failure. `None` if it follows from another, or is reported elsewhere.
-    pub(super) problem: Option<Box<GatewayProblem>>,
+    pub(super) problem: Option<GatewayProblem>,
     pub message: String,
 }
 
@@ -104,14 +105,31 @@ pub(super) fn condition_list(conditions: Vec<Condition>) -> ConditionList {
     Cow::Owned(conditions)
 }
 
-/// Why a condition does not hold.
+/// Why a condition does not hold. It is boxed, because each listener stores several results.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct GatewayProblem {
+pub(super) struct GatewayProblem(Box<ProblemDetails>);
+
+/// The content of a [`GatewayProblem`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ProblemDetails {
     pub reason: Reason,
-    /// Its reason can be more exact than the one that the Gateway API prescribes. It is boxed,
-    /// because each listener stores several results.
-    pub finding: Box<Finding>,
+    /// Its reason can be more exact than the one that the Gateway API prescribes.
+    pub finding: Finding,
     pub place: Place,
+}
+
+impl Deref for GatewayProblem {
+    type Target = ProblemDetails;
+
+    fn deref(&self) -> &ProblemDetails {
+        &self.0
+    }
+}
+
+impl DerefMut for GatewayProblem {
+    fn deref_mut(&mut self) -> &mut ProblemDetails {
+        &mut self.0
+    }
 }
 
 /// Where the mistake is, seen from the part of the object that has the condition.
@@ -153,11 +171,11 @@ impl GatewayProblem {
     }
 
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self {
+        Self(Box::new(ProblemDetails {
             reason,
-            finding: Finding::error(reason, message).into(),
+            finding: Finding::error(reason, message),
             place: Place::Here,
-        }
+        }))
     }
 
     /// A reference to an object that does not exist.
@@ -179,7 +197,7 @@ impl GatewayProblem {
     /// The condition `name`, which does not hold because of this.
     pub fn fails(&self, name: &'static str) -> Condition {
         Condition {
-            problem: Some(self.clone().into()),
+            problem: Some(self.clone()),
             ..Condition::fails(name, self.reason, self.finding.message())
         }
     }

@@ -384,13 +384,13 @@ fn check_backends(route: &GatewayRoute, store: &Store) -> ConditionResult {
     for (index, rule) in route.rules.iter().enumerate() {
         let check = |reference, backend, effect| match backends::resolve(store, route, reference) {
             Ok(_) => Ok(()),
-            Err(problem) => Err(GatewayProblem {
-                place: Place::Rule {
+            Err(mut problem) => {
+                problem.place = Place::Rule {
                     rule: index,
                     backend,
-                },
-                ..problem.with_effect(effect)
-            }),
+                };
+                Err(problem.with_effect(effect))
+            }
         };
 
         for (position, backend) in rule.backends.iter().enumerate() {

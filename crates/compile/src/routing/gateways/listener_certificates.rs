@@ -193,7 +193,7 @@ impl<'a> ListenerNames<'a> {
 
         let bindings = self.entries.values().flat_map(|entry| entry.iter());
         let of_settings = &self.parent.snapshot.tls;
-        let options = spec.tls.as_ref().and_then(|tls| tls.options.as_ref());
+        let options = spec.tls.as_ref().and_then(|tls| tls.options.as_deref());
         let own = options.and_then(|options| of_settings.with_options(options).ok());
         let policy = own.as_ref().unwrap_or(of_settings);
         found.extend(cipher_suites::diagnose(policy, &spec.host, bindings));

@@ -138,7 +138,12 @@ impl CheckedListener {
     /// Applies `tls.options` to the policy of the settings. If no cipher suite is left, that closes
     /// the listener.
     pub fn check_tls_options(&mut self, of_settings: &TlsPolicy) {
-        let Some(options) = self.spec.tls.as_ref().and_then(|tls| tls.options.as_ref()) else {
+        let Some(options) = self
+            .spec
+            .tls
+            .as_ref()
+            .and_then(|tls| tls.options.as_deref())
+        else {
             return;
         };
 

@@ -106,6 +106,7 @@ impl GatewayCompiler<'_> {
 
         let is_accepted = listener.accepted.is_ok();
         let certificates = is_accepted.then(|| listener.certificates.served.clone());
+        let ceded = routes.ceded.keys().map(|host| (host.clone(), ()));
         let served = Listener {
             id: listener.id.to_string().into(),
             hosts: routes.hosts.clone(),
@@ -118,8 +119,7 @@ impl GatewayCompiler<'_> {
                 .or_else(|| listener.own_policy().cloned()),
             mode,
             backends: routes.backends.clone(),
-            ceded: (!routes.ceded.is_empty())
-                .then(|| routes.ceded.keys().map(|host| (host.clone(), ())).collect()),
+            ceded: (!routes.ceded.is_empty()).then(|| Box::new(ceded.collect())),
             guards: listener
                 .for_routes
                 .as_ref()

@@ -458,7 +458,7 @@ fn differs<K: Ord, V: PartialEq>(
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
     let problem = conditions
         .iter()
-        .find_map(|condition| condition.problem.as_deref())?;
+        .find_map(|condition| condition.problem.as_ref())?;
     let mut finding = problem.finding.clone();
     if finding.reason == Reason::Pending {
         finding.severity = Severity::Info;
