@@ -4,7 +4,7 @@
 use std::ops::Deref;
 use std::{fmt, mem, slice};
 
-/// An immutable list that does not allocate for a single element.
+/// A list that does not allocate for a single element.
 #[derive(Clone)]
 pub struct Few<T>(Layout<T>);
 
@@ -17,6 +17,15 @@ enum Layout<T> {
 impl<T> Few<T> {
     pub const fn one(only: T) -> Self {
         Self(Layout::One(only))
+    }
+
+    /// This reallocates each time, so it is only for lists that stay short.
+    pub fn push(&mut self, last: T) {
+        if self.is_empty() {
+            *self = Self::one(last);
+        } else {
+            self.edit(|all| all.push(last));
+        }
     }
 
     pub fn edit(&mut self, change: impl FnOnce(&mut Vec<T>)) {
@@ -104,6 +113,10 @@ mod tests {
             assert_eq!(*few, Vec::from_iter(0..length));
             let offset = few.as_ptr().addr().wrapping_sub((&raw const few).addr());
             assert_eq!(offset < size_of_val(&few), length == 1);
+
+            let mut longer = few;
+            longer.push(length);
+            assert_eq!(*longer, Vec::from_iter(0..=length));
         }
     }
 }

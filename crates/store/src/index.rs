@@ -10,7 +10,8 @@ pub(super) struct Index<K>(BTreeMap<K, Names>);
 /// Most keys have a single object, for which a set would take ten times the memory.
 enum Names {
     One(ObjectName),
-    Several(BTreeSet<ObjectName>),
+    #[expect(clippy::box_collection, reason = "it halves the size of each entry")]
+    Several(Box<BTreeSet<ObjectName>>),
 }
 
 impl<K> Default for Index<K> {
@@ -49,7 +50,7 @@ impl<K: Ord> Index<K> {
         let (one, several) = match self.0.get(key) {
             None => (None, None),
             Some(Names::One(name)) => (Some(name), None),
-            Some(Names::Several(names)) => (None, Some(names)),
+            Some(Names::Several(names)) => (None, Some(&**names)),
         };
         one.into_iter().chain(several.into_iter().flatten())
     }
@@ -68,7 +69,7 @@ impl Names {
     fn insert(&mut self, name: ObjectName) {
         match self {
             Self::One(one) if *one == name => {}
-            Self::One(one) => *self = Self::Several([one.clone(), name].into()),
+            Self::One(one) => *self = Self::Several(Box::new([one.clone(), name].into())),
             Self::Several(names) => _ = names.insert(name),
         }
     }

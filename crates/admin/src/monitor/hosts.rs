@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::diagnostics::{ObjectRef, Short};
+use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
@@ -30,9 +31,9 @@ pub struct ServedHost {
     /// The rules of Ingresses, unless a Gateway serves the host in their place.
     pub ingress: Option<Arc<Host>>,
     /// Listeners of Gateways that serve the host over plain HTTP.
-    pub plain_listeners: Vec<Arc<Listener>>,
+    pub plain_listeners: Few<Arc<Listener>>,
     /// Listeners of Gateways that serve the host over TLS.
-    pub tls_listeners: Vec<Arc<Listener>>,
+    pub tls_listeners: Few<Arc<Listener>>,
     /// If listeners differ, one that rejects all clients takes precedence.
     pub client_auth: Option<Arc<ClientAuth>>,
     /// Set if TLS connections are relayed as bytes. If listeners differ, one that is closed takes
@@ -54,7 +55,7 @@ pub struct ServedRoute {
     /// `None` for the only backend of a rule.
     pub weight: Option<Weight>,
     /// `rule` and `route` on other listeners.
-    copies: Vec<[Arc<Route>; 2]>,
+    copies: Few<[Arc<Route>; 2]>,
 }
 
 /// Which requests of its rule a route gets.
@@ -247,7 +248,7 @@ pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedR
             weight,
             total_weight,
         }),
-        copies: Vec::new(),
+        copies: Few::default(),
     };
 
     match (&rule.action, &rule.canary) {
@@ -278,8 +279,8 @@ impl ServedHost {
         Self {
             pattern,
             ingress: None,
-            plain_listeners: Vec::new(),
-            tls_listeners: Vec::new(),
+            plain_listeners: Few::default(),
+            tls_listeners: Few::default(),
             client_auth: None,
             passthrough: None,
             has_snippet: false,
