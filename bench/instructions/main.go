@@ -16,24 +16,24 @@ import (
 
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
-	limitHTTP1 = 38_900
-	limitHTTP2 = 33_300
+	limitHTTP1 = 32_900
+	limitHTTP2 = 26_800
 	// Client and backend speak HTTP/2, as for gRPC.
-	limitHTTP2Backend = 35_600
-	limitHandshake    = 1_136_000
+	limitHTTP2Backend = 28_400
+	limitHandshake    = 1_128_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
-	limitBrowserHTTP1       = 54_800
-	limitBrowserHTTP1Logged = 57_600
-	limitBrowserHTTP2       = 47_200
-	limitBrowserHTTP2Logged = 50_000
-	// The goal for these two is at most 15 % above the same request to an open route, which is the row before.
-	limitToken   = 48_000
-	limitSession = 46_400
+	limitBrowserHTTP1       = 47_100
+	limitBrowserHTTP1Logged = 49_300
+	limitBrowserHTTP2       = 37_100
+	limitBrowserHTTP2Logged = 39_700
+	// Each is about 6,000 above the same request to an open route, which is the row before.
+	limitToken   = 42_000
+	limitSession = 40_200
 	// Has more room, because the number of acknowledgments depends on timing.
-	limitHTTP3 = 64_900
+	limitHTTP3 = 58_900
 	// Guards the goal of 1.2 times the CPU time of HTTP/2, which the benchmark measures. The ratio of the counts is
 	// higher, because the transport of HTTP/2 is in the kernel.
-	limitHTTP3Streams = 47_500
+	limitHTTP3Streams = 41_000
 )
 
 // Other work of the worker, such as its timers, falls into some measurements: the lowest count is the one that is

@@ -19,6 +19,8 @@ use super::writers::Writers;
 /// Combinations of method and status with a counter of their own. Further ones are counted by
 /// status class, with the method `OTHER`.
 const SLOTS: usize = 24;
+/// Those of them that a route has from its first request on.
+const FIRST_SLOTS: usize = 3;
 const METHODS: &[Method] = &[
     Method::GET,
     Method::HEAD,
@@ -49,8 +51,8 @@ pub fn set_worker(index: usize) {
 #[derive(Debug, Default)]
 pub struct RouteStats(OnceLock<Box<Shards>>);
 
-/// Cores that write to the same cache lines slow each other down, but a set of counters takes 1
-/// KiB. So only busy routes have a set for each worker.
+/// Cores that write to the same cache lines slow each other down, but a set of counters takes 700
+/// bytes. So only busy routes have a set for each worker.
 #[derive(Debug, Default)]
 struct Shards {
     common: Counters,
@@ -75,9 +77,9 @@ impl Shards {
 /// One set of counters of a route. A scrape adds up all sets.
 #[derive(Debug)]
 pub struct Counters {
-    requests: [Slot; SLOTS],
-    /// Requests that found no free slot, by status class.
-    other: [AtomicU64; 5],
+    first_slots: [Slot; FIRST_SLOTS],
+    /// Allocated when the first slots are taken, which for most routes is never.
+    later: OnceLock<Box<LaterCounts>>,
     pub request_duration: Histogram,
     pub response_duration: Histogram,
     /// Only new connections to backends, so that requests on reused ones cost nothing.
@@ -90,8 +92,15 @@ pub struct Counters {
     slow_failures: AtomicU64,
     pub request_size: Histogram,
     pub response_size: Histogram,
-    /// For each of `requests`, then for each of `other`.
+    /// By [position](Self::position).
     series: OnceLock<Box<[OnceLock<Box<Series>>; SLOTS + 5]>>,
+}
+
+#[derive(Debug, Default)]
+struct LaterCounts {
+    slots: [Slot; SLOTS - FIRST_SLOTS],
+    /// Requests that found no free slot, by status class.
+    by_class: [AtomicU64; 5],
 }
 
 #[derive(Debug, Default)]
@@ -99,6 +108,24 @@ struct Slot {
     /// `(index of the method << 16 | status) + 1`, or 0 while the slot is free.
     key: AtomicU64,
     count: AtomicU64,
+}
+
+impl Slot {
+    /// Whether the slot is for `key`. The first request with a key claims the first free slot, and
+    /// slots are never released.
+    #[inline]
+    fn claim(&self, key: u64) -> bool {
+        match self.key.load(Ordering::Relaxed) {
+            0 => match self
+                .key
+                .compare_exchange(0, key, Ordering::Relaxed, Ordering::Relaxed)
+            {
+                Ok(_) => true,
+                Err(taken) => taken == key,
+            },
+            taken => taken == key,
+        }
+    }
 }
 
 /// One finished request.
@@ -158,7 +185,7 @@ impl RouteStats {
     ) {
         let counters = self.0.get_or_init(Box::default).of_this_worker();
         let all = counters.series.get_or_init(Box::default);
-        if let Some(series) = all.get(counters.position(method, status)) {
+        if let Some(series) = all.get(counters.position(method, status).0) {
             series
                 .get_or_init(|| Box::new(Series::new(buckets)))
                 .observe(measured);
@@ -245,8 +272,8 @@ impl RouteStats {
 impl Default for Counters {
     fn default() -> Self {
         Self {
-            requests: Default::default(),
-            other: Default::default(),
+            first_slots: Default::default(),
+            later: OnceLock::new(),
             request_duration: Histogram::new(&DURATION_BOUNDS),
             response_duration: Histogram::new(&DURATION_BOUNDS),
             connect_duration: Histogram::new(&DURATION_BOUNDS),
@@ -266,11 +293,15 @@ impl Counters {
     /// Count by method (`OTHER` for unusual ones) and status; the status is a class such as `2xx`
     /// for combinations without a counter of their own.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, String, u64)> {
+        let by_class = self
+            .later
+            .get()
+            .into_iter()
+            .flat_map(|later| &later.by_class);
         let counts = self
-            .requests
-            .iter()
+            .slots()
             .map(|slot| &slot.count)
-            .chain(&self.other)
+            .chain(by_class)
             .enumerate();
         let counts = counts
             .map(|(at, count)| (at, count.load(Ordering::Relaxed)))
@@ -292,11 +323,17 @@ impl Counters {
         used.map(|(series, (method, status))| (method, status, &**series))
     }
 
+    fn slots(&self) -> impl Iterator<Item = &Slot> {
+        let later = self.later.get().into_iter().flat_map(|later| &later.slots);
+        self.first_slots.iter().chain(later)
+    }
+
     /// The method and status of a [position](Self::position).
     fn labels(&self, at: usize) -> Option<(&'static str, String)> {
-        let Some(slot) = self.requests.get(at) else {
-            return Some(("OTHER", format!("{}xx", at - SLOTS + 1)));
-        };
+        if let Some(class) = at.checked_sub(SLOTS) {
+            return Some(("OTHER", format!("{}xx", class + 1)));
+        }
+        let slot = self.slots().nth(at)?;
         let key = slot.key.load(Ordering::Relaxed).checked_sub(1)?;
         let method = usize::try_from(key >> 16)
             .ok()
@@ -336,11 +373,14 @@ impl Counters {
 
     /// Count by status class, from 1xx to 5xx.
     pub fn by_class(&self) -> [u64; 5] {
-        let mut classes = self
-            .other
-            .each_ref()
-            .map(|count| count.load(Ordering::Relaxed));
-        for slot in &self.requests {
+        let mut classes = match self.later.get() {
+            Some(later) => later
+                .by_class
+                .each_ref()
+                .map(|count| count.load(Ordering::Relaxed)),
+            None => [0; 5],
+        };
+        for slot in self.slots() {
             // Slots are taken in order, so the first free one is the end.
             let Some(key) = slot.key.load(Ordering::Relaxed).checked_sub(1) else {
                 break;
@@ -354,19 +394,14 @@ impl Counters {
 
     /// Returns the previous count.
     fn count(&self, writers: Writers, method: &Method, status: StatusCode) -> u64 {
-        let at = self.position(method, status);
-        let count = self
-            .requests
-            .get(at)
-            .map(|slot| &slot.count)
-            .or_else(|| self.other.get(at - SLOTS));
+        let (_, count) = self.position(method, status);
         count.map_or(0, |count| writers.add(count, 1))
     }
 
-    /// Returns the index of the counter for a method and a status, without a lock. When all slots
+    /// Returns the counter for a method and a status and its index, without a lock. When all slots
     /// are taken, further pairs share one counter for each status class, which follow the slots.
     #[inline]
-    fn position(&self, method: &Method, status: StatusCode) -> usize {
+    fn position(&self, method: &Method, status: StatusCode) -> (usize, Option<&AtomicU64>) {
         let method = METHODS
             .iter()
             .position(|known| known == method)
@@ -374,23 +409,21 @@ impl Counters {
         // The key 0 marks a free slot.
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
 
-        // The first request with a key claims the first free slot. Slots are never released.
-        for (at, slot) in self.requests.iter().enumerate() {
-            let seen = match slot.key.load(Ordering::Relaxed) {
-                0 => match slot
-                    .key
-                    .compare_exchange(0, key, Ordering::Relaxed, Ordering::Relaxed)
-                {
-                    Ok(_) => key,
-                    Err(taken) => taken,
-                },
-                taken => taken,
-            };
-            if seen == key {
-                return at;
+        for (at, slot) in self.first_slots.iter().enumerate() {
+            if slot.claim(key) {
+                return (at, Some(&slot.count));
             }
         }
-        SLOTS + usize::from(status.as_u16() / 100).saturating_sub(1)
+
+        let later = self.later.get_or_init(Box::default);
+        for (at, slot) in later.slots.iter().enumerate() {
+            if slot.claim(key) {
+                return (FIRST_SLOTS + at, Some(&slot.count));
+            }
+        }
+
+        let class = usize::from(status.as_u16() / 100).saturating_sub(1);
+        (SLOTS + class, later.by_class.get(class))
     }
 }
 
