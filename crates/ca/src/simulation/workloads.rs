@@ -15,7 +15,8 @@ use crate::certificate::ParsedCertificate;
 use crate::fixtures::issue;
 
 pub const ACCOUNTS: [&str; 2] = ["web", "db"];
-/// They renew it after a third.
+/// What agents request. They renew after a third of what they get, which is less if the signer
+/// ends sooner.
 const AGENT_LIFETIME: Duration = DAY.saturating_mul(45);
 /// After this, each workload has seen a change, even with failed writes in between.
 pub const SETTLE: Duration = DAY.saturating_mul(36);
@@ -69,7 +70,9 @@ impl Workloads {
                 let mut answer =
                     authority.csr_response(&issue(&authority, AGENT_LIFETIME, world.now).leaf);
                 let roots = read(answer.pop().unwrap().as_bytes());
-                (read(answer.concat().as_bytes()), roots, AGENT_LIFETIME / 3)
+                let chain = read(answer.concat().as_bytes());
+                let lifetime = (chain[0].not_after - world.now).unsigned_abs();
+                (chain, roots, lifetime / 3)
             };
             self.0.insert(
                 name,
