@@ -243,6 +243,13 @@ def secret(namespace, name, pair):
             "metadata": {"namespace": namespace, "name": name}, "data": data}
 
 
+def endpoint_slice(namespace: str) -> Object:
+    """Without an endpoint, each route would have a warning. The benchmark sends no request to it."""
+    return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+            "metadata": {"namespace": namespace, "name": "web", "labels": {"kubernetes.io/service-name": "web"}},
+            "ports": [{"port": 80}], "endpoints": [{"addresses": ["192.0.2.1"]}]}
+
+
 def ingress(namespace, name, host):
     backend = {"service": {"name": "web", "port": {"number": 80}}}
     rule = {"host": host, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}
@@ -327,6 +334,8 @@ def fill(control, authority, hosts, releases, pool, gateway_api):
         api.request("POST", f"/api/v1/namespaces/{name}/services",
                     {"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": name, "name": "web"},
                      "spec": {"ports": [{"port": 80}]}})
+        endpoints = endpoint_slice(name)
+        api.request("POST", collection(endpoints), endpoints)
 
     def site(index):
         namespace, name, host = place(index)

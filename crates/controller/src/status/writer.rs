@@ -13,7 +13,7 @@ use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::kind::Kind;
 use portcullis_store::objects::ObjectName;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::addresses::{Address, Addresses};
 use super::departures::{Addressed, Departures};
@@ -258,19 +258,26 @@ impl Writer {
     pub async fn run(mut self) {
         let mut writers = ObjectWriters::default();
         let mut backlog = Backlog::default();
+        let mut resync_at = Instant::now() + RESYNC;
         loop {
-            let again = if backlog.has_events {
-                events::LASTING
-            } else {
-                RESYNC
-            };
+            let mut is_for_events = false;
             tokio::select! {
                 changed = self.wanted.changed() => if changed.is_err() { return },
                 changed = self.leader.changed() => if changed.is_err() { return },
                 () = self.watches.changed() => {}
-                () = sleep(again) => {}
+                () = sleep_until(resync_at) => {}
                 () = ready(()), if backlog.has_statuses => {}
+                () = sleep(events::LASTING), if backlog.has_events => is_for_events = true,
                 _ = self.flush.wait_for(|last| *last) => break,
+            }
+
+            // Thousands of warnings keep Events pending for hours. Comparing every status before
+            // each of them would keep the leader busy.
+            if is_for_events {
+                let wanted = self.wanted.borrow().clone();
+                backlog.has_events = self.write_events(&wanted).await;
+                self.report(self.problems(&writers, &wanted));
+                continue;
             }
 
             // A short pause lets consecutive changes share one pass.
@@ -286,6 +293,7 @@ impl Writer {
                 writers.gateways.services.stop_watching();
                 backlog = Backlog::default();
             }
+            resync_at = Instant::now() + RESYNC;
         }
 
         let wanted = self.wanted.borrow().clone();
