@@ -9,7 +9,6 @@ use portcullis_base::names::shared_name;
 use portcullis_compile::routing::gateways::assessments::Assessments;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::gateway::{GROUP, ParentRef};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::conditions::{StatusConditions, foreign, items};
@@ -42,7 +41,7 @@ impl Entry {
     fn read(json: &Value, reference: &str) -> Self {
         let mut entry = Self {
             controller: shared_name(json["controllerName"].as_str().unwrap_or_default()),
-            parent: ParentRef::deserialize(&json[reference]).unwrap_or_default(),
+            parent: read_parent(&json[reference]),
             conditions: StatusConditions::read(&json["conditions"]),
             written: Box::default(),
         };
@@ -63,6 +62,19 @@ impl Entry {
         let all = items(&own).iter().chain(foreign(&observed["conditions"]));
         let conditions: Value = all.take(MAX_CONDITIONS).cloned().collect();
         json!({ "controllerName": *self.controller, reference: self.parent, "conditions": conditions })
+    }
+}
+
+/// Thousands of statuses can name the same Gateway, so they share its texts.
+fn read_parent(json: &Value) -> ParentRef {
+    let text = |key| json[key].as_str().map(shared_name);
+    ParentRef {
+        group: text("group"),
+        kind: text("kind"),
+        namespace: text("namespace"),
+        name: text("name").unwrap_or_default(),
+        section: text("sectionName"),
+        port: json["port"].as_u64().and_then(|port| port.try_into().ok()),
     }
 }
 

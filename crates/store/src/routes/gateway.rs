@@ -17,7 +17,7 @@ use portcullis_snapshot::routing::path_change::PathChange;
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snippets::header_rules::HeaderRules;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::effects::Effects;
 use super::guards::NamedGuard;
@@ -64,8 +64,7 @@ impl GatewayRoute {
         };
         let own = &self.owner.name;
         let namespace = parent.namespace.as_ref().unwrap_or(&own.namespace);
-        let name = ObjectName::new(namespace.clone(), parent.name.clone());
-        Some((kind, name))
+        Some((kind, ObjectName::shared(namespace, &parent.name)))
     }
 
     /// The Services among the parents, which make it a route for a mesh.
@@ -208,7 +207,7 @@ pub fn alternative_to(annotation: &str) -> Option<&'static str> {
 }
 
 /// Entry of `spec.parentRefs`, as written: the status repeats it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub struct ParentRef {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<Arc<str>>,
