@@ -166,18 +166,19 @@ const CONTAINER: &[&str] = &[
 #[rustfmt::skip]
 const POD_SPEC: &[&str] = &[
     "activeDeadlineSeconds", "affinity", "automountServiceAccountToken", "dnsConfig", "dnsPolicy",
-    "enableServiceLinks", "ephemeralContainers", "hostAliases", "hostIPC", "hostPID", "hostUsers",
-    "hostname", "hostnameOverride", "imagePullSecrets", "initContainers", "nodeSelector", "os",
-    "overhead", "preemptionPolicy", "priority", "priorityClassName", "readinessGates",
-    "resourceClaims", "resources", "restartPolicy", "runtimeClassName", "schedulerName",
-    "schedulingGates", "securityContext", "serviceAccount", "setHostnameAsFQDN",
-    "shareProcessNamespace", "subdomain", "terminationGracePeriodSeconds", "tolerations",
-    "topologySpreadConstraints", "volumes",
+    "enableServiceLinks", "ephemeralContainers", "evictionResponders", "hostAliases", "hostIPC",
+    "hostPID", "hostUsers", "hostname", "hostnameOverride", "imagePullSecrets", "initContainers",
+    "nodeSelector", "os", "overhead", "preemptionPolicy", "priority", "priorityClassName",
+    "readinessGates", "resourceClaims", "resources", "restartPolicy", "runtimeClassName",
+    "schedulerName", "schedulingGates", "schedulingGroup", "securityContext", "serviceAccount",
+    "setHostnameAsFQDN", "shareProcessNamespace", "subdomain", "terminationGracePeriodSeconds",
+    "tolerations", "topologySpreadConstraints", "volumes",
 ];
 
 #[rustfmt::skip]
 const POD_STATUS: &[&str] = &[
-    "conditions", "containerStatuses", "ephemeralContainerStatuses", "extendedResourceClaimStatus",
-    "hostIP", "hostIPs", "initContainerStatuses", "message", "nominatedNodeName",
-    "observedGeneration", "qosClass", "reason", "resize", "resourceClaimStatuses", "startTime",
+    "allocatedResources", "conditions", "containerStatuses", "ephemeralContainerStatuses",
+    "extendedResourceClaimStatus", "hostIP", "hostIPs", "initContainerStatuses", "message",
+    "nodeAllocatableResourceClaimStatuses", "nominatedNodeName", "observedGeneration", "qosClass",
+    "reason", "resize", "resourceClaimStatuses", "resources", "startTime", "volumeHealth",
 ];
