@@ -12,6 +12,7 @@ mod certificates;
 mod clock;
 mod config;
 mod file_version;
+mod free_pages;
 mod handover;
 mod inputs;
 mod ports;
@@ -47,6 +48,7 @@ use self::certificates::Certificates;
 use self::certificates::workload_ca::WorkloadCa;
 use self::config::Config;
 pub use self::config::empty_store;
+use self::free_pages::FreePages;
 use self::handover::Handover;
 use self::handover::lingering::Lingering;
 pub use self::inputs::geoip::GeoFiles;
@@ -113,6 +115,7 @@ struct Control {
     workers: Workers,
     reporting: Reporting,
     handover: Handover,
+    free_pages: FreePages,
     /// This is `None` with the directory source.
     cluster: Option<Cluster>,
 }

@@ -54,6 +54,8 @@ impl Control {
             self.handover.changes.dynamic += changes.count() as u64;
         }
 
+        self.free_pages
+            .count(batch.events.len() + batch.statuses.len());
         self.inputs.sources.update_from(&mut batch, now());
         self.reporting.diagnostics.update_from(&mut batch);
         if let Some(Cluster { outbox, .. }) = &self.cluster {

@@ -3,7 +3,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::bail;
 use portcullis_admin::monitor::changes::Change;
@@ -32,6 +31,7 @@ use super::certificates::revocation::RevocationChecks;
 use super::certificates::stapler::Stapler;
 use super::certificates::workload_ca::WorkloadCa;
 use super::config::Config;
+use super::free_pages::FreePages;
 use super::handover::Handover;
 use super::handover::successor_state::SuccessorState;
 use super::inputs::edits::Edits;
@@ -123,6 +123,7 @@ impl Control {
             workers,
             reporting: Reporting::new(admin, announcement),
             handover: Handover::new(link, start, inherited),
+            free_pages: FreePages::default(),
             cluster: None,
             settings,
         })
@@ -198,7 +199,7 @@ impl Control {
                 .webhook
                 .start(cluster, settings, self.handover.generation);
         }
-        release_memory();
+        self.free_pages.start();
 
         self.reporting
             .announcement
@@ -353,15 +354,4 @@ fn start_reloader(
         reloader.run(config_map, sender).await;
     });
     reloads
-}
-
-/// Returns the temporary memory of the start to the kernel. The first compile has ended by now; the
-/// later passes follow the monitor's first survey and the second scan of the folders.
-fn release_memory() {
-    spawn_local(async {
-        for seconds in [0, 1, 10] {
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
-            tokio::task::spawn_blocking(portcullis_net::memory::release_free_pages);
-        }
-    });
 }

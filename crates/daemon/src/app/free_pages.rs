@@ -1,0 +1,56 @@
+//! Returns the memory of the start, and of replaced or deleted objects, to the kernel. glibc's
+//! allocator would keep it for good.
+//!
+//! A release briefly blocks the allocations of the workers, so small changes cause none. Memory
+//! that traffic has used is released by `portcullis_proxy::worker::meter`.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use portcullis_net::memory::release_free_pages;
+use tokio::sync::Notify;
+use tokio::task::{spawn_blocking, spawn_local};
+use tokio::time::sleep;
+
+/// Seconds before each release of the start. The first compile has ended by then; the later ones
+/// follow the monitor's first survey and the second scan of the folders.
+const PAUSES_OF_START: [u64; 3] = [0, 1, 10];
+/// The number of changed objects that is worth a release.
+const MANY_CHANGES: usize = 1_000;
+/// The workers and the monitor drop the previous configuration within this time.
+const SETTLING: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct FreePages {
+    /// The changes since a release was last requested.
+    changes: usize,
+    requests: Rc<Notify>,
+}
+
+impl FreePages {
+    /// Starts the task that releases the pages.
+    pub fn start(&self) {
+        let requests = self.requests.clone();
+        spawn_local(async move {
+            for seconds in PAUSES_OF_START {
+                sleep(Duration::from_secs(seconds)).await;
+                spawn_blocking(release_free_pages);
+            }
+
+            loop {
+                requests.notified().await;
+                sleep(SETTLING).await;
+                spawn_blocking(release_free_pages);
+            }
+        });
+    }
+
+    /// Notes that this many objects or statuses have changed.
+    pub fn count(&mut self, changes: usize) {
+        self.changes += changes;
+        if self.changes >= MANY_CHANGES {
+            self.changes = 0;
+            self.requests.notify_one();
+        }
+    }
+}
