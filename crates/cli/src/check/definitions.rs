@@ -25,18 +25,21 @@ pub struct Definitions {
 }
 
 impl Definitions {
-    pub fn parse(text: &str, rejected: HashSet<DefinitionIndex>) -> Self {
+    /// Reads the first `count` documents.
+    pub fn parse(text: &str, count: usize, rejected: HashSet<DefinitionIndex>) -> Self {
         let mut definitions = Self {
             rejected,
             ..Self::default()
         };
-        for (index, document) in documents(text).enumerate() {
+        let mut end = 0;
+        for (index, document) in documents(text).take(count).enumerate() {
             let start = document
                 .text
                 .as_ptr()
                 .addr()
                 .saturating_sub(text.as_ptr().addr());
-            let range = start..start + document.text.len();
+            end = start + document.text.len();
+            let range = start..end;
             let Ok(mut element) = document.content else {
                 definitions.sensitive.push(range);
                 continue;
@@ -62,6 +65,9 @@ impl Definitions {
                 definitions.sensitive.push(range);
             }
         }
+
+        // What was not read may hold a secret, and can share a line with the last document.
+        definitions.sensitive.push(end..text.len());
         definitions
     }
 

@@ -20,6 +20,8 @@ use super::definitions::Definitions;
 use super::lines::{Lines, Location};
 use crate::manifests::Manifests;
 
+const ALL_DOCUMENTS: usize = usize::MAX;
+
 #[derive(Serialize)]
 pub struct Located {
     #[serde(flatten)]
@@ -89,14 +91,29 @@ fn locate_in_file(file: &Path, all: Vec<&mut Located>) {
         None
     };
 
-    let source = Source::new(text.unwrap_or_default(), rejected.collect());
+    let needed = all.iter().map(|found| documents_needed(&found.diagnostic));
+    let count = needed.max().unwrap_or(0);
+    let source = Source::new(text.unwrap_or_default(), count, rejected.collect());
     for found in all {
         found.location = source.locate(&found.diagnostic);
     }
 }
 
+/// How many documents of its file must be read to locate `diagnostic`.
+fn documents_needed(diagnostic: &Diagnostic) -> usize {
+    match diagnostic.position.as_deref() {
+        Some(Position::Text { .. }) => 0,
+        Some(Position::Definition(index)) => index.document + 1,
+        None => ALL_DOCUMENTS,
+    }
+}
+
 fn locate_in_settings(file: &Path, all: Vec<&mut Located>) {
-    let source = Source::new(read(file).unwrap_or_default(), HashSet::new());
+    let source = Source::new(
+        read(file).unwrap_or_default(),
+        ALL_DOCUMENTS,
+        HashSet::new(),
+    );
     for Located {
         diagnostic,
         location,
@@ -130,8 +147,9 @@ struct Source {
 }
 
 impl Source {
-    fn new(text: SecretText, rejected: HashSet<DefinitionIndex>) -> Self {
-        let definitions = Definitions::parse(&text, rejected);
+    /// Indexes the first `count` documents.
+    fn new(text: SecretText, count: usize, rejected: HashSet<DefinitionIndex>) -> Self {
+        let definitions = Definitions::parse(&text, count, rejected);
         let lines = Lines::new(text, &definitions.sensitive);
         Self { definitions, lines }
     }

@@ -8,7 +8,7 @@ use super::*;
 const HEADER: &str = "kind: Ingress\nmetadata: {name: a}\n";
 
 fn source(text: &str) -> Source {
-    Source::new(text.to_owned().into(), HashSet::new())
+    Source::new(text.to_owned().into(), ALL_DOCUMENTS, HashSet::new())
 }
 
 fn about(field: &str) -> Diagnostic {
@@ -66,6 +66,18 @@ fn the_mark_is_aligned_after_tabs_escapes_and_wide_characters() {
     let excerpt = found.excerpt.unwrap();
     assert_eq!(excerpt.text, r"a: ['日本\u{202e}',    語, 1]");
     assert_eq!((found.column, excerpt.mark), (12, 23..25));
+}
+
+#[test]
+fn a_line_is_hidden_if_it_has_a_document_that_was_not_read() {
+    let first = r#"{"kind":"Ingress","metadata":{"name":"a"}}"#;
+    let second = r#"{"kind":"Secret","data":{"key":"c2VjcmV0"}}"#;
+    for (separator, is_shown) in [(" ", false), ("\n", true)] {
+        let text = format!("{first}{separator}{second}");
+        let source = Source::new(text.into(), 1, HashSet::new());
+        let found = source.locate(&about("kind")).unwrap();
+        assert_eq!(found.excerpt.is_some(), is_shown, "{separator:?}");
+    }
 }
 
 #[test]
