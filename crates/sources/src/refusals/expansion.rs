@@ -13,6 +13,8 @@ const VALUE_COST: usize = 32;
 const ALLOWANCE: usize = 12;
 /// Work units for all objects that are read with their paths.
 const MAX_WHOLE: usize = 8 << 20;
+/// The same for each byte of the text, because a file can have thousands of short documents.
+const MAX_WHOLE_PER_BYTE: usize = 256;
 const MAX_DEPTH: usize = 32;
 
 /// The keys of an object that is read without its paths.
@@ -54,7 +56,8 @@ pub(super) fn objects<'a>(
     mut visit: impl FnMut(Expanded<'a>),
 ) {
     let allowance = ALLOWANCE * length + (1 << 20);
-    let mut whole = Expander::new(nodes, allowance.min(MAX_WHOLE), Keys::All);
+    let max_whole = MAX_WHOLE.min(MAX_WHOLE_PER_BYTE * length);
+    let mut whole = Expander::new(nodes, allowance.min(max_whole), Keys::All);
     let mut outline = Expander::new(nodes, allowance, Keys::Outline);
 
     let (objects, implied) = outline.find_objects();
