@@ -31,9 +31,11 @@ class Node:
         self.rejects: str | None = None
         self._credentials = credentials
         self._release = release
+        self._reconnect: Callable[[], None] = lambda: None
 
     def connect(self, address: str, claimed_node: str | None = None) -> None:
         self.disconnect()
+        self._reconnect = lambda: self.connect(address, claimed_node)
         self.responses = []
         self.stream = Stream(address, self._credentials)
         for type_url in (ADDRESS, AUTHORIZATION):
@@ -53,7 +55,14 @@ class Node:
         assert not missing, f"{self.name} has no response for {missing}; status: {self.stream and self.stream.status}"
 
     def poll(self) -> None:
-        if self.stream is None or self.is_stalled or self.stream.responses.empty():
+        if self.stream is None or self.is_stalled:
+            return
+
+        status = self.stream.status
+        if self.stream.responses.empty():
+            # A replica ends its streams when it renews its certificate, and ztunnel comes back.
+            if status and status.code == "OK":
+                self._reconnect()
             return
 
         response = self.stream.responses.get()
