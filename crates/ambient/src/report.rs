@@ -184,11 +184,13 @@ impl ReportWriter {
         let collection = Collection::new(&["v1"], "configmaps").in_namespace(&name.namespace);
 
         let path = collection.path_of(&name.name);
-        let patch = json!({ "data": data }).to_string().into();
-        let patched = self
-            .api
-            .write(Method::PATCH, &path, "application/merge-patch+json", patch)
-            .await;
+        let changes = json!({ "data": data }).to_string();
+        let patch = || {
+            let body = changes.clone().into();
+            self.api
+                .write(Method::PATCH, &path, "application/merge-patch+json", body)
+        };
+        let patched = patch().await;
         if !matches!(patched, Err(ApiError::Refused { code: 404, .. })) {
             return patched;
         }
@@ -197,9 +199,15 @@ impl ReportWriter {
         let new = json!({ "metadata": { "name": &*name.name }, "data": data })
             .to_string()
             .into();
-        self.api
+        let created = self
+            .api
             .write(Method::POST, &collection.path(&[]), "application/json", new)
-            .await
+            .await;
+        match created {
+            // Another replica has just created it.
+            Err(ApiError::Refused { code: 409, .. }) => patch().await,
+            created => created,
+        }
     }
 }
 
