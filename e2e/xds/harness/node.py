@@ -58,6 +58,7 @@ class Node:
         if self.stream is None or self.is_stalled:
             return
 
+        # The status is set after the last response, so reading it first loses none.
         status = self.stream.status
         if self.stream.responses.empty():
             # A replica ends its streams when it renews its certificate, and ztunnel comes back.

@@ -13,7 +13,8 @@ const VALUE_COST: usize = 32;
 const ALLOWANCE: usize = 12;
 /// Work units for all objects that are read with their paths.
 const MAX_WHOLE: usize = 8 << 20;
-/// The same for each byte of the text, because a file can have thousands of short documents.
+/// A short text gets only this many for each of its bytes, because a file can have thousands of
+/// short documents.
 const MAX_WHOLE_PER_BYTE: usize = 256;
 const MAX_DEPTH: usize = 32;
 
