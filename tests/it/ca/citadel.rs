@@ -102,20 +102,23 @@ impl State {
         serde_json::from_slice(&fs::read(self.secret_path(name)).unwrap()).unwrap()
     }
 
-    pub(super) fn data(&self, name: &str, key: &str) -> Vec<u8> {
-        BASE64_STANDARD
-            .decode(self.secret(name)["data"][key].as_str().unwrap())
-            .unwrap()
+    /// Reads the Secret once, so the values belong together also while the service replaces it.
+    pub(super) fn values<const N: usize>(&self, name: &str, keys: [&str; N]) -> [Vec<u8>; N] {
+        let secret = self.secret(name);
+        keys.map(|key| {
+            let encoded = secret["data"][key].as_str().unwrap();
+            BASE64_STANDARD.decode(encoded).unwrap()
+        })
+    }
+
+    fn data(&self, name: &str, key: &str) -> Vec<u8> {
+        let [value] = self.values(name, [key]);
+        value
     }
 
     pub(super) fn leaf(&self, name: &str) -> ParsedCertificate {
-        StoredChain::read(
-            &self.data(name, "cert-chain.pem"),
-            &self.data(name, "key.pem"),
-            b"",
-        )
-        .unwrap()
-        .leaf
+        let [chain, key] = self.values(name, ["cert-chain.pem", "key.pem"]);
+        StoredChain::read(&chain, &key, b"").unwrap().leaf
     }
 
     fn root(&self) -> ParsedCertificate {

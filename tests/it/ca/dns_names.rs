@@ -21,8 +21,9 @@ fn annotate(state: &State, services: &str) {
 /// Copies the Secret to the folder `web`, as the kubelet does.
 fn mount(state: &State) {
     fs::create_dir_all(state.path("web")).unwrap();
-    for file in ["cert-chain.pem", "key.pem", "root-cert.pem"] {
-        fs::write(state.path("web").join(file), state.data(WEB, file)).unwrap();
+    let files = ["cert-chain.pem", "key.pem", "root-cert.pem"];
+    for (file, content) in files.into_iter().zip(state.values(WEB, files)) {
+        fs::write(state.path("web").join(file), content).unwrap();
     }
 }
 
