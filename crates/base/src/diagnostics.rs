@@ -58,7 +58,7 @@ pub struct Diagnostic {
     pub effect: Effect,
     pub repair: Repair,
     /// The first hosts that the location applies to.
-    pub hosts: Box<[HostPattern]>,
+    pub hosts: Arc<[HostPattern]>,
     /// Set only if `object` and `field` are not enough to find the problem in `file`.
     pub position: Option<Box<Position>>,
 }

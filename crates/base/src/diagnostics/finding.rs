@@ -1,5 +1,7 @@
 //! A problem as the code that finds it sees it, which often does not know the object.
 
+use std::sync::Arc;
+
 use super::{Detail, Diagnostic, Effect, ObjectRef, Reason, Repair, Severity, text};
 
 /// A [`Diagnostic`] that still lacks its location.
@@ -66,7 +68,7 @@ impl Finding {
             detail: self.detail,
             effect: Effect::Unstated,
             repair: self.repair,
-            hosts: Box::default(),
+            hosts: Arc::default(),
         };
         diagnostic.with_effect(self.effect)
     }

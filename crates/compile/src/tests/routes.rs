@@ -6,6 +6,7 @@ use portcullis_snapshot::routing::hosts::HttpsRedirect;
 use portcullis_store::objects::{
     IngressBackend, IngressRule, Kind, Object, PathType, Secret, SecretOrigin, UserLists,
 };
+use serde_json::json;
 
 use super::World;
 use super::objects::*;
@@ -551,4 +552,30 @@ fn manifests_for_ingress_nginx_are_served() {
     );
     assert_eq!(world.serves("spec.test", "/"), "a/web:80");
     assert_eq!(world.serves("old.test", "/"), "a/web:80");
+}
+
+#[test]
+fn a_diagnostic_lists_the_hosts_of_its_rule_or_tls_entry() {
+    let rule = |host: &str, service: &str| {
+        let backend = json!({ "service": { "name": service, "port": { "number": 80 } } });
+        let path =
+            json!({ "path": format!("/{service}"), "pathType": "Prefix", "backend": backend });
+        json!({ "host": host, "http": { "paths": [path] } })
+    };
+    let spec = json!({
+        "rules": [rule("b.test", "one"), rule("a.test", "two"), rule("b.test", "three")],
+        "tls": [{ "hosts": ["b.test"], "secretName": "b" }, { "secretName": "rest" }],
+    });
+    let world = World::new([super::gateways::object(Kind::Ingress, spec)]);
+
+    let hosts_at = |item: &str| {
+        let mut found = world.compiled.report.all();
+        let diagnostic = found.find(|found| found.field.starts_with(item)).unwrap();
+        Vec::from_iter(diagnostic.hosts.iter().map(ToString::to_string))
+    };
+    assert_eq!(hosts_at("spec.rules[0]"), ["b.test"]);
+    assert_eq!(hosts_at("spec.rules[1]"), ["a.test"]);
+    assert_eq!(hosts_at("spec.rules[2]"), ["b.test"]);
+    assert_eq!(hosts_at("spec.tls[0]"), ["b.test"]);
+    assert_eq!(hosts_at("spec.tls[1]"), ["a.test", "b.test"]);
 }

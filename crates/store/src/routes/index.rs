@@ -1,6 +1,6 @@
 //! Facts about all rules of a route set, which `compile` needs for each of its hosts and backends.
 
-use super::{HostRules, Rule, RuleAction, ServiceBackend};
+use super::{HostRules, Rule, RuleAction, RuleField, ServiceBackend};
 use portcullis_base::few::Few;
 
 /// Lookups into the rules of a route set, computed once.
@@ -10,6 +10,8 @@ pub struct RuleIndex {
     by_backend: Few<Position>,
     /// Positions of the hosts, in the order of `spec.rules`.
     written: Few<usize>,
+    /// Each further item of `spec.rules` for the same host, with the position of that host. Sorted.
+    repeated: Box<[(usize, usize)]>,
     /// All rules are for HTTP-01 challenges, so the set owns no host.
     pub has_only_challenges: bool,
 }
@@ -35,6 +37,7 @@ impl RuleIndex {
         Self {
             by_backend: by_backend.into(),
             written: written.into(),
+            repeated: repeated_items(hosts),
             has_only_challenges: only_challenges(rules.map(|rule| &*rule.path)),
         }
     }
@@ -57,6 +60,37 @@ impl RuleIndex {
     ) -> impl Iterator<Item = &'a HostRules> {
         self.written.iter().filter_map(|at| hosts.get(*at))
     }
+
+    /// The host of an item of `spec.rules`.
+    pub(crate) fn host_of_item<'a>(
+        &self,
+        hosts: &'a [HostRules],
+        item: usize,
+    ) -> Option<&'a HostRules> {
+        let written_at = |at: &usize| hosts.get(*at).map(|host| host.written_at);
+        if let Ok(found) = self.written.binary_search_by_key(&Some(item), written_at) {
+            return hosts.get(self.written[found]);
+        }
+
+        let found = self.repeated.binary_search_by_key(&item, |(item, _)| *item);
+        hosts.get(self.repeated[found.ok()?].1)
+    }
+}
+
+fn repeated_items(hosts: &[HostRules]) -> Box<[(usize, usize)]> {
+    let mut repeated = Vec::new();
+    for (position, host) in hosts.iter().enumerate() {
+        for rule in &host.rules {
+            if let RuleField::Path { rule: item, .. } = rule.field
+                && item != host.written_at
+            {
+                repeated.push((item, position));
+            }
+        }
+    }
+    repeated.sort_unstable();
+    repeated.dedup();
+    repeated.into()
 }
 
 fn rule_at(hosts: &[HostRules], (host, rule): Position) -> Option<&Rule> {

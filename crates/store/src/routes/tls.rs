@@ -15,6 +15,14 @@ pub struct TlsBindings {
 }
 
 impl TlsBindings {
+    /// The entry with this index in `spec.tls`.
+    pub fn written_at(&self, index: usize) -> Option<&TlsBinding> {
+        let found = self
+            .entries
+            .binary_search_by_key(&index, |entry| entry.index);
+        self.entries.get(found.ok()?)
+    }
+
     /// The entries with exactly this host, in their order. `Any` also finds those without hosts.
     pub fn naming(&self, host: &HostPattern) -> impl Iterator<Item = &TlsBinding> {
         let from_host = &self.by_host[self.by_host.partition_point(|(other, _)| other < host)..];
