@@ -5,6 +5,7 @@ mod access;
 pub mod certificates;
 pub mod changes;
 mod charts;
+mod endpoint_counts;
 pub mod expiry;
 pub mod explain;
 pub mod handshakes;

@@ -13,8 +13,9 @@ use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
 use super::access::{Access, RuleJson};
+use super::endpoint_counts::EndpointCounts;
 use super::query::{Query, Rejection, Search};
-use super::routes::{Address, EndpointCounts, PerBackend, addresses};
+use super::routes::{Address, PerBackend, addresses};
 use crate::monitor::configuration::Configuration;
 use crate::monitor::hosts::Weight;
 use crate::monitor::inventory::ListenerSource;
@@ -65,7 +66,9 @@ impl BackendJson {
         Self {
             backend: key.map(ToString::to_string),
             weight: None,
-            endpoints: EndpointCounts::of_clusters(cluster.into_iter(), configuration),
+            endpoints: cluster
+                .map(|cluster| EndpointCounts::of(cluster, configuration))
+                .unwrap_or_default(),
             addresses: lists.of(cluster, |cluster| addresses(cluster, link, configuration)),
         }
     }

@@ -318,7 +318,10 @@ pub fn addresses(
 }
 
 /// The endpoints that are not ready, except terminating ones in use because no other is left.
-fn not_ready(cluster: &Cluster, configuration: &Configuration) -> impl Iterator<Item = Endpoint> {
+pub fn not_ready(
+    cluster: &Cluster,
+    configuration: &Configuration,
+) -> impl Iterator<Item = Endpoint> {
     let all = configuration.inventory.not_ready(&cluster.key);
     let used: HashSet<&Endpoint> = if all.is_empty() {
         HashSet::default()
@@ -329,36 +332,6 @@ fn not_ready(cluster: &Cluster, configuration: &Configuration) -> impl Iterator<
         .copied()
         .map(Endpoint::Address)
         .filter(move |endpoint| !used.contains(endpoint))
-}
-
-/// How many endpoints are ready and healthy, out of all.
-#[derive(Default, Serialize)]
-pub struct EndpointCounts {
-    ready: usize,
-    all: usize,
-}
-
-impl EndpointCounts {
-    pub fn of(host: &ServedHost, configuration: &Configuration) -> Self {
-        let clusters = host
-            .backends()
-            .into_iter()
-            .filter_map(|key| configuration.snapshot.clusters.get(key));
-        Self::of_clusters(clusters, configuration)
-    }
-
-    pub fn of_clusters<'a>(
-        clusters: impl Iterator<Item = &'a Arc<Cluster>>,
-        configuration: &Configuration,
-    ) -> Self {
-        let mut counts = Self::default();
-        for cluster in clusters {
-            let cluster = &*cluster.live();
-            counts.ready += cluster.endpoints.len() - cluster.failing().count();
-            counts.all += cluster.endpoints.len() + not_ready(cluster, configuration).count();
-        }
-        counts
-    }
 }
 
 #[cfg(test)]

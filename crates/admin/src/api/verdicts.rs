@@ -12,9 +12,9 @@ use serde::Serialize;
 
 use super::access::Access;
 use super::charts::rounded;
+use super::endpoint_counts::{EndpointCounter, EndpointCounts};
 use super::ports::{self, PortJson};
 use super::query::{Query, Rejection, Search};
-use super::routes;
 use crate::monitor::Observed;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
@@ -38,7 +38,7 @@ pub struct VerdictJson<'a> {
     since: Option<Time>,
     /// Further hosts with the same cause, which have no row.
     more: usize,
-    endpoints: routes::EndpointCounts,
+    endpoints: EndpointCounts,
     rate: f64,
     error_rate: f64,
     /// The part of `error_rate` in which clients gave up on the backend.
@@ -56,7 +56,15 @@ pub struct VerdictJson<'a> {
 
 impl<'a> VerdictJson<'a> {
     /// Summarizes a host by its worst problem and its traffic of the last minute.
-    pub fn new(verdict: &'a HostVerdict, Observed { survey, history }: &Observed) -> Self {
+    pub fn new(verdict: &'a HostVerdict, observed: &Observed) -> Self {
+        Self::in_list(verdict, observed, &mut EndpointCounter::default())
+    }
+
+    fn in_list(
+        verdict: &'a HostVerdict,
+        Observed { survey, history }: &Observed,
+        endpoints: &mut EndpointCounter,
+    ) -> Self {
         let problem = verdict.problems.first();
         let series = history.of(&verdict.host.pattern);
         let minute = series.map(Series::last_minute).unwrap_or_default();
@@ -76,7 +84,7 @@ impl<'a> VerdictJson<'a> {
             message: problem.map(|problem| problem.message.as_str()),
             since: problem.map(|problem| Time(problem.since)),
             more: 0,
-            endpoints: routes::EndpointCounts::of(&verdict.host, &survey.configuration),
+            endpoints: endpoints.of_host(&verdict.host, &survey.configuration),
             rate: rounded(history.per_second(minute.requests)),
             error_rate: rounded(minute.errors() as f64 / minute.attempts().max(1) as f64),
             abandoned_rate: rounded(minute.abandoned as f64 / minute.attempts().max(1) as f64),
@@ -165,9 +173,10 @@ pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
         found.into_iter().map(|verdict| (verdict, 0)).collect()
     };
     let page = rows.iter().skip(query.offset()?).take(query.limit()?);
+    let mut endpoints = EndpointCounter::default();
     let hosts = page.map(|&(verdict, more)| VerdictJson {
         more,
-        ..VerdictJson::new(verdict, &observed)
+        ..VerdictJson::in_list(verdict, &observed, &mut endpoints)
     });
 
     let is_listed = |relay: &Relay| {

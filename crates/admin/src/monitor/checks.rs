@@ -39,6 +39,8 @@ pub struct Checks<'a> {
     configuration: &'a Configuration,
     repairs: Repairs<'a>,
     now: Timestamp,
+    /// The error of a file or folder that cannot be read.
+    unreadable: Option<&'a Diagnostic>,
     /// Cached results, because many hosts can share a backend with many endpoints. The flag is set
     /// for routes without TLS to the backend.
     backends: HashMap<(Arc<ClusterKey>, BackendLink, bool), Option<Problem>>,
@@ -50,6 +52,7 @@ impl<'a> Checks<'a> {
             configuration,
             repairs: Repairs(configuration),
             now,
+            unreadable: configuration.unreadable(),
             backends: HashMap::default(),
         }
     }

@@ -98,7 +98,7 @@ impl Checks<'_> {
             return None;
         }
 
-        let diagnostic = self.configuration.unreadable()?;
+        let diagnostic = self.unreadable?;
         let path = diagnostic.file.as_ref()?.to_string_lossy();
         let why = sentence(&diagnostic.message());
         Some(Problem {
