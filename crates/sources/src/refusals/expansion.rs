@@ -9,6 +9,8 @@ use super::lenient::{self, Node};
 
 /// Work units for a value, besides one for each byte.
 const VALUE_COST: usize = 32;
+/// Work units for an entry that `<<` merges: its key is compared with those that override it.
+const MERGE_COST: usize = 16;
 /// Work units for each byte of the text. Without aliases, no manifest needs more.
 const ALLOWANCE: usize = 12;
 /// Work units for all objects that are read with their paths.
@@ -213,8 +215,9 @@ impl<'a> Expander<'a> {
             };
             self.spend(children.len())?;
 
-            if node != map && overriding.is_none() {
-                overriding = Some(entries.iter().map(|(key, _)| *key).collect());
+            if node != map {
+                self.spend(children.len() / 2 * MERGE_COST)?;
+                overriding.get_or_insert_with(|| entries.iter().map(|(key, _)| *key).collect());
             }
             for [key, value] in children.as_chunks().0 {
                 let key = self.text(*key).unwrap_or_default();

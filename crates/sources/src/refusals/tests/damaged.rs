@@ -187,6 +187,39 @@ fn aliases_are_expanded_within_a_limit() {
     assert_eq!(closed(&text(25)), ["Ingress default/web a.test[]"]);
 }
 
+#[test]
+fn a_short_text_expands_only_in_proportion_to_its_length() {
+    let text = |hosts: usize, paths: usize| {
+        let paths: String = (0..paths).map(|at| format!("{{path: /{at}}},")).collect();
+        let rules: String = (0..hosts)
+            .map(|at| format!("  - {{host: h{at}.test, http: *shared}}\n"))
+            .collect();
+        format!(
+            "kind: Ingress\nmetadata: {{name: web}}\nshared: &shared {{paths: [{paths}]}}\n\
+             spec:\n  rules:\n{rules}"
+        )
+    };
+
+    let ordinary = closed(&text(50, 40)).concat();
+    assert_eq!(ordinary.matches(r#""/39""#).count(), 50);
+
+    // This is below the limit for a long text. Each host is closed as a whole.
+    let excessive = closed(&text(120, 500)).concat();
+    assert_eq!(excessive.matches(".test[]").count(), 120);
+}
+
+#[test]
+fn each_of_many_rules_can_merge_a_template() {
+    let rules: String = (0..5000)
+        .map(|at| format!("  - {{<<: *rule, host: h{at}.test}}\n"))
+        .collect();
+    let text = format!(
+        "kind: Ingress\nmetadata: {{name: web}}\n\
+         template: &rule {{host: a.test, http: {{paths: [{{path: /a}}]}}}}\nspec:\n  rules:\n{rules}"
+    );
+    assert_eq!(closed(&text).concat().matches(".test[").count(), 5000);
+}
+
 proptest! {
     #[test]
     fn any_damage_is_read_without_a_panic(at in 0..INGRESS.len(), length in 0..40_usize, with in "[-\\[\\]{}:,&*|'\"\\\\é \n\t#u]{0,6}") {
