@@ -101,7 +101,11 @@ class Gateway:
         return system.descendants(self.supervisor.pid)
 
     def peak_kib(self) -> int:
-        statuses = "".join(Path(f"/proc/{pid}/status").read_text() for pid in self.pids())
+        statuses = ""
+        for pid in self.pids():
+            # A limit may have ended the process.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                statuses += Path(f"/proc/{pid}/status").read_text()
         return max(map(int, re.findall(r"VmHWM:\s+(\d+)", statuses)), default=0)
 
     def add(self, file: Path) -> Duration:
