@@ -114,6 +114,7 @@ class WorkloadCa(Case):
         remains = {
             "Lease mesh/portcullis-leader",
             "Secret istio-system/istio-ca-secret",
+            "Secret istio-system/portcullis-ca-signer",
             "ConfigMap istio-system/istio-security",
             "Lease istio-system/portcullis-ca-leader",
         }
