@@ -4,6 +4,7 @@
 #   e2e/cgroup2/run.sh STATIC_PROGRAM [FLAG OF THE SOAK…]
 #
 # Needs Debian on amd64 with current package lists, Go and qemu-system-x86. init.sh is what the machine runs.
+# With EMULATE=1, it does without KVM, which cannot boot the kernel in some nested virtual machines.
 set -euo pipefail
 
 if [ ! -x "${1:-}" ]; then
@@ -37,7 +38,7 @@ download_system() (
 )
 cached cgroup2 "$kernel_package" download_system
 
-if [ -w /dev/kvm ]; then
+if [ -w /dev/kvm ] && [ -z "${EMULATE:-}" ]; then
   processor=(-accel kvm -cpu host -smp 2)
   soak_flags=()
 else
