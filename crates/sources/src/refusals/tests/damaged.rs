@@ -185,10 +185,15 @@ fn aliases_are_expanded_within_a_limit() {
     };
     assert_eq!(closed(&text(5)), [r#"Ingress default/web a.test["/a"]"#]);
     assert_eq!(closed(&text(25)), ["Ingress default/web a.test[]"]);
+
+    // A short text has a lower limit: the same aliases fit once a comment makes it longer.
+    assert_eq!(closed(&text(10)), ["Ingress default/web a.test[]"]);
+    let longer = format!("{}# {}\n", text(10), "x".repeat(5000));
+    assert_eq!(closed(&longer), [r#"Ingress default/web a.test["/a"]"#]);
 }
 
 #[test]
-fn a_short_text_expands_only_in_proportion_to_its_length() {
+fn hosts_can_share_their_paths_within_a_limit() {
     let text = |hosts: usize, paths: usize| {
         let paths: String = (0..paths).map(|at| format!("{{path: /{at}}},")).collect();
         let rules: String = (0..hosts)
@@ -203,7 +208,7 @@ fn a_short_text_expands_only_in_proportion_to_its_length() {
     let ordinary = closed(&text(50, 40)).concat();
     assert_eq!(ordinary.matches(r#""/39""#).count(), 50);
 
-    // This is below the limit for a long text. Each host is closed as a whole.
+    // A host whose paths exceed the limit is closed as a whole.
     let excessive = closed(&text(120, 500)).concat();
     assert_eq!(excessive.matches(".test[]").count(), 120);
 }
