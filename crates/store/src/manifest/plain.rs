@@ -9,14 +9,14 @@ mod tests;
 
 use std::borrow::Cow;
 
+use ahash::AHashSet;
 use portcullis_base::document::Element;
 
 use super::expansion::BYTES_PER_VALUE;
 
 const MAX_DEPTH: usize = 24;
-/// The maximum number of entries in one mapping, because the search for duplicate keys is
-/// quadratic.
-const MAX_ENTRIES: usize = 64;
+/// In a mapping of up to this many keys, comparing each pair is faster than hashing them.
+const MAX_COMPARED: usize = 16;
 /// YAML limits keys to 1,024 characters.
 const MAX_KEY: usize = 512;
 /// Words that some YAML version does not read as strings. They are compared case-insensitively.
@@ -114,7 +114,7 @@ impl<'a> Parser<'a> {
         let column = Some(self.column()?);
         let mut entries = Vec::new();
         while self.column() == column {
-            let key = self.key(&entries)?;
+            let key = self.key()?;
             let value = if !self.skip_blank() {
                 self.rest_of_line(depth)?
             } else if self.column() >= column && self.is_at_item() {
@@ -130,7 +130,10 @@ impl<'a> Parser<'a> {
 
         // The mapping ends at a line that is indented less. A line that is indented more is not
         // supported.
-        (self.column() < column).then_some(Element::Map(entries))
+        if self.column() > column {
+            return None;
+        }
+        with_distinct_keys(entries)
     }
 
     fn sequence(&mut self, depth: usize) -> Option<Element<'a>> {
@@ -160,15 +163,14 @@ impl<'a> Parser<'a> {
         has_line_ended.then_some(value)
     }
 
-    /// Parses a key and its colon. Declines duplicates of a key in `entries`, and merge keys.
-    fn key(&mut self, entries: &MappingEntries<'a>) -> Option<Cow<'a, str>> {
+    /// Parses a key and its colon. Declines merge keys.
+    fn key(&mut self) -> Option<Cow<'a, str>> {
         self.values += 2;
         let Element::String(key) = self.scalar()? else {
             return None;
         };
-        let is_new = entries.len() < MAX_ENTRIES && entries.iter().all(|(other, _)| *other != key);
         let has_colon = self.eat(b':') && matches!(self.peek(), None | Some(b' ' | b'\n'));
-        (is_new && has_colon && key.len() <= MAX_KEY && key != "<<").then_some(key)
+        (has_colon && key.len() <= MAX_KEY && key != "<<").then_some(key)
     }
 
     /// Parses a flow collection or a scalar within one line.
@@ -185,11 +187,11 @@ impl<'a> Parser<'a> {
         } else if self.eat(b'{') {
             let mut entries = Vec::new();
             while self.has_next(entries.is_empty(), b'}')? {
-                let key = self.key(&entries)?;
+                let key = self.key()?;
                 self.skip_spaces();
                 entries.push((key, self.inline(depth + 1)?));
             }
-            Some(Element::Map(entries))
+            with_distinct_keys(entries)
         } else {
             self.scalar()
         }
@@ -228,6 +230,22 @@ impl<'a> Parser<'a> {
         self.at += word.len();
         resolve(word)
     }
+}
+
+/// Returns the mapping, or `None` if a key is repeated.
+fn with_distinct_keys(entries: MappingEntries<'_>) -> Option<Element<'_>> {
+    let mut keys = entries.iter().map(|(key, _)| key);
+    if entries.len() > MAX_COMPARED {
+        let distinct: AHashSet<_> = keys.collect();
+        return (distinct.len() == entries.len()).then_some(Element::Map(entries));
+    }
+
+    while let Some(key) = keys.next() {
+        if keys.clone().any(|later| later == key) {
+            return None;
+        }
+    }
+    Some(Element::Map(entries))
 }
 
 /// Returns the number of bytes at the start of `text` that satisfy `belongs`.

@@ -33,8 +33,9 @@ fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
     if kind != "ExternalName" && spec.get("externalName").is_some() {
         let message = "externalName has no effect without type: ExternalName; set that";
         found.warning(&spec.member("type"), Reason::InvalidValue, message);
-    // `nearest` also returns an exact match, which is not a mistake.
-    } else if let Some(meant) = nearest(kind, TYPES).filter(|meant| *meant != kind) {
+    } else if !TYPES.contains(&kind)
+        && let Some(meant) = nearest(kind, TYPES)
+    {
         let message = format!("unknown type: did you mean {meant}?");
         found.warning(&spec.member("type"), Reason::InvalidValue, message);
     }

@@ -4,7 +4,7 @@ use proptest::sample::{Index, select};
 use proptest::test_runner::RngSeed;
 
 use super::super::compare_parsers;
-use super::parse;
+use super::{MAX_COMPARED, parse};
 
 const MANIFESTS: &[&str] = &[
     "---
@@ -124,13 +124,29 @@ fn documents_near_a_limit_are_declined() {
         (0..30)
             .map(|depth| format!("{}key:\n", " ".repeat(depth)))
             .collect(),
-        (0..70)
-            .map(|number| format!("key{number}: value\n"))
-            .collect(),
         format!("{}: a", "k".repeat(1025)),
         padding.repeat(2),
     ] {
         assert!(parse(&text).is_none(), "{text}");
+    }
+}
+
+#[test]
+fn mappings_of_any_size_are_accepted_unless_a_key_is_repeated() {
+    for size in [1, MAX_COMPARED - 1, MAX_COMPARED, MAX_COMPARED + 1, 1_000] {
+        let entries: Vec<_> = (0..size)
+            .map(|number| format!("host{number}.example.com: 3000"))
+            .collect();
+
+        for (start, separator, end) in [("sites:\n  ", "\n  ", "\n"), ("sites: {", ", ", "}")] {
+            let entries = entries.join(separator);
+            let distinct = format!("{start}{entries}{end}");
+            assert!(parse(&distinct).is_some(), "{distinct}");
+            compare_parsers(&distinct);
+
+            let repeated = format!("{start}{entries}{separator}'host0.example.com': 4000{end}");
+            assert!(parse(&repeated).is_none(), "{repeated}");
+        }
     }
 }
 
