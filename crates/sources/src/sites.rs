@@ -75,7 +75,11 @@ impl SiteNaming<'_> {
 impl SiteSpec {
     /// Returns an Ingress, and a Service for the targets unless another site provides it.
     pub fn objects(&self, names: SiteNaming<'_>) -> Vec<Element<'static>> {
-        let mut service = names.of(self.shares_service_of.as_ref().unwrap_or(&self.location));
+        let name = names.of(&self.location);
+        let mut service = match &self.shares_service_of {
+            Some(earlier) => names.of(earlier),
+            None => name.clone(),
+        };
         if let SiteNaming::OfSites = names {
             // The name includes the targets, so that a site's last good version does not follow
             // another site to a new target.
@@ -88,7 +92,6 @@ impl SiteSpec {
         });
 
         let SiteLocation { host, prefix } = &self.location;
-        let name = names.of(&self.location);
         let annotations = self.all_annotations();
         let mut objects = vec![ingress(
             &name,
@@ -186,9 +189,10 @@ fn ingress(
     let http = Element::map([("paths", Element::List(vec![Element::Map(path)]))]);
     let rule = Element::map([("host", Element::text(host.to_owned())), ("http", http)]);
 
-    let annotations = annotations
-        .into_iter()
-        .map(|(name, value)| (format!("{OWN_PREFIX}/{name}").into(), Element::text(value)));
+    let annotations = annotations.into_iter().map(|(name, value)| {
+        let key = [OWN_PREFIX, &name].join("/");
+        (key.into(), Element::text(value))
+    });
     let metadata = Element::map([
         ("name", Element::text(name.to_owned())),
         ("annotations", Element::Map(annotations.collect())),
@@ -209,20 +213,21 @@ fn ingress(
 /// inherits. Returns `None` for a document of another kind.
 pub fn split(document: &ManifestDocument<'_>) -> Option<Vec<(String, Value)>> {
     let mut all = Vec::new();
-    for entry in inheritance::resolve(entries::read(document)?.list) {
+    inheritance::resolve(entries::read(document)?.list, |entry| {
         let options = entry.options.into_iter();
         let options: BTreeMap<_, _> = options.map(|(name, it)| (name, it.text)).collect();
         let alone = json!({"kind": "Sites", "sites": {&entry.key: options}});
         all.push((entry.key, alone));
-    }
+    });
     Some(all)
 }
 
 /// Returns a document's valid sites, or none for a document of another kind.
 pub fn in_document(document: &ManifestDocument<'_>) -> Vec<SiteSpec> {
     let entries = entries::read(document).unwrap_or_default();
-    let resolved = inheritance::resolve(entries.list).into_iter();
-    resolved.filter_map(|entry| entry.site.ok()).collect()
+    let mut sites = Vec::new();
+    inheritance::resolve(entries.list, |entry| sites.extend(entry.site.ok()));
+    sites
 }
 
 // Former names.

@@ -364,7 +364,7 @@ impl SiteEntry {
         // value of `to`. If that is no valid target and names a guard (an access rule), the site
         // must fail closed instead of losing the rule.
         let is_named = |row: &Annotation| row.is_guard() && text.contains(row.name);
-        if name == "to" && SiteTarget::parse(&text).is_err() && rows().any(is_named) {
+        if name == "to" && rows().any(is_named) && SiteTarget::parse(&text).is_err() {
             self.assume_guards_in(&text, line);
             let message = "add a space after the colon of each option";
             self.mistakes
@@ -389,7 +389,8 @@ fn option_names() -> impl Iterator<Item = &'static str> {
 /// Returns whether `key` is an option, possibly misspelled, and not a host.
 fn is_option(key: &str) -> bool {
     let name = option_name(key).split(':').next().unwrap_or_default();
-    !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
+    let is_scheme = ["http", "https"].contains(&name);
+    !is_scheme && !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
 }
 
 /// Strips the annotation prefix, because an annotation may be pasted with it.

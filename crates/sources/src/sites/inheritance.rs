@@ -60,13 +60,12 @@ pub struct ResolvedEntry {
 }
 
 /// Applies inheritance to all entries, and lets sites with the same host and targets share a
-/// Service.
-pub fn resolve(entries: Vec<SiteEntry>) -> Vec<ResolvedEntry> {
+/// Service. Each result goes to `visit` at once, so that they are not all in memory together.
+pub fn resolve(entries: Vec<SiteEntry>, mut visit: impl FnMut(ResolvedEntry)) {
     let (mut by_location, unplaced) = locate(entries);
-    let mut resolved = Vec::new();
     for (prefix, entry) in unplaced {
         assume_hosts(&entry, &prefix, &mut by_location);
-        resolved.push(invalid(entry, UNKNOWN_HOST, &prefix));
+        visit(invalid(entry, UNKNOWN_HOST, &prefix));
     }
 
     let mut services = BTreeMap::new();
@@ -83,9 +82,8 @@ pub fn resolve(entries: Vec<SiteEntry>) -> Vec<ResolvedEntry> {
             let first = *first.or_insert(location);
             site.shares_service_of = (first != location).then(|| first.clone());
         }
-        resolved.push(entry);
+        visit(entry);
     }
-    resolved
 }
 
 /// Returns the entries by location, and separately the entries whose host is unreadable, each with
@@ -97,22 +95,26 @@ fn locate(
     let mut unplaced = Vec::new();
     let mut previous = None;
     for mut entry in entries {
-        let mut locations = match SiteLocation::parse(&entry.key) {
-            Ok(location) => vec![Ok(location)],
-            Err(message) => {
-                // In an entry that is already invalid, the unreadable host is probably a result of
-                // that mistake.
-                if entry.mistakes.is_empty() {
-                    let mistake = SiteMistake::new("", entry.line, Reason::InvalidHost, message);
-                    entry.mistakes.push(mistake);
-                }
-
-                // The intended locations are guessed, so that they fail closed instead of being
-                // served without this entry's access rules. An `Err` guess is a path prefix on a
-                // host that cannot be read.
-                SiteLocation::guess(&entry.key, previous.as_ref())
+        let message = match SiteLocation::parse(&entry.key) {
+            Ok(location) => {
+                previous = Some(location.clone());
+                add(&mut by_location, location, entry);
+                continue;
             }
+            Err(message) => message,
         };
+
+        // In an entry that is already invalid, the unreadable host is probably a result of that
+        // mistake.
+        if entry.mistakes.is_empty() {
+            let mistake = SiteMistake::new("", entry.line, Reason::InvalidHost, message);
+            entry.mistakes.push(mistake);
+        }
+
+        // The intended locations are guessed, so that they fail closed instead of being served
+        // without this entry's access rules. An `Err` guess is a path prefix on a host that cannot
+        // be read.
+        let mut locations = SiteLocation::guess(&entry.key, previous.as_ref());
         locations.truncate(MAX_GUESSES);
 
         // Without any guess, the entry counts as a whole unknown host.
@@ -220,10 +222,10 @@ fn inherit(
         options,
         mistakes: entry.mistakes.clone(),
     };
-    let host = location.host.to_string();
+    let host = || location.host.to_string();
     // A mistake in this entry or a parent may have been meant as a guard, so the site fails closed.
     if chain.iter().any(|(_, entry)| !entry.mistakes.is_empty()) {
-        return invalid(inherited, &host, &location.prefix);
+        return invalid(inherited, &host(), &location.prefix);
     }
 
     match site(location, &inherited, stripped) {
@@ -239,7 +241,7 @@ fn inherit(
             // option, such as a missing target, is about this entry as a whole.
             let is_own = mistake.option.is_empty() || entry.options.contains_key(&mistake.option);
             inherited.mistakes.extend(is_own.then_some(mistake));
-            invalid(inherited, &host, &location.prefix)
+            invalid(inherited, &host(), &location.prefix)
         }
     }
 }

@@ -24,9 +24,7 @@ impl<H: BuildHasher> ManifestDecoder<'_, H> {
                 at_line(diagnostic.with_effect(Effect::Refused), mistake.line),
             );
         }
-        for entry in resolve(entries.list) {
-            self.decode_site(entry);
-        }
+        resolve(entries.list, |entry| self.decode_site(entry));
     }
 
     /// Decodes one entry of a site file as its objects. Also records its mistakes and line numbers.
