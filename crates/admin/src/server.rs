@@ -295,7 +295,7 @@ fn check_access(
 /// terminating pod leaves its Services regardless.
 fn drains_quic_in_a_pod(state: &AdminState) -> bool {
     let settings = &state.shared.load().settings;
-    state.view().draining && settings.use_http3 && settings.source.capabilities().api_server
+    state.view().draining && settings.serves_http3() && settings.source.capabilities().api_server
 }
 
 fn not_found() -> AdminResponse {

@@ -29,6 +29,12 @@ impl Settings {
             .map(move |ip| SocketAddr::new(ip, port))
     }
 
+    /// Returns whether the gateway opens a port for HTTP/3. The PROXY protocol does not cover QUIC,
+    /// so with it, those clients would appear with the load balancer's address.
+    pub fn serves_http3(&self) -> bool {
+        self.use_http3 && !self.use_proxy_protocol
+    }
+
     /// Returns the configured ports with their settings. Excludes ports that the system selects
     /// (0).
     pub fn listeners(&self) -> impl Iterator<Item = (&'static str, u16)> {

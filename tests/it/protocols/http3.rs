@@ -314,6 +314,7 @@ fn is_off_with_the_proxy_protocol() {
     let gateway = start(&Backend::echo(), &["use-proxy-protocol: true"]);
     UdpSocket::bind(gateway.https).expect("the gateway has no UDP socket");
     assert!(gateway.admin("/api/v1/diagnostics").contains("use-http3"));
+    assert!(!gateway.admin("/api/v1/ports").contains("HTTP/3"));
 }
 
 #[tokio::test]

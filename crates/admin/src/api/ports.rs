@@ -202,7 +202,7 @@ fn setting_rows<'a>(settings: &Settings) -> Vec<PortRow<'a>> {
     add("https-port", "HTTPS", https);
 
     // HTTP/3 uses the HTTPS port number, over UDP.
-    if settings.use_http3 {
+    if settings.serves_http3() {
         let transport = PortTransport::Udp;
         add("use-http3", "HTTP/3", ListeningPort { transport, ..https });
     }

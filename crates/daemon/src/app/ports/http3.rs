@@ -30,10 +30,7 @@ impl Http3Ports {
         start: &StartMessage,
     ) -> anyhow::Result<Self> {
         let mut http3 = Self::default();
-
-        // The PROXY protocol does not cover QUIC, so its clients would appear with the load
-        // balancer's address. The settings already warn about this.
-        if !settings.use_http3 || settings.use_proxy_protocol {
+        if !settings.serves_http3() {
             return Ok(http3);
         }
 
