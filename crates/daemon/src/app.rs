@@ -109,7 +109,7 @@ pub fn serve(
     link.send_state(&FromGeneration::CrashMarks, &marks);
     suspects::exempt_restricting_objects(settings);
 
-    let control = Control::new(&inputs, &loaded, logging, link, start)?;
+    let control = runtime.block_on(Control::new(&inputs, &loaded, logging, link, start))?;
     runtime.block_on(control.run(inputs, loaded))
 }
 
@@ -171,7 +171,7 @@ impl Control {
 
             tokio::select! {
                 // These events change what is served.
-                Some(batch) = tasks.batches.recv() => self.publish_batches(batch, tasks),
+                Some(batch) = self.inputs.batches.recv() => self.publish_batches(batch, tasks),
                 Some(reload) = tasks.reloads.recv() => self.reload(reload),
                 () = changed(Some(&mut tasks.zone)) => self.publish_zone(),
                 () = changed(tasks.issued.as_mut()) => {

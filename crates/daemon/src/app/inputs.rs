@@ -15,8 +15,11 @@ use std::time::Duration;
 use portcullis_base::clock::now;
 use portcullis_base::pod::PodIdentity;
 use portcullis_settings::Settings;
+use portcullis_sources::directory::DirectorySource;
+use portcullis_sources::{Batch, LastGood};
 use portcullis_telemetry::logging::Logging;
-use tokio::task::AbortHandle;
+use tokio::sync::mpsc;
+use tokio::task::{AbortHandle, spawn_local};
 
 use self::edits::{SettingsReloads, SettingsWatchers};
 use self::geoip::GeoFiles;
@@ -26,12 +29,16 @@ use super::timer::Timer;
 
 /// How often the GeoIP database files are checked for changes.
 const GEOIP_CHECK: Duration = Duration::from_secs(10);
+const MAX_QUEUED_BATCHES: usize = 64;
 
 /// The state of everything that the configuration is read from.
 pub(super) struct ControlInputs {
     pub settings_reloads: SettingsReloads,
     pub watchers: SettingsWatchers,
     pub sources: SourceState,
+    /// All producers of events share this channel to the control loop.
+    pub batches: mpsc::Receiver<Batch>,
+    pub batch_sender: mpsc::Sender<Batch>,
     /// The task that watches the folders or the API server.
     pub source_task: Option<AbortHandle>,
     pub geo_files: GeoFiles,
@@ -42,16 +49,31 @@ pub(super) struct ControlInputs {
 
 impl ControlInputs {
     pub fn new(settings: &Arc<Settings>, edits: SettingsReloads, logging: Logging) -> Self {
+        let (batch_sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         Self {
             settings_reloads: edits,
             watchers: SettingsWatchers::new(settings, logging),
             sources: SourceState::new(now()),
+            batches,
+            batch_sender,
             source_task: None,
             geo_files: GeoFiles::default(),
             geoip_timer: Timer::every(GEOIP_CHECK),
             pod: PodIdentity::from_environment(),
             zone: ZoneResolver::default(),
         }
+    }
+
+    /// Starts the directory source. `last_good` stands in for the manifests that are invalid now.
+    pub fn watch_folders(
+        &mut self,
+        source: DirectorySource,
+        last_good: Vec<LastGood>,
+        settings: &Settings,
+    ) {
+        let cache = state_dir::manifest_cache(settings);
+        let task = spawn_local(source.run(last_good, cache, self.batch_sender.clone()));
+        self.source_task = Some(task.abort_handle());
     }
 
     /// Reads the GeoIP databases that have changed. Returns whether their diagnostics have changed.

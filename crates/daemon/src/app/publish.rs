@@ -27,7 +27,7 @@ impl Control {
         let revision_before = self.workers.shared.load().revision;
 
         self.apply_batch(first);
-        while let Ok(next) = tasks.batches.try_recv() {
+        while let Ok(next) = self.inputs.batches.try_recv() {
             self.apply_batch(next);
         }
 

@@ -1,5 +1,6 @@
-//! A generation's startup, in three steps. `new` gets the sockets and the inherited state,
-//! `start_tasks` starts reading the configuration, and `start_serving` starts the workers.
+//! A generation's startup, in three steps. `new` gets the sockets and the inherited state, and
+//! starts reading the folders. `start_tasks` starts the other background tasks, and `start_serving`
+//! starts the workers.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use portcullis_compile::Compiled;
 use portcullis_controller::status::Outbox;
 use portcullis_issuers::acme::Issued;
 use portcullis_proxy::health_checks;
+use portcullis_settings::Settings;
 use portcullis_settings::choices::SourceKind;
 use portcullis_settings::load::{LoadedSettings, SettingsInputs};
 use portcullis_settings::reload::{Reloader, SettingsReload};
@@ -24,7 +26,7 @@ use portcullis_telemetry::traces::export::SpanQueue;
 use portcullis_tls::client::MeshTls;
 use portcullis_tls::own_identity::OwnIdentity;
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_local;
+use tokio::task::{spawn_local, yield_now};
 
 use super::certificates::CertificateTasks;
 use super::certificates::revocation::RevocationChecks;
@@ -51,7 +53,6 @@ use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::SupervisorLink;
 use crate::supervisor::messages::StartMessage;
 
-const MAX_QUEUED_BATCHES: usize = 64;
 const MAX_QUEUED_RELOADS: usize = 4;
 
 /// The directory source has no folder to read.
@@ -64,7 +65,6 @@ pub struct NoManifests;
 
 /// The control loop's ends of the channels to its background tasks.
 pub(super) struct Tasks {
-    pub batches: mpsc::Receiver<Batch>,
     pub reloads: mpsc::Receiver<SettingsReload>,
     pub config_map: config_map::ConfigMapRelay,
     pub zone: watch::Receiver<zone::ZoneLookup>,
@@ -75,7 +75,7 @@ pub(super) struct Tasks {
 
 impl Control {
     /// Builds a generation that has its sockets and its predecessor's state, but no objects yet.
-    pub(super) fn new(
+    pub(super) async fn new(
         settings_inputs: &SettingsInputs,
         loaded: &LoadedSettings,
         logging: Logging,
@@ -87,23 +87,33 @@ impl Control {
         // The supervisor owns the sockets and the previous generation's state.
         let sockets = GenerationSockets::from_supervisor(&settings, &link)?;
         let http3 = Http3Ports::from_supervisor(&settings, &sockets.workers, &link, start)?;
-        let tickets = SessionTickets::new(&settings, start, link.clone())?;
-        let empty = Compiled::empty(&settings, &tickets.keys, now())?;
-        let inherited = SuccessorState::from_predecessor(&link, &settings);
-
-        // The workers get an empty snapshot, which they never serve.
-        let shared = SharedSnapshot::new(Arc::new(empty.snapshot.clone()));
-        let identity = OwnIdentity::default();
         let announcement = Announcement::new(&sockets)?;
-        let tcp_ports = DynamicPorts::new(sockets.listeners, sockets.workers.len());
-        let workers = WorkerPool::new(sockets.workers, shared, MeshTls::new(&identity))?;
-        let admin = AdminPort::new(sockets.admin, &workers, now())?;
+        let inherited = SuccessorState::from_predecessor(&link, &settings);
 
         let mut edits = SettingsReloads::new(now());
         edits.file = settings_inputs.file.clone().map(Arc::new);
         edits.notices.clone_from(&loaded.notices);
         let mut inputs = ControlInputs::new(&settings, edits, logging);
+
+        let identity = OwnIdentity::default();
+        let ca = WorkloadCaHandle::new(&settings, sockets.ca, &identity, &inputs.pod);
+
+        // AWS-LC gathers entropy for a process's first key, which blocks this thread for tens of
+        // milliseconds. Yielding first lets the source start its scan, on another thread.
+        if settings.source == SourceKind::Directory {
+            let source = directory_source(&settings, start, ca.as_ref())?;
+            inputs.watch_folders(source, inherited.manifests(), &settings);
+            yield_now().await;
+        }
+        let tickets = SessionTickets::new(&settings, start, link.clone())?;
         inputs.read_databases(&settings);
+
+        // The workers get an empty snapshot, which they never serve.
+        let empty = Compiled::empty(&settings, &tickets.keys, now())?;
+        let shared = SharedSnapshot::new(Arc::new(empty.snapshot.clone()));
+        let tcp_ports = DynamicPorts::new(sockets.listeners, sockets.workers.len());
+        let workers = WorkerPool::new(sockets.workers, shared, MeshTls::new(&identity))?;
+        let admin = AdminPort::new(sockets.admin, &workers, now())?;
 
         let clock = WallClock::start(&settings, ClockSample::now(None));
         let mut config = ConfigState::new(&settings, empty, clock);
@@ -112,7 +122,6 @@ impl Control {
         let mut stapler = Stapler::new(&settings);
         stapler.inherit(inherited.withdrawals().collect());
         let revocation = RevocationChecks::new(&settings, inherited.revocations().collect());
-        let ca = WorkloadCaHandle::new(&settings, sockets.ca, &identity, &inputs.pod);
 
         Ok(Self {
             inputs,
@@ -129,7 +138,7 @@ impl Control {
         })
     }
 
-    /// Starts everything that the first snapshot depends on.
+    /// Starts everything else that the first snapshot depends on.
     pub(super) async fn start_tasks(
         &mut self,
         inputs: SettingsInputs,
@@ -143,15 +152,17 @@ impl Control {
         }
         self.tickets.send_to_supervisor();
 
-        // All producers of events share one channel to the control loop.
-        let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
+        let sender = self.inputs.batch_sender.clone();
         self.certificates.stapler.start(sender.clone());
         self.certificates
             .revocation
             .start(&self.settings, sender.clone());
         self.start_mesh_files(sender.clone());
         match self.settings.source {
-            SourceKind::Directory => self.watch_folders(sender)?,
+            // Manifests do not say whether endpoints are ready, so the gateway checks them itself.
+            SourceKind::Directory => {
+                spawn_local(health_checks::run(self.workers.shared.clone()));
+            }
             SourceKind::Kubernetes => self.watch_cluster(sender).await?,
         }
 
@@ -162,7 +173,6 @@ impl Control {
         let config_map = config_map::ConfigMapRelay::new(inputs.config_map.clone());
         let reloads = start_reloader(inputs, loaded, &config_map);
         Ok(Tasks {
-            batches,
             reloads,
             config_map,
             zone,
@@ -249,38 +259,6 @@ impl Control {
         spawn_local(files.run(paths, batches));
     }
 
-    /// Starts the directory source, and the health checks of its endpoints.
-    fn watch_folders(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
-        // At the first start, a missing folder is probably a typo. Later generations continue with
-        // the last good objects.
-        let first = self.settings.manifests.first().ok_or(NoManifests)?;
-        if self.handover.generation == 1 && !first.try_exists().unwrap_or(true) {
-            bail!(
-                "manifests: {} does not exist: create it or correct the path",
-                first.display()
-            );
-        }
-
-        let mut roots = self.settings.manifests.clone();
-        if let Some(ca) = &self.certificates.ca {
-            roots.extend(ca.source_folders());
-        }
-        let source = DirectorySource {
-            roots,
-            pem_namespace: self.settings.pem_namespace.clone(),
-            ca_reads_accounts: self.settings.ca && self.settings.ca_accounts,
-        };
-
-        let last_good = self.handover.successor_state.manifests();
-        let cache = state_dir::manifest_cache(&self.settings);
-        let task = spawn_local(source.run(last_good, cache, batches));
-        self.inputs.source_task = Some(task.abort_handle());
-
-        // Manifests do not say whether endpoints are ready, so the gateway checks them itself.
-        spawn_local(health_checks::run(self.workers.shared.clone()));
-        Ok(())
-    }
-
     /// Connects to the API server, and starts the tasks that watch it and write to it.
     async fn watch_cluster(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
         let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
@@ -343,6 +321,33 @@ impl Control {
         }
         Ok(())
     }
+}
+
+/// Returns the source for the manifest folders, and for the folders that the CA writes to.
+fn directory_source(
+    settings: &Settings,
+    start: &StartMessage,
+    ca: Option<&WorkloadCaHandle>,
+) -> anyhow::Result<DirectorySource> {
+    // At the first start, a missing folder is probably a typo. Later generations continue with the
+    // last good objects.
+    let first = settings.manifests.first().ok_or(NoManifests)?;
+    if start.generation == 1 && !first.try_exists().unwrap_or(true) {
+        bail!(
+            "manifests: {} does not exist: create it or correct the path",
+            first.display()
+        );
+    }
+
+    let mut roots = settings.manifests.clone();
+    if let Some(ca) = ca {
+        roots.extend(ca.source_folders());
+    }
+    Ok(DirectorySource {
+        roots,
+        pem_namespace: settings.pem_namespace.clone(),
+        ca_reads_accounts: settings.ca && settings.ca_accounts,
+    })
 }
 
 /// Starts the task that reads the settings again when their file or ConfigMap changes.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// A repeating timer that, unlike tokio's `Interval`, can be created before the runtime runs.
+/// A repeating timer that, unlike tokio's default `Interval`, neither ticks at once nor makes up for
+/// missed ticks.
 pub(crate) struct Timer {
     interval: Duration,
     due: Instant,
