@@ -151,21 +151,32 @@ fn metrics_of_routes_can_be_excluded() {
             .map(|sample| sample.name)
             .collect::<HashSet<_>>()
     };
-    let mut gateway = GatewayFixture::sample();
+    let with_rare_events = || {
+        let mut gateway = GatewayFixture::sample();
+        let route = gateway.route("busy.example.com", "/", "shop/busy");
+        route.observe_abandoned();
+        route.observe_limited();
+        gateway
+    };
+
+    let mut gateway = with_rare_events();
     Arc::make_mut(&mut gateway.snapshot.settings).exclude_socket_metrics = vec![
         "nginx_ingress_controller_requests".into(),
         "request_size".into(),
+        "portcullis_requests_abandoned_total".into(),
+        "portcullis_requests_limited_total".into(),
     ];
     let missing = [
-        "requests",
-        "request_size_bucket",
-        "request_size_sum",
-        "request_size_count",
+        "nginx_ingress_controller_requests",
+        "nginx_ingress_controller_request_size_bucket",
+        "nginx_ingress_controller_request_size_sum",
+        "nginx_ingress_controller_request_size_count",
+        "portcullis_requests_abandoned_total",
+        "portcullis_requests_limited_total",
     ];
-    let missing = missing.map(|name| format!("nginx_ingress_controller_{name}"));
     assert_eq!(
-        &names(GatewayFixture::sample()) - &names(gateway),
-        missing.into()
+        &names(with_rare_events()) - &names(gateway),
+        missing.map(String::from).into()
     );
 }
 

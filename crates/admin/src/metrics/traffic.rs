@@ -176,8 +176,12 @@ pub(super) fn write_requests(
     if is_wanted(&family::REQUESTS) {
         write_counts(out, &traffic, by_class);
     }
-    write_rare(out, &traffic, &family::ABANDONED, RouteCounters::abandoned);
-    write_rare(out, &traffic, &family::LIMITED, RouteCounters::limited);
+    if is_wanted(&family::ABANDONED) {
+        write_rare(out, &traffic, &family::ABANDONED, RouteCounters::abandoned);
+    }
+    if is_wanted(&family::LIMITED) {
+        write_rare(out, &traffic, &family::LIMITED, RouteCounters::limited);
+    }
     if is_wanted(&family::CONNECT_DURATION) {
         write_connect_durations(out, &traffic);
     }
