@@ -64,8 +64,39 @@ const TURN_INTERVAL: Duration = Duration::from_millis(20);
 pub struct ApiServerAddresses {
     /// Hosts and ports from the pod's configuration.
     pub configured: Vec<(String, u16)>,
+    /// What the `configured` hosts last resolved to.
+    pub last: LastAddresses,
     /// The addresses and endpoints of the `default/kubernetes` Service.
     pub listed: ArcSwap<Vec<SocketAddr>>,
+}
+
+impl ApiServerAddresses {
+    /// Returns the addresses that `found` must be compared with.
+    fn to_compare(
+        &self,
+        found: &[SocketAddr],
+        look_up: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+    ) -> Vec<SocketAddr> {
+        let mut all = Vec::clone(&self.listed.load());
+        for (host, port) in &self.configured {
+            // A name with another port cannot match, so it needs no lookup.
+            if !found.iter().any(|address| address.port() == *port) {
+                continue;
+            }
+
+            let name = EndpointHost::from(host.as_str());
+            match look_up(host, *port) {
+                Ok(addresses) => {
+                    self.last.set(&name, *port, &addresses);
+                    all.extend(addresses);
+                }
+                // Refusing every backend instead would be wrong behind a proxy, where the API
+                // server's name never resolves.
+                Err(_) => all.extend(self.last.get(&name, *port).unwrap_or_default()),
+            }
+        }
+        all
+    }
 }
 
 /// Whether mesh policies can apply to an address. A DNS name must not resolve to such an address,
@@ -453,17 +484,7 @@ fn permitted(
     found: Vec<SocketAddr>,
     api_server: &ApiServerAddresses,
 ) -> io::Result<PermittedAddresses> {
-    let ApiServerAddresses { configured, listed } = api_server;
-    // API server names with other ports cannot match, so they need no lookup.
-    let configured = configured
-        .iter()
-        .filter(|(_, port)| found.iter().any(|address| address.port() == *port));
-    let mut api_server = Vec::clone(&listed.load());
-    api_server.extend(
-        configured
-            .filter_map(|(server, port)| addresses_blocking(server, *port).ok())
-            .flatten(),
-    );
+    let api_server = api_server.to_compare(&found, addresses_blocking);
     let own = interfaces::addresses()?;
 
     let mut allowed = Vec::new();

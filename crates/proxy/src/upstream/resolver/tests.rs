@@ -208,6 +208,7 @@ async fn the_address_rule_checks_each_answer() {
             ([198, 51, 100, 3], 6443).into(),
         ])
         .into(),
+        ..ApiServerAddresses::default()
     }));
     server.delay.set(Duration::ZERO);
     assert_eq!(request(&resolver, &cluster).await.0, "198.51.100.3");
@@ -229,4 +230,20 @@ async fn the_address_rule_checks_each_answer() {
             "{refused}"
         );
     }
+}
+
+#[test]
+fn the_api_server_stays_known_while_its_name_does_not_resolve() {
+    let api_server = ApiServerAddresses {
+        configured: vec![("api.example".into(), 443)],
+        ..ApiServerAddresses::default()
+    };
+    let old = [SocketAddr::from(([198, 51, 100, 1], 443))];
+    let new = [SocketAddr::from(([198, 51, 100, 2], 443))];
+    let fails = |_: &str, _| Err(io::ErrorKind::TimedOut.into());
+
+    assert_eq!(api_server.to_compare(&old, fails), []);
+    assert_eq!(api_server.to_compare(&old, |_, _| Ok(old.into())), old);
+    assert_eq!(api_server.to_compare(&old, fails), old);
+    assert_eq!(api_server.to_compare(&old, |_, _| Ok(new.into())), new);
 }
