@@ -185,7 +185,8 @@ fn supports_custom_log_formats() {
         &[
             form,
             "log-format-escape-json: true",
-            "skip-access-log-urls: /healthz, ~^/static/",
+            // The last pattern is too large to compile, which must not empty the log.
+            "skip-access-log-urls: /healthz, ~^/static/, ~a{1000}{1000}",
         ],
     );
     let mut client = gateway.client();

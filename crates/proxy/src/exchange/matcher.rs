@@ -14,8 +14,8 @@ pub struct Matcher {
     /// The literal patterns, in lower case.
     texts: Vec<Vec<u8>>,
     expressions: Vec<BoundedRegex>,
-    /// A pattern is too large to compile, so every text counts as a match.
-    matches_all: bool,
+    /// A pattern is too large to compile.
+    is_incomplete: bool,
 }
 
 impl Matcher {
@@ -24,7 +24,7 @@ impl Matcher {
         let mut matcher = Self {
             texts: Vec::new(),
             expressions: Vec::new(),
-            matches_all: false,
+            is_incomplete: false,
         };
 
         for pattern in patterns {
@@ -45,21 +45,22 @@ impl Matcher {
                     expression.compile();
                     matcher.expressions.push(expression);
                 }
-                // A pattern that is too large to compile matches everything, so that a blocklist
-                // fails closed.
-                Err(_) => matcher.matches_all = true,
+                Err(_) => matcher.is_incomplete = true,
             }
         }
 
         (!patterns.is_empty()).then_some(matcher)
     }
 
+    /// Like [`Self::matches`], but a pattern that is too large to compile matches everything.
+    pub fn may_match(&self, text: &[u8]) -> bool {
+        self.is_incomplete || self.matches(text)
+    }
+
     pub fn matches(&self, text: &[u8]) -> bool {
-        self.matches_all
-            || self
-                .texts
-                .iter()
-                .any(|known| known.eq_ignore_ascii_case(text))
+        self.texts
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(text))
             || self
                 .expressions
                 .iter()
@@ -93,6 +94,13 @@ mod tests {
             assert_eq!(list.matches(text.as_bytes()), expected, "{text}");
         }
         assert!(matcher("").is_none());
-        assert!(matcher("~a{1000}{1000}").unwrap().matches(b""));
+    }
+
+    #[test]
+    fn an_oversized_pattern_may_match_anything() {
+        let list = matcher("~a{1000}{1000}, known").unwrap();
+        assert!(list.may_match(b"other"));
+        assert!(!list.matches(b"other"));
+        assert!(list.matches(b"known"));
     }
 }

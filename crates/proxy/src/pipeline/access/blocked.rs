@@ -23,12 +23,13 @@ impl BlockedFields {
         })
     }
 
-    /// Whether either blocklist matches. As in nginx, a missing field counts as empty.
+    /// Whether either blocklist matches, or cannot be checked. As in nginx, a missing field counts as
+    /// empty.
     pub fn matches(&self, fields: &Fields) -> bool {
         let lists = [(USER_AGENT, &self.user_agents), (REFERER, &self.referers)];
         lists.iter().any(|(name, list)| {
             let value = fields.get(name).map_or(&b""[..], FieldValue::as_bytes);
-            list.as_ref().is_some_and(|list| list.matches(value))
+            list.as_ref().is_some_and(|list| list.may_match(value))
         })
     }
 }
