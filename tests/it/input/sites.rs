@@ -183,6 +183,37 @@ fn bad_entry_opens_nothing_and_leaves_the_others_up() {
 }
 
 #[test]
+fn a_guard_that_is_added_with_a_slip_is_not_lost() {
+    const OPEN: &str = "  a.test: WEB\n  a.test/admin: WEB\n  b.test: API";
+    let slips = [
+        "  a.test: WEB\n  b.test: API\n   a.test/admin: {auth-secret: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API  a.test/admin: {auth-secret: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n---\n  a.test/admin: {auth-secret: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin:\n---\n    auth-secret: users.htpasswd",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth.secret: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin: {example.com/auth-secret: users.htpasswd}",
+    ];
+
+    let apps = Apps::start();
+    for slip in slips {
+        let gateway = apps.serve(OPEN);
+        assert_eq!(answer(&gateway, "a.test/admin", ""), "web");
+
+        gateway.write("sites.yaml", &apps.file(slip));
+        eventually("the mistake is reported", || {
+            messages(&gateway).contains("line ")
+        });
+        assert_ne!(answer(&gateway, "a.test/admin", ""), "web", "{slip}");
+        assert_eq!(answer(&gateway, "a.test/", ""), "web", "{slip}");
+
+        let gateway = gateway.stop_and_start();
+        assert_ne!(answer(&gateway, "a.test/admin", ""), "web", "{slip}");
+        assert_eq!(answer(&gateway, "a.test/", ""), "web", "{slip}");
+    }
+}
+
+#[test]
 fn stripped_prefix_cannot_bypass_a_password() {
     let apps = Apps::start();
     let gateway = apps.serve(

@@ -29,6 +29,7 @@ use super::endpoints;
 use super::file_group::FileGroup;
 use super::read::{GroupContents, ReadError};
 use crate::refusals;
+use crate::sites::entries;
 
 /// The decoded content of one file group.
 #[derive(Default)]
@@ -285,13 +286,17 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
     };
 
     let mut previous = None;
-    for (index, document) in documents_if(text, filter).enumerate() {
+    let mut documents = documents_if(text, filter).enumerate().peekable();
+    while let Some((index, document)) = documents.next() {
         manifest.current.document = index;
         manifest.is_rejected = false;
 
-        // A site file lists hosts and their targets. It is not an object, so the next document
-        // cannot be its continuation.
-        if let Some(entries) = crate::sites::entries::read(&document) {
+        // A site file lists hosts and their targets. It is not an object, so it is joined in its
+        // own way after a stray `---`.
+        if let Some(mut entries) = entries::read(&document) {
+            while let Some((_, rest)) = documents.next_if(|(_, it)| entries::is_continuation(it)) {
+                entries = entries::read_continuation(entries, &rest);
+            }
             manifest.decode_sites(entries);
             previous = None;
             continue;
@@ -328,6 +333,7 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
         }
     }
 
+    drop(documents);
     for (line, text, refusal) in refused {
         manifest.refuse_text(line, text, refusal);
     }

@@ -4,17 +4,20 @@
 //! A key with the wrong indentation is an error, but still counts where it was meant. Otherwise a
 //! site would be served without its guard.
 
+mod damaged;
+
 use std::collections::BTreeMap;
 
 use ahash::{AHashMap, AHashSet};
 use portcullis_base::diagnostics::{Reason, quoted};
-use portcullis_store::annotations::{Annotation, NGINX_PREFIX, OWN_PREFIX, rows};
-use portcullis_store::manifest::{ManifestDocument, documents};
+use portcullis_store::annotations::{NGINX_PREFIX, OWN_PREFIX, rows};
+use portcullis_store::manifest::ManifestDocument;
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
 
+use self::damaged::is_start_of_sites;
+pub use self::damaged::{is_continuation, read_continuation};
 use super::SiteTarget;
-use crate::refusals;
 
 /// The options that are not annotations: the target, and the `portcullis proxy` flags for it.
 pub const TARGET_OPTIONS: [&str; 6] = [
@@ -86,7 +89,7 @@ pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
         },
         // A document over the parser's limits must not be parsed again entry by entry.
         Err(fault) if fault.reason == Reason::TooComplex => false,
-        Err(_) => document.text.lines().any(|line| line.starts_with("sites:")),
+        Err(_) => document.text.lines().any(is_start_of_sites),
     };
     if !is_meant {
         return None;
@@ -115,6 +118,8 @@ struct SitesReader<'a> {
     first_line: u64,
     /// The index of the first line that starts with each key.
     by_key: AHashMap<&'a str, usize>,
+    /// The hosts of the keys that have a path.
+    hosts_with_paths: AHashSet<&'a str>,
     entries: SiteEntries,
     /// Misplaced options before the first entry, which may be meant for every entry.
     for_all: SiteOptions,
@@ -124,8 +129,11 @@ impl<'a> SitesReader<'a> {
     fn new(document: &ManifestDocument<'a>) -> Self {
         let lines: Vec<_> = document.text.lines().collect();
         let keys = lines.iter().map(|line| leading_key(line)).enumerate();
+        let by_key: AHashMap<_, _> = keys.rev().map(|(index, key)| (key, index)).collect();
+        let paths = by_key.keys().filter_map(|key| key.split_once('/'));
         Self {
-            by_key: keys.rev().map(|(index, key)| (key, index)).collect(),
+            hosts_with_paths: paths.map(|(host, _)| host).collect(),
+            by_key,
             lines,
             first_line: document.line,
             entries: SiteEntries::default(),
@@ -160,68 +168,6 @@ impl<'a> SitesReader<'a> {
                 _ if ["kind", "apiVersion"].contains(&key) || key.starts_with("x-") => {}
                 _ => self.add_misplaced(key, value, None),
             }
-        }
-    }
-
-    /// Parses each entry separately, so that one with broken YAML does not affect the others.
-    fn add_damaged_document(&mut self) {
-        let is_content = |line: &str| !matches!(line.trim().bytes().next(), None | Some(b'#'));
-        let body = self.lines.iter().enumerate();
-        let body = body.skip_while(|(_, line)| !line.starts_with("sites:"));
-
-        let mut starts = Vec::new();
-        let mut depth = None;
-        for (index, line) in body.skip(1).filter(|(_, line)| is_content(line)) {
-            let depth = *depth.get_or_insert(indentation(line));
-            if indentation(line) <= depth && !line.trim().starts_with(['}', ']']) {
-                starts.push(index);
-            }
-        }
-
-        let ends = starts.iter().copied().skip(1).chain([self.lines.len()]);
-        for (start, end) in starts.iter().copied().zip(ends) {
-            if !self.lines[start].starts_with("kind:") {
-                self.add_text(&self.lines[start..end].join("\n"), start);
-            }
-        }
-    }
-
-    /// Adds an entry from its lines. `index` is the position of its first line in the document.
-    fn add_text(&mut self, text: &str, index: usize) {
-        let start = self.first_line + index as u64;
-        let mistake = match documents(text).next().map(|document| document.content) {
-            Some(Ok(entry @ Element::Map(_))) => return self.add_entries(&entry, Some(index)),
-            Some(Err(fault)) => {
-                let line = start + fault.line.saturating_sub(1);
-                SiteMistake::new("", line, fault.reason, fault.problem)
-            }
-            _ => {
-                let message =
-                    "expected HOST: TARGET, without a dash and with a space after the colon";
-                SiteMistake::new("", start, Reason::WrongType, message)
-            }
-        };
-
-        // The entry is invalid, so its apparent options only decide which requests fail closed:
-        // those that an access rule (a guard) may have been meant for.
-        let key = leading_key(text);
-        let mut entry = SiteEntry::new(key, start);
-        refusals::read_damaged(text, |read| {
-            for (name, value) in read.get(key).into_iter().flat_map(members) {
-                entry.add_option(option_name(name), value, start);
-            }
-        });
-        entry.assume_guards_in(text, start);
-        entry.mistakes = vec![mistake];
-
-        // Without a host as their key, the lines are a continuation of the previous entry: they
-        // have no key, or start with an option that has lost its indentation.
-        match self.entries.list.last_mut() {
-            Some(previous) if key.is_empty() || is_option(key) => {
-                previous.options.append(&mut entry.options);
-                previous.mistakes.append(&mut entry.mistakes);
-            }
-            _ => self.entries.list.push(entry),
         }
     }
 
@@ -279,7 +225,7 @@ impl<'a> SitesReader<'a> {
             let line = self.line_of_option(key, line);
 
             // A key that looks like a host or a path is another site, indented too far.
-            if key.contains(['.', '/']) && !is_option(key) {
+            if self.is_site(key) && !is_misspelled_option(key, value) {
                 nested.push((key, value, (line - self.first_line) as usize));
             } else {
                 entry.add_option(option_name(key), value, line);
@@ -290,6 +236,11 @@ impl<'a> SitesReader<'a> {
         for (key, value, index) in nested {
             self.add_misplaced(key, value, Some(index));
         }
+    }
+
+    /// Returns whether a key in the place of an option looks like a host or a path.
+    fn is_site(&self, key: &str) -> bool {
+        (key.contains(['.', '/']) || self.hosts_with_paths.contains(key)) && !is_option(key)
     }
 
     /// Returns the line number of `key`. `index` is the position of its line, if that is known.
@@ -323,9 +274,9 @@ impl SiteEntry {
 
     /// Adds each guard whose name occurs in an unreadable `text`, so that the site fails closed.
     fn assume_guards_in(&mut self, text: &str, line: u64) {
-        for row in rows().filter(|row| row.is_guard() && text.contains(row.name)) {
+        for name in guards_in(text) {
             let text = UNREADABLE.into();
-            let option = self.options.entry(row.name.into());
+            let option = self.options.entry(name.into());
             option.or_insert(OptionValue { text, line });
         }
     }
@@ -345,7 +296,9 @@ impl SiteEntry {
 
         let text = annotation_text(name, value);
         if !option_names().any(|known| known == name) {
-            let message = match nearest(name, option_names()) {
+            let meant = nearest_option(name);
+            self.assume_guards_in(meant.unwrap_or(name), line);
+            let message = match meant {
                 Some(meant) => format!("unknown option; did you mean {meant}?"),
                 None => "unknown option; expected to, or an annotation for Ingresses".into(),
             };
@@ -363,8 +316,7 @@ impl SiteEntry {
         // An option without a space after its colon looks like `HOST:PORT`, so YAML can make it the
         // value of `to`. If that is no valid target and names a guard (an access rule), the site
         // must fail closed instead of losing the rule.
-        let is_named = |row: &Annotation| row.is_guard() && text.contains(row.name);
-        if name == "to" && rows().any(is_named) && SiteTarget::parse(&text).is_err() {
+        if name == "to" && guards_in(&text).next().is_some() && SiteTarget::parse(&text).is_err() {
             self.assume_guards_in(&text, line);
             let message = "add a space after the colon of each option";
             self.mistakes
@@ -391,6 +343,30 @@ fn is_option(key: &str) -> bool {
     let name = option_name(key).split(':').next().unwrap_or_default();
     let is_scheme = ["http", "https"].contains(&name);
     !is_scheme && !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
+}
+
+/// Returns whether a key with a dot or a slash is still meant as an option.
+fn is_misspelled_option(key: &str, value: &Element<'_>) -> bool {
+    // No option has a map as its value.
+    if matches!(value, Element::Map(_)) {
+        return false;
+    }
+
+    // Without its colon, an option takes its value into the key: `auth-secret users.htpasswd`.
+    let has_value = key.contains(char::is_whitespace) || guards_in(key).next().is_some();
+    has_value || nearest_option(key).is_some()
+}
+
+/// Returns the names of the guards that occur in `text`.
+fn guards_in(text: &str) -> impl Iterator<Item = &'static str> {
+    let guards = rows().filter(|row| row.is_guard()).map(|row| row.name);
+    guards.filter(move |name| text.contains(name))
+}
+
+/// Returns the option that the first word of `key` resembles, whatever its prefix.
+fn nearest_option(key: &str) -> Option<&'static str> {
+    let word = key.split_whitespace().next()?;
+    nearest(word.rsplit('/').next()?, option_names())
 }
 
 /// Strips the annotation prefix, because an annotation may be pasted with it.
@@ -430,6 +406,11 @@ fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e E
         _ => &[],
     };
     entries.iter().map(|(key, value)| (&**key, value))
+}
+
+/// Returns whether a line is neither blank nor a comment.
+fn is_content(line: &str) -> bool {
+    !matches!(line.trim().bytes().next(), None | Some(b'#'))
 }
 
 fn indentation(line: &str) -> usize {

@@ -50,9 +50,9 @@ impl SiteLocation {
                 .flat_map(|segment| ["/", segment])
                 .collect();
 
-            let host = match host.split(':').next().unwrap_or_default() {
-                "" => previous.map(|previous| previous.host.clone()),
-                host => parse_host(host).ok(),
+            let host = match host.split(':').find(|part| !part.is_empty()) {
+                None => previous.map(|previous| previous.host.clone()),
+                Some(host) => parse_host(host).ok(),
             };
             all.push(match host {
                 Some(host) => Ok(Self { host, prefix }),

@@ -1,3 +1,5 @@
+mod typos;
+
 use std::hash::RandomState;
 
 use portcullis_store::manifest::documents;
@@ -194,6 +196,20 @@ fn a_mistake_names_its_site_option_and_line() {
             "  a.test: 1\n  a.test/b:2",
             "site a.test/b: line 4: expected HOST: TARGET",
         ),
+        (
+            "  a.test: {to: 1, auth-secret users.htpasswd}",
+            "site a.test: auth-secret users.htpasswd: line 3: unknown option; did you mean auth-secret?",
+        ),
+        (
+            "  a.test:\n    to: 1\n    ingress.kubernetes.io/auth-secret: x",
+            "site a.test: ingress.kubernetes.io/auth-secret: line 5: unknown option; did you mean auth-secret?",
+        ),
+        ("  a.test: 1\n   b.test: 2", "line 4: "),
+        ("  a.test: [1 # b.test: 2", "site a.test: line 3: "),
+        (
+            "  a.test: 1\n---\n  b.test: 2",
+            "line 4: this ends the document",
+        ),
         ("", "line 2: expected sites:"),
     ] {
         let errors = errors(entries);
@@ -202,6 +218,23 @@ fn a_mistake_names_its_site_option_and_line() {
             "{entries}\n{errors:?}"
         );
     }
+}
+
+#[test]
+fn an_indented_document_after_the_sites_is_not_their_rest() {
+    const SECRET: &str = "  apiVersion: v1\n  kind: Secret\n  metadata: {name: a}\n  stringData:";
+    for document in [SECRET, "  sites: {b.test: 2}"] {
+        assert_eq!(errors(&format!("  a.test: 1\n---\n{document}")), [""; 0]);
+    }
+
+    let damaged = errors(&format!("  a.test: 1\n---\n{SECRET} [\n  private.key: x"));
+    assert_eq!(damaged.len(), 1, "{damaged:?}");
+    assert!(!damaged[0].contains("private"), "{damaged:?}");
+}
+
+#[test]
+fn a_key_may_be_repeated_with_the_same_value() {
+    assert_eq!(errors("  a.test: 3000\n  a.test: 3000"), [""; 0]);
 }
 
 proptest! {

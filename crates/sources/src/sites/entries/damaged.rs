@@ -1,0 +1,183 @@
+//! Reads a `Sites` document that is not valid YAML. Each entry is parsed separately, so that a
+//! broken one does not affect the others.
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_store::manifest::{ManifestDocument, documents};
+use portcullis_store::objects::{Element, ReadyPolicy};
+
+use super::{
+    SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_content, is_option,
+    leading_key, members, option_name,
+};
+use crate::refusals;
+use crate::sites::SiteLocation;
+
+/// Returns whether the document after a `Sites` document is the rest of it, after a stray `---`.
+pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
+    let stands_alone = match &document.content {
+        Ok(element) => {
+            let has = |key| element.get(key).is_some();
+            has("kind") || has("sites") || ReadyPolicy::is_meant(element)
+        }
+        // A document over the parser's limits must not be parsed again, and the lines of a damaged
+        // Secret must not become the keys in messages.
+        Err(fault) => fault.reason == Reason::TooComplex || document.text.contains("apiVersion"),
+    };
+
+    let mut lines = document.text.lines();
+    let first = lines.find(|line| is_content(line) && !line.starts_with("---"));
+    !stands_alone && first.is_some_and(|line| indentation(line) > 0)
+}
+
+/// Adds the rest of a `Sites` document to its `entries`, because guards are inherited across the
+/// stray `---`.
+pub fn read_continuation(entries: SiteEntries, document: &ManifestDocument<'_>) -> SiteEntries {
+    let mut reader = SitesReader::new(document);
+    reader.entries = entries;
+    reader.add_lines_from(usize::from(document.text.starts_with("---")));
+
+    let message = "this ends the document within its sites: remove the ---";
+    let mistake = SiteMistake::new("", document.line, Reason::InvalidYaml, message);
+    reader.entries.mistakes.push(mistake);
+    reader.finish()
+}
+
+impl SitesReader<'_> {
+    /// Adds the entries after `sites:`.
+    pub(super) fn add_damaged_document(&mut self) {
+        let mut lines = self.lines.iter();
+        let Some(index) = lines.position(|line| is_start_of_sites(line)) else {
+            return;
+        };
+
+        self.add_lines_from(index + 1);
+        // In flow style, entries can start on the same line.
+        self.add_hidden_sites(self.lines[index], index);
+    }
+
+    /// Adds the entries in the lines from `first` on.
+    fn add_lines_from(&mut self, first: usize) {
+        let starts = self.entry_starts(first);
+        let ends = starts.iter().copied().skip(1).chain([self.lines.len()]);
+        for (start, end) in starts.iter().copied().zip(ends) {
+            if !self.lines[start].starts_with("kind:") {
+                self.add_text(&self.lines[start..end].join("\n"), start);
+            }
+        }
+    }
+
+    /// Returns the indexes of the lines at which an entry starts.
+    fn entry_starts(&self, first: usize) -> Vec<usize> {
+        let mut starts = Vec::new();
+        let mut entry_depth = None;
+        // The indentation of the current entry's options, once it has one.
+        let mut option_depth = None;
+
+        for (index, line) in self.lines.iter().enumerate().skip(first) {
+            if !is_content(line) || line.trim().starts_with(['}', ']']) {
+                continue;
+            }
+
+            // A site that is indented too far is an entry too. Among options, however, a line that
+            // looks like a site can be part of a value.
+            let depth = indentation(line);
+            let is_among_options = option_depth.is_some_and(|options| depth >= options);
+            let is_site = !is_among_options && self.starts_with_site(line);
+
+            if depth <= *entry_depth.get_or_insert(depth) || is_site {
+                starts.push(index);
+                option_depth = None;
+            } else {
+                option_depth.get_or_insert(depth);
+            }
+        }
+        starts
+    }
+
+    fn starts_with_site(&self, line: &str) -> bool {
+        let word = line.split_whitespace().next().unwrap_or_default();
+        self.as_site_key(word).is_some()
+    }
+
+    /// Returns the key if `word` is a site with its colon.
+    fn as_site_key<'w>(&self, word: &'w str) -> Option<&'w str> {
+        let key = word.strip_suffix(':')?.trim_matches(['"', '\'']);
+        self.is_site(key).then_some(key)
+    }
+
+    /// Adds an entry from its lines. `index` is the position of its first line in the document.
+    fn add_text(&mut self, text: &str, index: usize) {
+        let start = self.first_line + index as u64;
+        let mistake = match documents(text).next().map(|document| document.content) {
+            Some(Ok(entry @ Element::Map(_))) => return self.add_entries(&entry, Some(index)),
+            Some(Err(fault)) => {
+                let line = start + fault.line.saturating_sub(1);
+                SiteMistake::new("", line, fault.reason, fault.problem)
+            }
+            _ => {
+                let message =
+                    "expected HOST: TARGET, without a dash and with a space after the colon";
+                SiteMistake::new("", start, Reason::WrongType, message)
+            }
+        };
+
+        // The entry is invalid, so its apparent options only decide which requests fail closed:
+        // those that an access rule (a guard) may have been meant for.
+        let key = leading_key(text);
+        let mut entry = SiteEntry::new(key, start);
+        refusals::read_damaged(text, |read| {
+            for (name, value) in read.get(key).into_iter().flat_map(members) {
+                entry.add_option(option_name(name), value, start);
+            }
+        });
+        entry.assume_guards_in(text, start);
+        entry.mistakes = vec![mistake];
+
+        // Without a host as their key, the lines are a continuation of the previous entry: they
+        // start with stray punctuation, or with an option that has lost its indentation.
+        let has_name = key.contains(|c: char| c.is_alphanumeric() || c == '*');
+        match self.entries.list.last_mut() {
+            Some(previous) if !has_name || is_option(key) => {
+                previous.options.append(&mut entry.options);
+                previous.mistakes.append(&mut entry.mistakes);
+            }
+            _ => self.entries.list.push(entry),
+        }
+        self.add_hidden_sites(text, index);
+    }
+
+    /// Adds an invalid entry for each further site in the unreadable `text`, whose first line is at
+    /// `index`. Without one, a parent path or a wildcard would serve that site without its guard.
+    fn add_hidden_sites(&mut self, text: &str, index: usize) {
+        let own_key = leading_key(text);
+        let start = self.first_line + index as u64;
+
+        // Any of the guards in the text may belong to any of its sites.
+        let mut guarded = SiteEntry::new("", start);
+        guarded.assume_guards_in(text, start);
+
+        for (line, content) in (start..).zip(text.lines()) {
+            let words = content.split(|c: char| c.is_whitespace() || ",{}[]".contains(c));
+            for word in words.take_while(|word| !word.starts_with('#')) {
+                // An invalid key would close paths on every host, which is too much for a word that
+                // may be part of a value.
+                if let Some(key) = self.as_site_key(word)
+                    && key != own_key
+                    && SiteLocation::parse(key).is_ok()
+                {
+                    let message = "the site cannot be read: start a line with it, under sites";
+                    self.entries.list.push(SiteEntry {
+                        key: key.into(),
+                        line,
+                        options: guarded.options.clone(),
+                        mistakes: vec![SiteMistake::new("", line, Reason::InvalidYaml, message)],
+                    });
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn is_start_of_sites(line: &str) -> bool {
+    line.starts_with("sites:")
+}

@@ -1,0 +1,149 @@
+//! Makes each possible slip in the layout of a site file, and checks that none removes a password.
+
+use std::hash::RandomState;
+
+use portcullis_base::names::object::site_key;
+use portcullis_store::objects::Kind;
+
+use crate::directory::content::{DecodedFiles, decode_manifest};
+use crate::sites::SiteLocation;
+
+/// The same sites in different styles. The wildcard and the hosts would serve what a lost entry
+/// protects.
+const FILES: [&str; 4] = [
+    "kind: Sites
+sites:
+  '*.test': 1
+  a.test: { to: 2, auth-secret: users.htpasswd }
+  a.test/api: 3
+  b.test: 4
+  b.test/admin: { auth-secret: users.htpasswd }
+  nas: { to: 5, auth-secret: users.htpasswd }
+  nas/api: 6
+",
+    "kind: Sites
+sites:
+  nas/api: 6
+  nas:
+    to: 5
+    auth-secret: users.htpasswd
+  a.test/api:
+    to: 3
+  a.test:
+    auth-secret: users.htpasswd
+    to: 2
+  b.test:
+    to:
+      - 4
+  b.test/admin:
+    to: 4
+    auth-secret: users.htpasswd
+  '*.test': 1
+",
+    "kind: Sites
+sites: {
+  '*.test': 1, a.test: { to: 2, auth-secret: users.htpasswd },
+  a.test/api: 3,
+  b.test: 4, b.test/admin: { auth-secret: users.htpasswd },
+  nas/api: 6, nas: { to: 5, auth-secret: users.htpasswd }
+  }
+",
+    "kind: Sites
+sites: { a.test: { to: 2, auth-secret: users.htpasswd }, b.test/admin: { to: 4, auth-secret: users.htpasswd }
+  , b.test: 4
+  , nas/api: 6, nas: { to: 5, auth-secret: users.htpasswd }
+  , '*.test': 1
+  , a.test/api: 3
+  }
+",
+];
+
+const PROTECTED: [&str; 4] = ["a.test", "a.test/api", "b.test/admin", "nas/api"];
+
+const INSERTED: [&str; 13] = [
+    " ", "  ", "\t", "\u{a0}", "\n", ":", ",", "{", "}", "[", "]", "\"", "'",
+];
+
+/// Returns all texts that differ from `file` by one slip. Names stay whole, because a different
+/// name can be meant as a different site.
+fn slips(file: &str) -> Vec<String> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "./-*".contains(c);
+
+    let mut all = Vec::new();
+    for (position, next) in file.char_indices() {
+        let (before, after) = file.split_at(position);
+        if !is_in_name(next) {
+            all.push([before, &after[1..]].concat());
+        }
+        if !is_in_name(next) || !before.ends_with(is_in_name) {
+            all.extend(INSERTED.map(|text| [before, text, after].concat()));
+        }
+        if before.ends_with([' ', '\n']) {
+            all.push([before, "- ", after].concat());
+        }
+        if before.ends_with('\n') {
+            all.push([before, "---\n", after].concat());
+        }
+    }
+    all
+}
+
+/// Returns whether the site that gets the requests for `requested` serves them without a password.
+fn is_open(content: &DecodedFiles, requested: &SiteLocation) -> bool {
+    let mut sites = Vec::new();
+    for defined in &content.objects {
+        let (kind, name) = defined.id();
+        if kind == Kind::Ingress {
+            let has_password = format!("{:?}", defined.object).contains("users.htpasswd");
+            sites.push((name, !has_password && defined.invalid.is_none()));
+        }
+    }
+    for (coverage, _) in &content.covered {
+        sites.push((coverage.id().1, false));
+    }
+
+    let find = |key: &str| {
+        let mut all = sites.iter();
+        let site = all.find(|(name, _)| site_key(&name.name) == Some(key));
+        site.map(|(_, is_open)| *is_open)
+    };
+    let mut above = std::iter::successors(Some(requested.clone()), SiteLocation::parent);
+    let nearest = above.find_map(|location| find(&location.to_string()));
+    let wildcard = requested.host.wildcard();
+    nearest
+        .or_else(|| find(&wildcard?.to_string()))
+        .unwrap_or(false)
+}
+
+fn opened(text: &str) -> Vec<&'static str> {
+    let content = decode_manifest(text.as_bytes(), &RandomState::new());
+    let is_opened = |key: &&str| is_open(&content, &SiteLocation::parse(key).unwrap());
+    PROTECTED.into_iter().filter(is_opened).collect()
+}
+
+#[test]
+fn the_check_notices_a_missing_password() {
+    for file in FILES {
+        assert_eq!(opened(file), [""; 0], "{file}");
+
+        let without = file.replace("auth-secret: users.htpasswd", "limit-rps: 1");
+        assert_eq!(opened(&without), PROTECTED, "{without}");
+    }
+}
+
+#[test]
+fn no_slip_removes_a_password() {
+    let mut failures = Vec::new();
+    for slip in FILES.into_iter().flat_map(slips) {
+        let opened = opened(&slip);
+        if !opened.is_empty() {
+            failures.push(format!("{opened:?} in\n{slip}"));
+        }
+    }
+    assert!(
+        failures.is_empty(),
+        "{} slips open a site:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
+}
