@@ -228,6 +228,19 @@ fn cleaned(text: &str) -> Option<Zeroizing<String>> {
     Some(copy)
 }
 
+/// Returns whether a line is neither blank nor a comment.
+pub(crate) fn is_content(line: &str) -> bool {
+    !matches!(line.trim().bytes().next(), None | Some(b'#'))
+}
+
+/// Returns a document's text without its `---` line.
+pub(crate) fn without_separator(text: &str) -> &str {
+    match text.split_once('\n') {
+        Some((first, rest)) if first.starts_with("---") => rest,
+        _ => text,
+    }
+}
+
 /// Describes a refusal. The caller adds the object.
 pub(crate) fn diagnostic(refusal: &RefusedVersion) -> Diagnostic {
     let end = match refusal.retry_at {

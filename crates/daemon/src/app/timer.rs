@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// A repeating timer that, unlike tokio's default `Interval`, neither ticks at once nor makes up for
-/// missed ticks.
+/// A repeating timer that, unlike tokio's default `Interval`, neither ticks at once nor makes up
+/// for missed ticks.
 pub(crate) struct Timer {
     interval: Duration,
     due: Instant,

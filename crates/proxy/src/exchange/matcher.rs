@@ -52,11 +52,13 @@ impl Matcher {
         (!patterns.is_empty()).then_some(matcher)
     }
 
-    /// Like [`Self::matches`], but a pattern that is too large to compile matches everything.
+    /// Like [`Self::matches`], but a pattern that is too large to compile matches everything, so
+    /// that a blocklist fails closed.
     pub fn may_match(&self, text: &[u8]) -> bool {
         self.is_incomplete || self.matches(text)
     }
 
+    /// Returns whether one of the patterns that could be compiled matches.
     pub fn matches(&self, text: &[u8]) -> bool {
         self.texts
             .iter()

@@ -333,6 +333,7 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
         }
     }
 
+    // The filter borrows `refused` for as long as the iterator exists.
     drop(documents);
     for (line, text, refusal) in refused {
         manifest.refuse_text(line, text, refusal);

@@ -296,6 +296,8 @@ impl SiteEntry {
 
         let text = annotation_text(name, value);
         if !option_names().any(|known| known == name) {
+            // The guard that may be meant is added under its own name, so that the site
+            // fails closed.
             let meant = nearest_option(name);
             self.assume_guards_in(meant.unwrap_or(name), line);
             let message = match meant {
@@ -341,8 +343,12 @@ fn option_names() -> impl Iterator<Item = &'static str> {
 /// Returns whether `key` is an option, possibly misspelled, and not a host.
 fn is_option(key: &str) -> bool {
     let name = option_name(key).split(':').next().unwrap_or_default();
-    let is_scheme = ["http", "https"].contains(&name);
-    !is_scheme && !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
+
+    // A scheme resembles no option, and finding that out for each site would slow down the start.
+    if ["http", "https"].contains(&name) {
+        return false;
+    }
+    !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
 }
 
 /// Returns whether a key with a dot or a slash is still meant as an option.
@@ -406,11 +412,6 @@ fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e E
         _ => &[],
     };
     entries.iter().map(|(key, value)| (&**key, value))
-}
-
-/// Returns whether a line is neither blank nor a comment.
-fn is_content(line: &str) -> bool {
-    !matches!(line.trim().bytes().next(), None | Some(b'#'))
 }
 
 fn indentation(line: &str) -> usize {

@@ -222,10 +222,11 @@ fn inherit(
         options,
         mistakes: entry.mistakes.clone(),
     };
-    let host = || location.host.to_string();
+    let refuse = |entry| invalid(entry, &location.host.to_string(), &location.prefix);
+
     // A mistake in this entry or a parent may have been meant as a guard, so the site fails closed.
     if chain.iter().any(|(_, entry)| !entry.mistakes.is_empty()) {
-        return invalid(inherited, &host(), &location.prefix);
+        return refuse(inherited);
     }
 
     match site(location, &inherited, stripped) {
@@ -241,7 +242,7 @@ fn inherit(
             // option, such as a missing target, is about this entry as a whole.
             let is_own = mistake.option.is_empty() || entry.options.contains_key(&mistake.option);
             inherited.mistakes.extend(is_own.then_some(mistake));
-            invalid(inherited, &host(), &location.prefix)
+            refuse(inherited)
         }
     }
 }

@@ -50,6 +50,7 @@ impl SiteLocation {
                 .flat_map(|segment| ["/", segment])
                 .collect();
 
+            // A colon can precede a port, or be a stray one before the host.
             let host = match host.split(':').find(|part| !part.is_empty()) {
                 None => previous.map(|previous| previous.host.clone()),
                 Some(host) => parse_host(host).ok(),

@@ -23,8 +23,8 @@ impl BlockedFields {
         })
     }
 
-    /// Whether either blocklist matches, or cannot be checked. As in nginx, a missing field counts as
-    /// empty.
+    /// Whether either blocklist matches, or cannot be checked. As in nginx, a missing field counts
+    /// as empty.
     pub fn matches(&self, fields: &Fields) -> bool {
         let lists = [(USER_AGENT, &self.user_agents), (REFERER, &self.referers)];
         lists.iter().any(|(name, list)| {

@@ -11,7 +11,7 @@ use portcullis_store::objects::{
 use zeroize::Zeroizing;
 
 use super::ManifestDecoder;
-use crate::refusals;
+use crate::refusals::{self, is_content, without_separator};
 
 /// A document's text, and the lengths of the manifest's lists before it was decoded.
 #[derive(Clone, Copy)]
@@ -125,18 +125,10 @@ fn meant_items<'a>(list: &'a Element<'a>) -> Option<&'a [Element<'a>]> {
     })
 }
 
-fn without_separator(text: &str) -> &str {
-    match text.split_once('\n') {
-        Some((first, rest)) if first.starts_with("---") => rest,
-        _ => text,
-    }
-}
-
 /// Returns whether `text` starts like the continuation of an object of this kind: indented, or with
 /// one of its fields.
 fn continues(kind: Kind, text: &str) -> bool {
-    let is_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with('#');
-    let Some(line) = text.lines().find(is_content) else {
+    let Some(line) = text.lines().find(|line| is_content(line)) else {
         return false;
     };
 

@@ -6,10 +6,10 @@ use portcullis_store::manifest::{ManifestDocument, documents};
 use portcullis_store::objects::{Element, ReadyPolicy};
 
 use super::{
-    SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_content, is_option,
-    leading_key, members, option_name,
+    SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_option, leading_key, members,
+    option_name,
 };
-use crate::refusals;
+use crate::refusals::{self, is_content, without_separator};
 use crate::sites::SiteLocation;
 
 /// Returns whether the document after a `Sites` document is the rest of it, after a stray `---`.
@@ -24,8 +24,8 @@ pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
         Err(fault) => fault.reason == Reason::TooComplex || document.text.contains("apiVersion"),
     };
 
-    let mut lines = document.text.lines();
-    let first = lines.find(|line| is_content(line) && !line.starts_with("---"));
+    let mut lines = without_separator(document.text).lines();
+    let first = lines.find(|line| is_content(line));
     !stands_alone && first.is_some_and(|line| indentation(line) > 0)
 }
 
@@ -34,7 +34,8 @@ pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
 pub fn read_continuation(entries: SiteEntries, document: &ManifestDocument<'_>) -> SiteEntries {
     let mut reader = SitesReader::new(document);
     reader.entries = entries;
-    reader.add_lines_from(usize::from(document.text.starts_with("---")));
+    let separator_lines = usize::from(document.text.starts_with("---"));
+    reader.add_lines_from(separator_lines);
 
     let message = "this ends the document within its sites: remove the ---";
     let mistake = SiteMistake::new("", document.line, Reason::InvalidYaml, message);
@@ -69,6 +70,7 @@ impl SitesReader<'_> {
     /// Returns the indexes of the lines at which an entry starts.
     fn entry_starts(&self, first: usize) -> Vec<usize> {
         let mut starts = Vec::new();
+        // The indentation of the first entry, which the others should have too.
         let mut entry_depth = None;
         // The indentation of the current entry's options, once it has one.
         let mut option_depth = None;
@@ -78,13 +80,15 @@ impl SitesReader<'_> {
                 continue;
             }
 
+            let depth = indentation(line);
+            let is_at_entry_depth = depth <= *entry_depth.get_or_insert(depth);
+
             // A site that is indented too far is an entry too. Among options, however, a line that
             // looks like a site can be part of a value.
-            let depth = indentation(line);
             let is_among_options = option_depth.is_some_and(|options| depth >= options);
             let is_site = !is_among_options && self.starts_with_site(line);
 
-            if depth <= *entry_depth.get_or_insert(depth) || is_site {
+            if is_at_entry_depth || is_site {
                 starts.push(index);
                 option_depth = None;
             } else {
