@@ -295,6 +295,12 @@ fn a_key_from_files_is_copied_only_on_request() {
             read(&state.secret_path(COPY))
                 .is_some_and(|copy| copy["data"]["secret.json"].is_string() == is_copied)
         });
+        // The list is written after the copy. Without it, the commands below would find no CA.
+        eventually("the list of roots", || {
+            state
+                .path("state/configmaps/istio-system/istio-security.json")
+                .exists()
+        });
     }
 
     // Without the copy, a command finds the key only in the files.
