@@ -193,6 +193,10 @@ fn a_guard_that_is_added_with_a_slip_is_not_lost() {
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret users.htpasswd}",
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth.secret: users.htpasswd}",
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {example.com/auth-secret: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret:: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin:\n    - auth-secret: users.htpasswd",
+        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *g\n  b.test: [",
+        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *h\n  b.test: API",
     ];
 
     let apps = Apps::start();
@@ -211,6 +215,30 @@ fn a_guard_that_is_added_with_a_slip_is_not_lost() {
         assert_ne!(answer(&gateway, "a.test/admin", ""), "web", "{slip}");
         assert_eq!(answer(&gateway, "a.test/", ""), "web", "{slip}");
     }
+}
+
+#[test]
+fn sites_with_aliases_stay_up_while_another_has_invalid_yaml() {
+    const SHARED: &str = "  a.test: &open {to: WEB}
+  a.test/admin: &private {auth-secret: users.htpasswd}
+  b.test: *open
+  b.test/admin: {<<: *private, to: API}";
+
+    let apps = Apps::start();
+    let gateway = apps.serve(SHARED);
+    let damaged = format!("{SHARED}\n  c.test: {{to: WEB");
+    gateway.write("sites.yaml", &apps.file(&damaged));
+    eventually("the mistake is reported", || {
+        messages(&gateway).contains("line 7")
+    });
+
+    let assert_up = |gateway: &Gateway| {
+        assert_eq!(answer(gateway, "b.test/", ""), "web");
+        assert_eq!(answer(gateway, "b.test/admin", ""), "401");
+        assert_eq!(answer(gateway, "b.test/admin", PASSWORD), "api");
+    };
+    assert_up(&gateway);
+    assert_up(&gateway.stop_and_start());
 }
 
 #[test]

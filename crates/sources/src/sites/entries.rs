@@ -4,6 +4,7 @@
 //! A key with the wrong indentation is an error, but still counts where it was meant. Otherwise a
 //! site would be served without its guard.
 
+mod anchors;
 mod damaged;
 
 use std::collections::BTreeMap;
@@ -14,8 +15,10 @@ use portcullis_store::annotations::{NGINX_PREFIX, OWN_PREFIX, rows};
 use portcullis_store::manifest::ManifestDocument;
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
+use serde_json::json;
 
-use self::damaged::is_start_of_sites;
+use self::anchors::{Anchors, names};
+use self::damaged::{USES_ALIAS, is_start_of_sites};
 pub use self::damaged::{is_continuation, read_continuation};
 use super::SiteTarget;
 
@@ -102,9 +105,11 @@ pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
             reader.add_damaged_document();
             // The parser's error is only reported if no entry explains it. A repeated key is
             // reported with its site, like any mistake in an entry.
+            let is_sound =
+                |entry: &SiteEntry| entry.mistakes.iter().all(|it| it.message == USES_ALIAS);
             let mut keys = AHashSet::new();
             let mut list = reader.entries.list.iter();
-            if list.all(|entry| entry.mistakes.is_empty() && keys.insert(&entry.key)) {
+            if list.all(|entry| is_sound(entry) && keys.insert(&entry.key)) {
                 let mistake = SiteMistake::new("", fault.line, fault.reason, fault.problem);
                 reader.entries.mistakes.push(mistake);
             }
@@ -123,6 +128,7 @@ struct SitesReader<'a> {
     entries: SiteEntries,
     /// Misplaced options before the first entry, which may be meant for every entry.
     for_all: SiteOptions,
+    anchors: Anchors,
 }
 
 impl<'a> SitesReader<'a> {
@@ -138,6 +144,7 @@ impl<'a> SitesReader<'a> {
             first_line: document.line,
             entries: SiteEntries::default(),
             for_all: SiteOptions::new(),
+            anchors: Anchors::default(),
         }
     }
 
@@ -281,15 +288,27 @@ impl SiteEntry {
         }
     }
 
+    /// Adds a guard for an alias that cannot be resolved, and so may stand for any of them. One
+    /// suffices for the site to fail closed.
+    fn assume_some_guard(&mut self, line: u64) {
+        self.assume_guards_in("auth-secret", line);
+    }
+
     /// Adds an option, and records a mistake if it is invalid. Even an invalid one is kept, because
     /// it may be meant as a guard.
     fn add_option(&mut self, name: &str, value: &Element<'_>, line: u64) {
+        // The parser resolves an intact merge key, so this one has a typo.
+        if name.contains('<') {
+            self.assume_some_guard(line);
+        }
+
         // YAML reads `name:value` without a space as one key.
         if let Some((name, text)) = name.split_once(':') {
             let message = "add a space after the colon";
             self.mistakes
                 .push(SiteMistake::new(name, line, Reason::WrongType, message));
-            let text = text.into();
+            // After a doubled colon the rest is empty, which would unset a guard.
+            let text = if text.is_empty() { UNREADABLE } else { text }.into();
             self.options.insert(name.into(), OptionValue { text, line });
             return;
         }
@@ -314,7 +333,17 @@ impl SiteEntry {
             self.mistakes.push(mistake);
         }
 
+        // A map, or a list of maps, may hold options that are nested too deeply.
+        if text.is_none() {
+            self.assume_guards_in(&json!(value).to_string(), line);
+        }
+
         let text = text.unwrap_or(UNREADABLE.into());
+        // An alias that follows a stray character is read as a target.
+        if name == "to" && names(&text, '*').next().is_some() && SiteTarget::parse(&text).is_err() {
+            self.assume_some_guard(line);
+        }
+
         // An option without a space after its colon looks like `HOST:PORT`, so YAML can make it the
         // value of `to`. If that is no valid target and names a guard (an access rule), the site
         // must fail closed instead of losing the rule.
@@ -416,6 +445,12 @@ fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e E
 
 fn indentation(line: &str) -> usize {
     line.len() - line.trim_start().len()
+}
+
+/// Returns the words of a line, without its brackets, commas and comment.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let all = line.split(|c: char| c.is_whitespace() || ",{}[]".contains(c));
+    all.take_while(|word| !word.starts_with('#'))
 }
 
 /// Returns the key with which `text` starts, without quotes.

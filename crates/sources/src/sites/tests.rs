@@ -233,6 +233,37 @@ fn an_indented_document_after_the_sites_is_not_their_rest() {
 }
 
 #[test]
+fn an_alias_does_not_hide_the_mistake_in_the_yaml() {
+    let errors = errors("  a.test: &app {to: 1}\n  b.test: *app\n  c.test: {<<: *app, to: [2}");
+    let [of_file, of_sites @ ..] = &errors[..] else {
+        panic!("no errors");
+    };
+    assert!(of_file.starts_with("line 5: "), "{errors:?}");
+    assert_eq!(of_sites.len(), 2, "{errors:?}");
+    assert!(of_sites.iter().all(|error| error.contains("uses an alias")));
+}
+
+#[test]
+fn aliases_of_a_damaged_file_are_copied_up_to_a_limit() {
+    let closed = |options: &str| {
+        let uses = (0..10_000).map(|number| format!("  s{number}.test: *app\n"));
+        let uses: String = uses.collect();
+        let text = format!("kind: Sites\nx-app: &app {{{options}}}\nsites:\n  a.test: ]\n{uses}");
+        let entries = documents(&text).find_map(|document| entries::read(&document));
+        let all = entries.unwrap().list.into_iter();
+        all.filter(|entry| entry.options.contains_key("auth-secret"))
+            .count()
+    };
+
+    let ordinary = format!("to: 1, custom-headers: {}", "a".repeat(350));
+    assert_eq!(closed(&ordinary), 0);
+
+    // Four copies fit in the limit. The other aliases may stand for a guard.
+    let huge = format!("to: 1, custom-headers: {}", "a".repeat(1_000_000));
+    assert_eq!(closed(&huge), 9_996);
+}
+
+#[test]
 fn a_key_may_be_repeated_with_the_same_value() {
     assert_eq!(errors("  a.test: 3000\n  a.test: 3000"), [""; 0]);
 }

@@ -5,12 +5,16 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_store::manifest::{ManifestDocument, documents};
 use portcullis_store::objects::{Element, ReadyPolicy};
 
+use super::anchors::{Aliases, names};
 use super::{
     SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_option, leading_key, members,
-    option_name,
+    option_name, words,
 };
 use crate::refusals::{self, is_content, without_separator};
 use crate::sites::SiteLocation;
+
+pub(super) const USES_ALIAS: &str =
+    "the site uses an alias, which cannot be read until the document's YAML is repaired";
 
 /// Returns whether the document after a `Sites` document is the rest of it, after a stray `---`.
 pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
@@ -51,9 +55,15 @@ impl SitesReader<'_> {
             return;
         };
 
+        // Before `sites:`, each key with `x-` holds anchors.
+        for part in self.lines[..index].chunk_by(|_, next| !next.starts_with("x-")) {
+            self.anchors.read(&part.join("\n"));
+        }
+
         self.add_lines_from(index + 1);
         // In flow style, entries can start on the same line.
-        self.add_hidden_sites(self.lines[index], index);
+        let aliases = self.anchors.read(self.lines[index]);
+        self.add_hidden_sites(self.lines[index], &aliases, index);
     }
 
     /// Adds the entries in the lines from `first` on.
@@ -76,7 +86,7 @@ impl SitesReader<'_> {
         let mut option_depth = None;
 
         for (index, line) in self.lines.iter().enumerate().skip(first) {
-            if !is_content(line) || line.trim().starts_with(['}', ']']) {
+            if !is_content(line) || (!starts.is_empty() && cannot_start_entry(line)) {
                 continue;
             }
 
@@ -112,8 +122,12 @@ impl SitesReader<'_> {
     /// Adds an entry from its lines. `index` is the position of its first line in the document.
     fn add_text(&mut self, text: &str, index: usize) {
         let start = self.first_line + index as u64;
+        let aliases = self.anchors.read(text);
         let mistake = match documents(text).next().map(|document| document.content) {
             Some(Ok(entry @ Element::Map(_))) => return self.add_entries(&entry, Some(index)),
+            Some(Err(_)) if matches!(aliases, Aliases::Defined(_)) => {
+                SiteMistake::new("", start, Reason::InvalidYaml, USES_ALIAS)
+            }
             Some(Err(fault)) => {
                 let line = start + fault.line.saturating_sub(1);
                 SiteMistake::new("", line, fault.reason, fault.problem)
@@ -125,44 +139,35 @@ impl SitesReader<'_> {
             }
         };
 
-        // The entry is invalid, so its apparent options only decide which requests fail closed:
-        // those that an access rule (a guard) may have been meant for.
         let key = leading_key(text);
         let mut entry = SiteEntry::new(key, start);
-        refusals::read_damaged(text, |read| {
-            for (name, value) in read.get(key).into_iter().flat_map(members) {
-                entry.add_option(option_name(name), value, start);
-            }
-        });
-        entry.assume_guards_in(text, start);
+        entry.add_apparent_options(text, &aliases);
         entry.mistakes = vec![mistake];
 
-        // Without a host as their key, the lines are a continuation of the previous entry: they
-        // start with stray punctuation, or with an option that has lost its indentation.
-        let has_name = key.contains(|c: char| c.is_alphanumeric() || c == '*');
+        // The previous entry continues with an option that has lost its indentation, or after a
+        // stray `---`.
         match self.entries.list.last_mut() {
-            Some(previous) if !has_name || is_option(key) => {
+            Some(previous) if is_option(key) || cannot_start_entry(text) => {
                 previous.options.append(&mut entry.options);
                 previous.mistakes.append(&mut entry.mistakes);
             }
             _ => self.entries.list.push(entry),
         }
-        self.add_hidden_sites(text, index);
+        self.add_hidden_sites(text, &aliases, index);
     }
 
     /// Adds an invalid entry for each further site in the unreadable `text`, whose first line is at
     /// `index`. Without one, a parent path or a wildcard would serve that site without its guard.
-    fn add_hidden_sites(&mut self, text: &str, index: usize) {
+    fn add_hidden_sites(&mut self, text: &str, aliases: &Aliases, index: usize) {
         let own_key = leading_key(text);
         let start = self.first_line + index as u64;
 
         // Any of the guards in the text may belong to any of its sites.
         let mut guarded = SiteEntry::new("", start);
-        guarded.assume_guards_in(text, start);
+        guarded.add_apparent_options(text, aliases);
 
         for (line, content) in (start..).zip(text.lines()) {
-            let words = content.split(|c: char| c.is_whitespace() || ",{}[]".contains(c));
-            for word in words.take_while(|word| !word.starts_with('#')) {
+            for word in words(content) {
                 // An invalid key would close paths on every host, which is too much for a word that
                 // may be part of a value.
                 if let Some(key) = self.as_site_key(word)
@@ -180,6 +185,39 @@ impl SitesReader<'_> {
             }
         }
     }
+}
+
+impl SiteEntry {
+    /// Adds the options that an unreadable `text` seems to have. They only decide which requests
+    /// fail closed: those that an access rule (a guard) may have been meant for.
+    fn add_apparent_options(&mut self, text: &str, aliases: &Aliases) {
+        let (key, line) = (self.key.clone(), self.line);
+        let text = match aliases {
+            Aliases::Defined(complete) => complete,
+            Aliases::None | Aliases::Unknown => text,
+        };
+
+        refusals::read_damaged(text, |read| {
+            for (name, value) in read.get(&key).into_iter().flat_map(members) {
+                self.add_option(option_name(name), value, line);
+            }
+        });
+        self.assume_guards_in(text, line);
+
+        if let Aliases::Unknown = aliases {
+            self.assume_some_guard(line);
+        }
+    }
+}
+
+/// Returns whether a line starts with punctuation, a port, an alias or an anchor. It then belongs
+/// to the previous entry, whatever its indentation.
+fn cannot_start_entry(line: &str) -> bool {
+    let word = leading_key(line);
+    let has_name = word.contains(|c: char| c.is_alphanumeric() || c == '*');
+    let is_port = word.parse::<u16>().is_ok();
+    let is_reference = names(word, '*').chain(names(word, '&')).next().is_some();
+    line.trim().starts_with(['}', ']']) || !has_name || is_port || is_reference
 }
 
 pub(super) fn is_start_of_sites(line: &str) -> bool {

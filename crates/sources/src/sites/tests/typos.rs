@@ -10,7 +10,7 @@ use crate::sites::SiteLocation;
 
 /// The same sites in different styles. The wildcard and the hosts would serve what a lost entry
 /// protects.
-const FILES: [&str; 4] = [
+const SITE_PER_LINE: [&str; 3] = [
     "kind: Sites
 sites:
   '*.test': 1
@@ -41,6 +41,23 @@ sites:
   '*.test': 1
 ",
     "kind: Sites
+x-private: &private
+  auth-secret: users.htpasswd
+sites:
+  '*.test': 1
+  a.test: &app { to: 2, <<: *private }
+  a.test/api: 3
+  b.test: 4
+  b.test/admin: *private
+  nas:
+    <<: *app
+    to: 5
+  nas/api: 6
+",
+];
+
+const IN_ONE_BRACE: [&str; 2] = [
+    "kind: Sites
 sites: {
   '*.test': 1, a.test: { to: 2, auth-secret: users.htpasswd },
   a.test/api: 3,
@@ -64,10 +81,18 @@ const INSERTED: [&str; 13] = [
     " ", "  ", "\t", "\u{a0}", "\n", ":", ",", "{", "}", "[", "]", "\"", "'",
 ];
 
+/// The version that runs when the file is read.
+#[derive(Clone, Copy, PartialEq)]
+enum Running {
+    Nothing,
+    /// The same sites without passwords. An invalid site keeps that version unless it has a guard.
+    OpenSites,
+}
+
 /// Returns all texts that differ from `file` by one slip. Names stay whole, because a different
 /// name can be meant as a different site.
 fn slips(file: &str) -> Vec<String> {
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "./-*".contains(c);
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "./-*&".contains(c);
 
     let mut all = Vec::new();
     for (position, next) in file.char_indices() {
@@ -89,7 +114,7 @@ fn slips(file: &str) -> Vec<String> {
 }
 
 /// Returns whether the site that gets the requests for `requested` serves them without a password.
-fn is_open(content: &DecodedFiles, requested: &SiteLocation) -> bool {
+fn is_open(content: &DecodedFiles, requested: &SiteLocation, running: Running) -> bool {
     let mut sites = Vec::new();
     for defined in &content.objects {
         let (kind, name) = defined.id();
@@ -99,7 +124,11 @@ fn is_open(content: &DecodedFiles, requested: &SiteLocation) -> bool {
         }
     }
     for (coverage, _) in &content.covered {
-        sites.push((coverage.id().1, false));
+        let has_guard = || format!("{coverage:?}").contains("auth-secret");
+        sites.push((
+            coverage.id().1,
+            running == Running::OpenSites && !has_guard(),
+        ));
     }
 
     let find = |key: &str| {
@@ -115,27 +144,37 @@ fn is_open(content: &DecodedFiles, requested: &SiteLocation) -> bool {
         .unwrap_or(false)
 }
 
-fn opened(text: &str) -> Vec<&'static str> {
+fn opened(text: &str, running: Running) -> Vec<&'static str> {
     let content = decode_manifest(text.as_bytes(), &RandomState::new());
-    let is_opened = |key: &&str| is_open(&content, &SiteLocation::parse(key).unwrap());
+    let is_opened = |key: &&str| is_open(&content, &SiteLocation::parse(key).unwrap(), running);
     PROTECTED.into_iter().filter(is_opened).collect()
 }
 
 #[test]
 fn the_check_notices_a_missing_password() {
-    for file in FILES {
-        assert_eq!(opened(file), [""; 0], "{file}");
+    for file in SITE_PER_LINE.into_iter().chain(IN_ONE_BRACE) {
+        assert_eq!(opened(file, Running::Nothing), [""; 0], "{file}");
 
         let without = file.replace("auth-secret: users.htpasswd", "limit-rps: 1");
-        assert_eq!(opened(&without), PROTECTED, "{without}");
+        assert_eq!(opened(&without, Running::Nothing), PROTECTED, "{without}");
     }
 }
 
 #[test]
-fn no_slip_removes_a_password() {
+fn no_slip_hides_a_password_that_the_same_edit_adds() {
+    assert_no_slip_opens(&SITE_PER_LINE, Running::OpenSites);
+}
+
+/// A mistake in one pair of braces cannot always be assigned to a site, as `docs/sites.md` says.
+#[test]
+fn no_slip_in_one_brace_removes_a_password() {
+    assert_no_slip_opens(&IN_ONE_BRACE, Running::Nothing);
+}
+
+fn assert_no_slip_opens(files: &[&str], running: Running) {
     let mut failures = Vec::new();
-    for slip in FILES.into_iter().flat_map(slips) {
-        let opened = opened(&slip);
+    for slip in files.iter().copied().flat_map(slips) {
+        let opened = opened(&slip, running);
         if !opened.is_empty() {
             failures.push(format!("{opened:?} in\n{slip}"));
         }
