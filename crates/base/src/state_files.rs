@@ -10,6 +10,7 @@ mod draft;
 mod failures;
 mod file;
 mod owner;
+mod version;
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -21,6 +22,7 @@ use tempfile::{NamedTempFile, TempPath};
 pub use self::draft::remove_abandoned_drafts;
 pub use self::failures::{FailedWrite, REPAIR_INTERVAL, failed_writes};
 pub use self::file::{Damage, LoadedState, StateBytes, StateFile, create_store};
+pub use self::version::FileVersion;
 
 /// Neither the settings nor the environment name a folder for state.
 #[derive(Debug, thiserror::Error)]

@@ -11,7 +11,6 @@
 mod certificates;
 mod clock;
 mod config;
-mod file_version;
 mod free_pages;
 mod handover;
 mod inputs;

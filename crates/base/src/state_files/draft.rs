@@ -13,7 +13,7 @@ use std::path::Path;
 use tempfile::{Builder, TempPath};
 
 use super::owner::FolderOwner;
-use super::{parent_folder, sync_folder};
+use super::{FileVersion, parent_folder, sync_folder};
 
 const PREFIX: &str = ".draft-";
 
@@ -28,7 +28,7 @@ pub(super) enum Durability {
 pub(super) struct Draft {
     name: TempPath,
     /// The lock is released when the file is closed.
-    _locked: File,
+    locked: File,
     durability: Durability,
 }
 
@@ -54,7 +54,7 @@ impl Draft {
         };
         let draft = |name, file| Self {
             name,
-            _locked: file,
+            locked: file,
             durability,
         };
 
@@ -82,6 +82,11 @@ impl Draft {
         let (file, name) = named.into_parts();
         fill(&file)?;
         Ok(draft(name, file))
+    }
+
+    /// Returns the version that the file has after its rename.
+    pub fn version(&self) -> io::Result<FileVersion> {
+        FileVersion::from_metadata(&self.locked.metadata()?)
     }
 
     /// Renames the draft to `path`. `lock` is released before the slow folder sync, so that other

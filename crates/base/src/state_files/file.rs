@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::draft::{Draft, Durability};
 use super::owner::FolderOwner;
-use super::{create_folder, failures, parent_folder, sync_folder};
+use super::{FileVersion, create_folder, failures, parent_folder, sync_folder};
 
 /// The bytes of a file. They can include a private key, so they are wiped when dropped.
 pub type StateBytes = Zeroizing<Vec<u8>>;
@@ -171,10 +171,26 @@ impl StateFile {
 
     /// Like [`Self::write`], unless the file already has this content.
     pub fn ensure(&self, content: &[u8]) -> io::Result<()> {
-        match self.read() {
-            LoadedState::Whole(current) if *current == content => self.record(Ok(())),
-            _ => self.write(content),
+        self.ensure_version(content).map(drop)
+    }
+
+    /// Like [`Self::ensure`], and returns the version that has this content.
+    ///
+    /// The version is taken before the file is read or renamed. If it were taken afterwards, damage
+    /// during the slow sync of the folder would pass for this content.
+    pub fn ensure_version(&self, content: &[u8]) -> io::Result<FileVersion> {
+        if let Some(version) = FileVersion::of(&self.path)
+            && self.read().whole().is_some_and(|found| *found == content)
+        {
+            return self.record(Ok(version));
         }
+
+        let written = self.draft(content).and_then(|draft| {
+            let version = draft.version()?;
+            draft.replace(&self.path, None)?;
+            Ok(version)
+        });
+        self.record(written)
     }
 
     /// Like [`Self::write`], but keeps an existing file, even if another process creates it
@@ -306,6 +322,22 @@ mod tests {
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
         assert_eq!([mode(&store), mode(file.path())], [0o700, 0o600]);
         assert_eq!(fs::read_dir(store.join("inner")).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn the_version_lasts_as_long_as_the_content() {
+        let state = tempfile::tempdir().unwrap();
+        let file = StateFile::new(state.path().join("file"));
+
+        let written = file.ensure_version(b"content").unwrap();
+        assert_eq!(FileVersion::of(file.path()), Some(written));
+        assert_eq!(file.ensure_version(b"content").unwrap(), written);
+
+        fs::write(file.path(), "cut").unwrap();
+        assert_ne!(FileVersion::of(file.path()), Some(written));
+        let repaired = file.ensure_version(b"content").unwrap();
+        assert_eq!(FileVersion::of(file.path()), Some(repaired));
+        assert_eq!(*file.read().whole().unwrap(), b"content");
     }
 
     #[test]

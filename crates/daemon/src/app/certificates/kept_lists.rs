@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::{BASE64, HEXLOWER};
-use portcullis_base::state_files::{self, LoadedState, StateFile};
+use portcullis_base::state_files::{self, FileVersion, LoadedState, StateFile};
 use portcullis_settings::Settings;
 use portcullis_store::list_downloads::{CrlDownload, ListKey};
 use portcullis_store::objects::{Kind, ObjectName};
@@ -18,7 +18,6 @@ use portcullis_store::{Event, Store};
 use portcullis_tls::path::RevocationList;
 use serde::{Deserialize, Serialize};
 
-use crate::app::file_version::FileVersion;
 use crate::app::inputs::state_dir::StateFileAuthor;
 
 const FOLDER: &str = "revocation-lists";
@@ -70,9 +69,10 @@ impl CrlCache {
                 continue;
             }
 
+            // The version comes first, so that a change during the read is noticed later.
+            let stored = FileVersion::of(path);
             match read(&file) {
                 LoadedState::Whole((key, list)) => {
-                    let stored = FileVersion::of(path);
                     self.0.entry(key).or_insert(CachedCrl { list, stored });
                 }
                 LoadedState::Damaged(error) => {
@@ -222,8 +222,8 @@ fn write(key: &ListKey, list: &RevocationList, settings: &Settings) -> Option<Fi
         list: saved(key, list),
         author: StateFileAuthor::of(settings),
     };
-    file.write(&serde_json::to_vec(&content).ok()?).ok()?;
-    FileVersion::of(file.path())
+    file.ensure_version(&serde_json::to_vec(&content).ok()?)
+        .ok()
 }
 
 fn remove(key: &ListKey, settings: &Settings) {

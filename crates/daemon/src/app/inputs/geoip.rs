@@ -7,12 +7,10 @@ use std::thread::{self, JoinHandle};
 use std::{fs, io};
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
-use portcullis_base::state_files::{self, StateFile};
+use portcullis_base::state_files::{self, FileVersion, StateFile};
 use portcullis_net::memory;
 use portcullis_settings::Settings;
 use portcullis_snippets::geoip::Database;
-
-use crate::app::file_version::FileVersion;
 
 /// The folder in the state directory with copies of the last good databases.
 const COPIES: &str = "last-good-geoip";
@@ -205,8 +203,7 @@ fn write_copy(path: &Path, version: Option<FileVersion>, copy: &StateFile) -> Op
         state_files::remove_abandoned_drafts(folder, |name| name.starts_with(".tmp"));
     }
     // `StateFile` reports a failure itself.
-    copy.ensure(&bytes).ok()?;
-    FileVersion::of(copy.path())
+    copy.ensure_version(&bytes).ok()
 }
 
 /// Reads a database of at most `room` bytes.
