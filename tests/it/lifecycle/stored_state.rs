@@ -16,7 +16,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use portcullis::testing::eventually;
 
 use self::faults::{Damage, contents, files};
-use self::site::{ACME, HOLDS, LOCAL_CA, STORES, Site};
+use self::site::{ACME, HOLDS, LOCAL_CA, STORES, Site, has_acme_state};
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::{Folder, Launcher, portcullis};
 
@@ -52,7 +52,14 @@ fn running_gateway_rewrites_lost_state() {
 
         // Another gateway may have added keys to this file, so only the operator replaces it.
         if damage != Damage::Deleted {
-            until_reported(&gateway, "is damaged: restore or delete it");
+            eventually("the damage is reported", || {
+                // A write that had already begun replaces the damaged file.
+                if has_acme_state(&gateway) {
+                    damage.apply_to_all(&state.join(ACME));
+                }
+                let diagnostics = gateway.api("diagnostics").to_string();
+                diagnostics.contains("is damaged: restore or delete it")
+            });
             Damage::Deleted.apply_to_all(&state.join(ACME));
         }
         site.until_stored(&gateway);

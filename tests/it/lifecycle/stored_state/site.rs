@@ -162,10 +162,7 @@ impl Site {
                 })
             });
         }
-        eventually("the ACME state", || {
-            fs::read_to_string(gateway.path("state/acme/state"))
-                .is_ok_and(|text| serde_json::from_str::<Value>(&text).is_ok())
-        });
+        eventually("the ACME state", || has_acme_state(gateway));
     }
 
     /// Starts a gateway that can learn what to deny only from the state directory.
@@ -258,4 +255,9 @@ fn routes() -> String {
         issued("ordered", "ordered.example"),
     ]
     .join("\n---\n")
+}
+
+pub fn has_acme_state(gateway: &Gateway) -> bool {
+    fs::read_to_string(gateway.path("state/acme/state"))
+        .is_ok_and(|text| serde_json::from_str::<Value>(&text).is_ok())
 }
