@@ -389,7 +389,8 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
         },
         Error::UnknownAnchor { .. } => (
             Reason::InvalidYaml,
-            "an alias refers to an unknown anchor: put a value that starts with * in quotes",
+            "an alias refers to an unknown anchor: check that &NAME is defined above it, or put a \
+             text that starts with * in quotes",
         ),
         Error::Budget {
             breach: BudgetBreach::Depth { .. },

@@ -194,6 +194,8 @@ fn a_guard_that_is_added_with_a_slip_is_not_lost() {
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth.secret: users.htpasswd}",
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {example.com/auth-secret: users.htpasswd}",
         "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret:: users.htpasswd}",
+        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-url http://localhost:API/}",
+        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: &g\n  b.test: API",
         "  a.test: WEB\n  b.test: API\n  a.test/admin:\n    - auth-secret: users.htpasswd",
         "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *g\n  b.test: [",
         "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *h\n  b.test: API",

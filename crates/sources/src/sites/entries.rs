@@ -18,7 +18,6 @@ use portcullis_store::objects::Element;
 use serde_json::json;
 
 use self::anchors::{Anchors, names};
-use self::damaged::{USES_ALIAS, is_start_of_sites};
 pub use self::damaged::{is_continuation, read_continuation};
 use super::SiteTarget;
 
@@ -87,33 +86,37 @@ pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
     let is_meant = match &document.content {
         Ok(element) => match element.get_str("kind") {
             // A document with a `spec` is a Kubernetes object whose kind only resembles `Sites`.
-            Some(kind) => nearest(kind, ["Sites"]).is_some() && element.get("spec").is_none(),
+            Some(kind) => {
+                nearest(kind.trim(), ["Sites"]).is_some() && element.get("spec").is_none()
+            }
             None => element.get("sites").is_some(),
         },
         // A document over the parser's limits must not be parsed again entry by entry.
         Err(fault) if fault.reason == Reason::TooComplex => false,
-        Err(_) => document.text.lines().any(is_start_of_sites),
+        Err(_) => {
+            let mut lines = document.text.lines();
+            lines.any(|line| line.starts_with("sites:") || line.starts_with("kind: Sites"))
+        }
     };
     if !is_meant {
         return None;
     }
 
     let mut reader = SitesReader::new(document);
-    match &document.content {
-        Ok(element) => reader.add_document(element),
-        Err(fault) => {
-            reader.add_damaged_document();
-            // The parser's error is only reported if no entry explains it. A repeated key is
-            // reported with its site, like any mistake in an entry.
-            let is_sound =
-                |entry: &SiteEntry| entry.mistakes.iter().all(|it| it.message == USES_ALIAS);
-            let mut keys = AHashSet::new();
-            let mut list = reader.entries.list.iter();
-            if list.all(|entry| is_sound(entry) && keys.insert(&entry.key)) {
-                let mistake = SiteMistake::new("", fault.line, fault.reason, fault.problem);
-                reader.entries.mistakes.push(mistake);
-            }
+    let fault = match &document.content {
+        Ok(element) => {
+            reader.add_document(element);
+            reader.layout_fault(element, document.text)
         }
+        Err(fault) => Some(SiteMistake::new(
+            "",
+            fault.line,
+            fault.reason,
+            fault.problem,
+        )),
+    };
+    if let Some(fault) = fault {
+        reader.read_by_lines(fault);
     }
     Some(reader.finish())
 }
@@ -128,6 +131,8 @@ struct SitesReader<'a> {
     entries: SiteEntries,
     /// Misplaced options before the first entry, which may be meant for every entry.
     for_all: SiteOptions,
+    /// The first misplaced option after an entry.
+    misplaced: Option<SiteMistake>,
     anchors: Anchors,
 }
 
@@ -144,6 +149,7 @@ impl<'a> SitesReader<'a> {
             first_line: document.line,
             entries: SiteEntries::default(),
             for_all: SiteOptions::new(),
+            misplaced: None,
             anchors: Anchors::default(),
         }
     }
@@ -206,6 +212,7 @@ impl<'a> SitesReader<'a> {
         let options = match self.entries.list.last_mut() {
             Some(entry) => {
                 entry.mistakes.push(misplaced_option(name, line));
+                self.misplaced.get_or_insert(misplaced_option(name, line));
                 &mut entry.options
             }
             None => &mut self.for_all,
@@ -302,8 +309,11 @@ impl SiteEntry {
             self.assume_some_guard(line);
         }
 
-        // YAML reads `name:value` without a space as one key.
-        if let Some((name, text)) = name.split_once(':') {
+        // YAML reads `name:value` without a space as one key. After a space, the colon is that of
+        // a URL, and the option lacks its own.
+        if let Some((name, text)) = name.split_once(':')
+            && !name.contains(' ')
+        {
             let message = "add a space after the colon";
             self.mistakes
                 .push(SiteMistake::new(name, line, Reason::WrongType, message));
@@ -339,21 +349,31 @@ impl SiteEntry {
         }
 
         let text = text.unwrap_or(UNREADABLE.into());
-        // An alias that follows a stray character is read as a target.
-        if name == "to" && names(&text, '*').next().is_some() && SiteTarget::parse(&text).is_err() {
-            self.assume_some_guard(line);
-        }
-
-        // An option without a space after its colon looks like `HOST:PORT`, so YAML can make it the
-        // value of `to`. If that is no valid target and names a guard (an access rule), the site
-        // must fail closed instead of losing the rule.
-        if name == "to" && guards_in(&text).next().is_some() && SiteTarget::parse(&text).is_err() {
-            self.assume_guards_in(&text, line);
-            let message = "add a space after the colon of each option";
-            self.mistakes
-                .push(SiteMistake::new("", line, Reason::WrongType, message));
+        if name == "to" {
+            self.check_target(&text, line);
         }
         self.options.insert(name.into(), OptionValue { text, line });
+    }
+
+    /// Records a mistake if `text` is an option or an alias that YAML has read as the target. The
+    /// site must then fail closed instead of losing a guard (an access rule).
+    fn check_target(&mut self, text: &str, line: u64) {
+        let is_invalid = || SiteTarget::parse(text).is_err();
+        // An option without a space after its colon looks like `HOST:PORT`.
+        let host = text.split_once(':').map(|(host, _)| host);
+        let is_option = host.is_some_and(|host| option_names().any(|name| name == host));
+
+        let message = if is_option || (guards_in(text).next().is_some() && is_invalid()) {
+            self.assume_guards_in(text, line);
+            "add a space after the colon of each option"
+        } else if names(text, '*').next().is_some() && is_invalid() {
+            self.assume_some_guard(line);
+            "remove the characters before the * of the alias"
+        } else {
+            return;
+        };
+        self.mistakes
+            .push(SiteMistake::new("", line, Reason::WrongType, message));
     }
 }
 

@@ -211,6 +211,26 @@ fn a_mistake_names_its_site_option_and_line() {
             "line 4: this ends the document",
         ),
         ("", "line 2: expected sites:"),
+        (
+            "  a.test:\n    to: 1\n  b.test:\n  to: 2",
+            "site b.test: to: line 6: check the indentation",
+        ),
+        (
+            "  a.test: &app {to: 1}\n  b.test:\n    to: 2\n  <<: {limit-rps: 1}\n  c.test: 3",
+            "site b.test: <<: line 6: check the indentation",
+        ),
+        (
+            "  a.test: &app {to: 1}\n  b.test:\n    to: 2\n    <<: &app",
+            "site b.test: line 6: the anchor has no value",
+        ),
+        (
+            "  a.test:\n    to:3000",
+            "site a.test: line 4: add a space after the colon",
+        ),
+        (
+            "  a.test: {to: 1, auth-url http://b.test/}",
+            "site a.test: auth-url http://b.test/: line 3: unknown option; did you mean auth-url?",
+        ),
     ] {
         let errors = errors(entries);
         assert!(
@@ -230,6 +250,22 @@ fn an_indented_document_after_the_sites_is_not_their_rest() {
     let damaged = errors(&format!("  a.test: 1\n---\n{SECRET} [\n  private.key: x"));
     assert_eq!(damaged.len(), 1, "{damaged:?}");
     assert!(!damaged[0].contains("private"), "{damaged:?}");
+}
+
+#[test]
+fn anchors_with_values_and_other_ampersands_are_no_mistake() {
+    let entries = "  a.test: &app # shared: &app
+    to: &port 1
+    allowlist-source-range: &home
+    - 10.0.0.0/8
+  b.test: {<<: [*app], to: *port, auth-url: 'http://c.test/?a=1&b'}
+  c.test: {fixed-response-body: 'Tom, &c, and: &c'}
+  d.test:
+    fixed-response-body: |
+      <p>Closed: &nbsp;
+      Cats, &c.
+  a.test/e: &nothing {}";
+    assert_eq!(errors(entries), [""; 0]);
 }
 
 #[test]

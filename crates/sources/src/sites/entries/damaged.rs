@@ -1,20 +1,21 @@
-//! Reads a `Sites` document that is not valid YAML. Each entry is parsed separately, so that a
-//! broken one does not affect the others.
+//! Reads a `Sites` document that is not valid YAML, or whose layout YAML has misread. Each entry is
+//! parsed separately, so that a broken one does not affect the others.
 
+use ahash::AHashSet;
 use portcullis_base::diagnostics::Reason;
 use portcullis_store::manifest::{ManifestDocument, documents};
 use portcullis_store::objects::{Element, ReadyPolicy};
 
-use super::anchors::{Aliases, names};
+use super::anchors::{Aliases, empty_anchor, names};
 use super::{
     SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_option, leading_key, members,
-    option_name, words,
+    misplaced_option, option_name, words,
 };
 use crate::refusals::{self, is_content, without_separator};
 use crate::sites::SiteLocation;
 
-pub(super) const USES_ALIAS: &str =
-    "the site uses an alias, which cannot be read until the document's YAML is repaired";
+const USES_ALIAS: &str =
+    "the site uses an alias, which cannot be read until the document's layout is repaired";
 
 /// Returns whether the document after a `Sites` document is the rest of it, after a stray `---`.
 pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
@@ -48,29 +49,77 @@ pub fn read_continuation(entries: SiteEntries, document: &ManifestDocument<'_>) 
 }
 
 impl SitesReader<'_> {
-    /// Adds the entries after `sites:`.
-    pub(super) fn add_damaged_document(&mut self) {
-        let mut lines = self.lines.iter();
-        let Some(index) = lines.position(|line| is_start_of_sites(line)) else {
-            return;
-        };
-
-        // Before `sites:`, each key with `x-` holds anchors.
-        for part in self.lines[..index].chunk_by(|_, next| !next.starts_with("x-")) {
-            self.anchors.read(&part.join("\n"));
+    /// Returns a mistake if the parsed `document` does not show what its lines mean.
+    pub(super) fn layout_fault(&self, document: &Element<'_>, text: &str) -> Option<SiteMistake> {
+        if let Some(mistake) = empty_anchor(text, self.first_line) {
+            return Some(mistake);
         }
 
-        self.add_lines_from(index + 1);
-        // In flow style, entries can start on the same line.
-        let aliases = self.anchors.read(self.lines[index]);
-        self.add_hidden_sites(self.lines[index], &aliases, index);
+        // The sites have become part of the previous key.
+        if document.get("sites").is_none() && self.entries.list.is_empty() {
+            let line = self.first_line + self.start_of_sites()? as u64;
+            let message = "expected sites: at the start of a line, before the first site";
+            return Some(SiteMistake::new("", line, Reason::WrongType, message));
+        }
+
+        // Only the lines show which site a misplaced option follows, and which anchor it has left.
+        // Inside braces, indentation has no meaning.
+        let mistake = self.misplaced.clone()?;
+        let is_in_braces = self.lines[self.start_of_sites()?].contains('{');
+        (!is_in_braces).then_some(mistake)
+    }
+
+    /// Replaces the entries with those that the lines show. `fault` is the reason to do so.
+    pub(super) fn read_by_lines(&mut self, fault: SiteMistake) {
+        self.entries = SiteEntries::default();
+        if let Some(index) = self.start_of_sites() {
+            // Before `sites:`, each key with `x-` holds anchors.
+            let is_same_key = |_: &&str, next: &&str| !next.trim_start().starts_with("x-");
+            for part in self.lines[..=index].chunk_by(is_same_key) {
+                self.anchors.define(&part.join("\n"));
+            }
+            self.add_lines_from(index + 1);
+
+            // In flow style, entries can start on the same line.
+            let aliases = self.anchors.resolve(self.lines[index]);
+            self.add_hidden_sites(self.lines[index], &aliases, index);
+        }
+
+        // The fault is only reported if no entry explains it. A repeated key is reported with its
+        // site, like any mistake in an entry.
+        let is_sound = |entry: &SiteEntry| entry.mistakes.iter().all(|it| it.message == USES_ALIAS);
+        let mut keys = AHashSet::new();
+        let mut list = self.entries.list.iter();
+        if list.all(|entry| is_sound(entry) && keys.insert(&entry.key)) {
+            self.entries.mistakes.push(fault);
+        }
+    }
+
+    /// Returns the index of the line `sites:`, even if it has a typo. Without one, the line before
+    /// the first site takes its place.
+    fn start_of_sites(&self) -> Option<usize> {
+        let find = |is_wanted: &dyn Fn(&str) -> bool| {
+            let mut lines = self.lines.iter();
+            lines.position(|line| is_content(line) && is_wanted(line))
+        };
+        find(&|line| line.starts_with("sites:"))
+            .or_else(|| find(&|line| line.trim_end().trim_end_matches(':').ends_with("sites")))
+            .or_else(|| find(&|line| self.starts_with_site(line))?.checked_sub(1))
     }
 
     /// Adds the entries in the lines from `first` on.
     fn add_lines_from(&mut self, first: usize) {
         let starts = self.entry_starts(first);
         let ends = starts.iter().copied().skip(1).chain([self.lines.len()]);
+
+        // The first line of the last site. Its anchors include the options that follow it with too
+        // little indentation.
+        let mut site = first;
         for (start, end) in starts.iter().copied().zip(ends) {
+            if !is_option_or_merge(leading_key(self.lines[start])) {
+                self.anchors.define(&self.lines[site..start].join("\n"));
+                site = start;
+            }
             if !self.lines[start].starts_with("kind:") {
                 self.add_text(&self.lines[start..end].join("\n"), start);
             }
@@ -122,13 +171,18 @@ impl SitesReader<'_> {
     /// Adds an entry from its lines. `index` is the position of its first line in the document.
     fn add_text(&mut self, text: &str, index: usize) {
         let start = self.first_line + index as u64;
-        let aliases = self.anchors.read(text);
-        let mistake = match documents(text).next().map(|document| document.content) {
-            Some(Ok(entry @ Element::Map(_))) => return self.add_entries(&entry, Some(index)),
-            Some(Err(_)) if matches!(aliases, Aliases::Defined(_)) => {
+        let key = leading_key(text);
+        let aliases = self.anchors.resolve(text);
+
+        let content = documents(text).next().map(|document| document.content);
+        let mistake = match (empty_anchor(text, start), content) {
+            (Some(mistake), _) => mistake,
+            _ if key == "<<" => misplaced_option(key, start),
+            (_, Some(Ok(entry @ Element::Map(_)))) => return self.add_entries(&entry, Some(index)),
+            (_, Some(Err(_))) if matches!(aliases, Aliases::Defined(_)) => {
                 SiteMistake::new("", start, Reason::InvalidYaml, USES_ALIAS)
             }
-            Some(Err(fault)) => {
+            (_, Some(Err(fault))) => {
                 let line = start + fault.line.saturating_sub(1);
                 SiteMistake::new("", line, fault.reason, fault.problem)
             }
@@ -139,7 +193,6 @@ impl SitesReader<'_> {
             }
         };
 
-        let key = leading_key(text);
         let mut entry = SiteEntry::new(key, start);
         entry.add_apparent_options(text, &aliases);
         entry.mistakes = vec![mistake];
@@ -147,7 +200,7 @@ impl SitesReader<'_> {
         // The previous entry continues with an option that has lost its indentation, or after a
         // stray `---`.
         match self.entries.list.last_mut() {
-            Some(previous) if is_option(key) || cannot_start_entry(text) => {
+            Some(previous) if is_option_or_merge(key) || cannot_start_entry(text) => {
                 previous.options.append(&mut entry.options);
                 previous.mistakes.append(&mut entry.mistakes);
             }
@@ -214,12 +267,12 @@ impl SiteEntry {
 /// to the previous entry, whatever its indentation.
 fn cannot_start_entry(line: &str) -> bool {
     let word = leading_key(line);
-    let has_name = word.contains(|c: char| c.is_alphanumeric() || c == '*');
+    let has_name = word.contains(|c: char| c.is_alphanumeric() || c == '*') || word == "<<";
     let is_port = word.parse::<u16>().is_ok();
     let is_reference = names(word, '*').chain(names(word, '&')).next().is_some();
     line.trim().starts_with(['}', ']']) || !has_name || is_port || is_reference
 }
 
-pub(super) fn is_start_of_sites(line: &str) -> bool {
-    line.starts_with("sites:")
+fn is_option_or_merge(key: &str) -> bool {
+    key == "<<" || is_option(key)
 }

@@ -10,7 +10,7 @@ use crate::sites::SiteLocation;
 
 /// The same sites in different styles. The wildcard and the hosts would serve what a lost entry
 /// protects.
-const SITE_PER_LINE: [&str; 3] = [
+const SITE_PER_LINE: [&str; 4] = [
     "kind: Sites
 sites:
   '*.test': 1
@@ -53,6 +53,21 @@ sites:
     <<: *app
     to: 5
   nas/api: 6
+",
+    "kind: Sites
+x-private: &private { auth-secret: users.htpasswd }
+sites:
+  nas: &app
+    to: 5
+    auth-secret: users.htpasswd
+  nas/api: 6
+  b.test/admin:
+    to: 4
+    <<: *private
+  a.test: *app
+  a.test/api: 3
+  b.test: 4
+  '*.test': 1
 ",
 ];
 
@@ -108,6 +123,19 @@ fn slips(file: &str) -> Vec<String> {
         }
         if before.ends_with('\n') {
             all.push([before, "---\n", after].concat());
+            all.push([before, after.trim_start()].concat());
+            all.extend(after.strip_prefix("  ").map(|rest| [before, rest].concat()));
+            all.extend(
+                after
+                    .strip_prefix("sites:\n")
+                    .map(|rest| [before, rest].concat()),
+            );
+        }
+        if next == '*' && before.ends_with(' ') {
+            all.extend(["&", "* "].map(|sign| [before, sign, &after[1..]].concat()));
+        }
+        if next == '*' && before.ends_with("<<: ") {
+            all.push([before, &after[1..]].concat());
         }
     }
     all
@@ -136,6 +164,11 @@ fn is_open(content: &DecodedFiles, requested: &SiteLocation, running: Running) -
         let site = all.find(|(name, _)| site_key(&name.name) == Some(key));
         site.map(|(_, is_open)| *is_open)
     };
+    // A file with a mistake deletes no site, so a lost one keeps running.
+    if running == Running::OpenSites && content.broken && find(&requested.to_string()).is_none() {
+        return true;
+    }
+
     let mut above = std::iter::successors(Some(requested.clone()), SiteLocation::parent);
     let nearest = above.find_map(|location| find(&location.to_string()));
     let wildcard = requested.host.wildcard();
