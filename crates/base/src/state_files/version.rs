@@ -15,6 +15,7 @@ pub struct FileVersion {
 }
 
 impl FileVersion {
+    /// Returns `None` if the file is missing, or its metadata cannot be read.
     pub fn of(path: &Path) -> Option<Self> {
         Self::from_metadata(&fs::metadata(path).ok()?).ok()
     }

@@ -3,37 +3,26 @@
 //!
 //! A key with the wrong indentation is an error, but still counts where it was meant. Otherwise a
 //! site would be served without its guard.
+//!
+//! `options` reads the options of one entry. `damaged` takes over if the parsed document is missing
+//! or misleading, and `anchors` tells it what an alias stands for.
 
 mod anchors;
 mod damaged;
+mod options;
 
 use std::collections::BTreeMap;
 
 use ahash::{AHashMap, AHashSet};
 use portcullis_base::diagnostics::{Reason, quoted};
-use portcullis_store::annotations::{NGINX_PREFIX, OWN_PREFIX, rows};
 use portcullis_store::manifest::ManifestDocument;
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
-use serde_json::json;
 
-use self::anchors::{Anchors, names};
+use self::anchors::Anchors;
 pub use self::damaged::{is_continuation, read_continuation};
-use super::SiteTarget;
-
-/// The options that are not annotations: the target, and the `portcullis proxy` flags for it.
-pub const TARGET_OPTIONS: [&str; 6] = [
-    "to",
-    "strip-prefix",
-    "preserve-host",
-    "target-ca",
-    "target-fingerprint",
-    "target-name",
-];
-
-/// The placeholder for an option value that cannot be read. It differs from the value in any
-/// running version.
-const UNREADABLE: &str = "?";
+pub use self::options::TARGET_OPTIONS;
+use self::options::{UNREADABLE, annotation_text, is_misspelled_option, is_option, option_name};
 
 /// An option's value as annotation text, and its line.
 #[derive(Clone)]
@@ -51,6 +40,8 @@ pub struct SiteMistake {
     pub line: u64,
     pub reason: Reason,
     pub message: String,
+    /// Whether the entry only suffers from a mistake that is somewhere else.
+    is_consequence: bool,
 }
 
 #[derive(Clone)]
@@ -76,6 +67,7 @@ impl SiteMistake {
             line,
             reason,
             message: message.into(),
+            is_consequence: false,
         }
     }
 }
@@ -83,22 +75,7 @@ impl SiteMistake {
 /// Reads a `Sites` document, even if its kind is misspelled or its YAML is broken. Returns `None`
 /// for a document of another kind.
 pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
-    let is_meant = match &document.content {
-        Ok(element) => match element.get_str("kind") {
-            // A document with a `spec` is a Kubernetes object whose kind only resembles `Sites`.
-            Some(kind) => {
-                nearest(kind.trim(), ["Sites"]).is_some() && element.get("spec").is_none()
-            }
-            None => element.get("sites").is_some(),
-        },
-        // A document over the parser's limits must not be parsed again entry by entry.
-        Err(fault) if fault.reason == Reason::TooComplex => false,
-        Err(_) => {
-            let mut lines = document.text.lines();
-            lines.any(|line| line.starts_with("sites:") || line.starts_with("kind: Sites"))
-        }
-    };
-    if !is_meant {
+    if !is_meant_as_sites(document) {
         return None;
     }
 
@@ -121,6 +98,24 @@ pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
     Some(reader.finish())
 }
 
+fn is_meant_as_sites(document: &ManifestDocument<'_>) -> bool {
+    match &document.content {
+        Ok(element) => match element.get_str("kind") {
+            // A document with a `spec` is a Kubernetes object whose kind only resembles `Sites`.
+            Some(kind) => {
+                nearest(kind.trim(), ["Sites"]).is_some() && element.get("spec").is_none()
+            }
+            None => element.get("sites").is_some(),
+        },
+        // A document over the parser's limits must not be parsed again entry by entry.
+        Err(fault) if fault.reason == Reason::TooComplex => false,
+        Err(_) => {
+            let mut lines = document.text.lines();
+            lines.any(|line| line.starts_with("sites:") || line.starts_with("kind: Sites"))
+        }
+    }
+}
+
 struct SitesReader<'a> {
     lines: Vec<&'a str>,
     first_line: u64,
@@ -131,8 +126,9 @@ struct SitesReader<'a> {
     entries: SiteEntries,
     /// Misplaced options before the first entry, which may be meant for every entry.
     for_all: SiteOptions,
-    /// The first misplaced option after an entry.
+    /// The first misplaced option after an entry, which is a reason to read the lines instead.
     misplaced: Option<SiteMistake>,
+    /// The anchors so far, while the document is read by its lines.
     anchors: Anchors,
 }
 
@@ -285,96 +281,6 @@ impl SiteEntry {
             mistakes: Vec::new(),
         }
     }
-
-    /// Adds each guard whose name occurs in an unreadable `text`, so that the site fails closed.
-    fn assume_guards_in(&mut self, text: &str, line: u64) {
-        for name in guards_in(text) {
-            let text = UNREADABLE.into();
-            let option = self.options.entry(name.into());
-            option.or_insert(OptionValue { text, line });
-        }
-    }
-
-    /// Adds a guard for an alias that cannot be resolved, and so may stand for any of them. One
-    /// suffices for the site to fail closed.
-    fn assume_some_guard(&mut self, line: u64) {
-        self.assume_guards_in("auth-secret", line);
-    }
-
-    /// Adds an option, and records a mistake if it is invalid. Even an invalid one is kept, because
-    /// it may be meant as a guard.
-    fn add_option(&mut self, name: &str, value: &Element<'_>, line: u64) {
-        // The parser resolves an intact merge key, so this one has a typo.
-        if name.contains('<') {
-            self.assume_some_guard(line);
-        }
-
-        // YAML reads `name:value` without a space as one key. After a space, the colon is that of
-        // a URL, and the option lacks its own.
-        if let Some((name, text)) = name.split_once(':')
-            && !name.contains(' ')
-        {
-            let message = "add a space after the colon";
-            self.mistakes
-                .push(SiteMistake::new(name, line, Reason::WrongType, message));
-            // After a doubled colon the rest is empty, which would unset a guard.
-            let text = if text.is_empty() { UNREADABLE } else { text }.into();
-            self.options.insert(name.into(), OptionValue { text, line });
-            return;
-        }
-
-        let text = annotation_text(name, value);
-        if !option_names().any(|known| known == name) {
-            // The guard that may be meant is added under its own name, so that the site
-            // fails closed.
-            let meant = nearest_option(name);
-            self.assume_guards_in(meant.unwrap_or(name), line);
-            let message = match meant {
-                Some(meant) => format!("unknown option; did you mean {meant}?"),
-                None => "unknown option; expected to, or an annotation for Ingresses".into(),
-            };
-            let mistake = SiteMistake::new(name, line, Reason::UnknownField, message);
-            self.mistakes.push(mistake);
-        } else if text.is_none() {
-            // A lost value must not remove an inherited guard.
-            let found = value.shape();
-            let message = format!("expected a value, found {found}; to unset it, write \"\"");
-            let mistake = SiteMistake::new(name, line, Reason::WrongType, message);
-            self.mistakes.push(mistake);
-        }
-
-        // A map, or a list of maps, may hold options that are nested too deeply.
-        if text.is_none() {
-            self.assume_guards_in(&json!(value).to_string(), line);
-        }
-
-        let text = text.unwrap_or(UNREADABLE.into());
-        if name == "to" {
-            self.check_target(&text, line);
-        }
-        self.options.insert(name.into(), OptionValue { text, line });
-    }
-
-    /// Records a mistake if `text` is an option or an alias that YAML has read as the target. The
-    /// site must then fail closed instead of losing a guard (an access rule).
-    fn check_target(&mut self, text: &str, line: u64) {
-        let is_invalid = || SiteTarget::parse(text).is_err();
-        // An option without a space after its colon looks like `HOST:PORT`.
-        let host = text.split_once(':').map(|(host, _)| host);
-        let is_option = host.is_some_and(|host| option_names().any(|name| name == host));
-
-        let message = if is_option || (guards_in(text).next().is_some() && is_invalid()) {
-            self.assume_guards_in(text, line);
-            "add a space after the colon of each option"
-        } else if names(text, '*').next().is_some() && is_invalid() {
-            self.assume_some_guard(line);
-            "remove the characters before the * of the alias"
-        } else {
-            return;
-        };
-        self.mistakes
-            .push(SiteMistake::new("", line, Reason::WrongType, message));
-    }
 }
 
 fn misplaced_option(name: &str, line: u64) -> SiteMistake {
@@ -383,76 +289,6 @@ fn misplaced_option(name: &str, line: u64) -> SiteMistake {
         quoted(name)
     );
     SiteMistake::new(name, line, Reason::UnknownField, message)
-}
-
-fn option_names() -> impl Iterator<Item = &'static str> {
-    TARGET_OPTIONS.into_iter().chain(rows().map(|row| row.name))
-}
-
-/// Returns whether `key` is an option, possibly misspelled, and not a host.
-fn is_option(key: &str) -> bool {
-    let name = option_name(key).split(':').next().unwrap_or_default();
-
-    // A scheme resembles no option, and finding that out for each site would slow down the start.
-    if ["http", "https"].contains(&name) {
-        return false;
-    }
-    !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
-}
-
-/// Returns whether a key with a dot or a slash is still meant as an option.
-fn is_misspelled_option(key: &str, value: &Element<'_>) -> bool {
-    // No option has a map as its value.
-    if matches!(value, Element::Map(_)) {
-        return false;
-    }
-
-    // Without its colon, an option takes its value into the key: `auth-secret users.htpasswd`.
-    let has_value = key.contains(char::is_whitespace) || guards_in(key).next().is_some();
-    has_value || nearest_option(key).is_some()
-}
-
-/// Returns the names of the guards that occur in `text`.
-fn guards_in(text: &str) -> impl Iterator<Item = &'static str> {
-    let guards = rows().filter(|row| row.is_guard()).map(|row| row.name);
-    guards.filter(move |name| text.contains(name))
-}
-
-/// Returns the option that the first word of `key` resembles, whatever its prefix.
-fn nearest_option(key: &str) -> Option<&'static str> {
-    let word = key.split_whitespace().next()?;
-    nearest(word.rsplit('/').next()?, option_names())
-}
-
-/// Strips the annotation prefix, because an annotation may be pasted with it.
-fn option_name(key: &str) -> &str {
-    match key.split_once('/') {
-        Some((OWN_PREFIX | NGINX_PREFIX, name)) if !name.contains('/') => name,
-        _ => key,
-    }
-}
-
-/// Converts the value of the option `name` to annotation text. Returns `None` if that is
-/// impossible.
-fn annotation_text(name: &str, value: &Element<'_>) -> Option<String> {
-    let takes_on = || rows().any(|row| row.name == name && row.expects.contains("`on`"));
-    match value {
-        Element::String(text) => Some(text.to_string()),
-        Element::Integer(number) => Some(number.to_string()),
-        Element::Number(bits) => Some(f64::from_bits(*bits).to_string()),
-        // YAML reads `on` as a boolean.
-        Element::Bool(is_on) if takes_on() => Some(if *is_on { "on" } else { "off" }.into()),
-        Element::Bool(is_true) => Some(is_true.to_string()),
-        Element::List(items) if !items.is_empty() => {
-            let texts: Option<Vec<_>> = items
-                .iter()
-                .map(|item| annotation_text(name, item))
-                .collect();
-            // Targets are separated by line breaks, because a socket path can contain a comma.
-            Some(texts?.join(if name == "to" { "\n" } else { "," }))
-        }
-        Element::List(_) | Element::Map(_) | Element::Null => None,
-    }
 }
 
 fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e Element<'e>)> {

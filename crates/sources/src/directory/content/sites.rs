@@ -51,6 +51,7 @@ impl<H: BuildHasher> ManifestDecoder<'_, H> {
             line,
             reason,
             message,
+            ..
         } in entry.mistakes
         {
             let object = ObjectRef::new(Kind::Ingress, &name);

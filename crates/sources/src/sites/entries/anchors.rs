@@ -9,13 +9,14 @@ use portcullis_base::diagnostics::Reason;
 use super::{SiteMistake, indentation, words};
 use crate::refusals::is_content;
 
-/// The most text that is copied for the aliases of one document.
+/// The most bytes that are copied for the aliases of one document.
 const MAX_COPIED: usize = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct Anchors {
     /// For each anchor, the text that defines it, after the texts that its own aliases need.
     definitions: AHashMap<String, Rc<str>>,
+    /// The bytes that count towards [`MAX_COPIED`].
     copied: usize,
 }
 
@@ -27,19 +28,30 @@ pub(super) enum Aliases {
     Unknown,
 }
 
+impl Aliases {
+    /// Returns `text` with the definitions of its aliases, as far as they are known.
+    pub fn complete<'a>(&'a self, text: &'a str) -> &'a str {
+        match self {
+            Self::Defined(complete) => complete,
+            Self::None | Self::Unknown => text,
+        }
+    }
+}
+
 impl Anchors {
     /// Records the anchors in the next part of the document.
     pub fn define(&mut self, text: &str) {
-        if names(text, '&').next().is_none() {
+        if anchors_in(text).next().is_none() {
             return;
         }
 
-        let definition = match self.resolve(text) {
+        let definition: Option<Rc<str>> = match self.resolve(text) {
             Aliases::None => Some(text.trim_start().into()),
             Aliases::Defined(complete) => Some(complete.into()),
-            Aliases::Unknown => None::<Rc<str>>,
+            Aliases::Unknown => None,
         };
-        for name in names(text, '&') {
+        for name in anchors_in(text) {
+            // If the definition has an unknown alias, its own aliases must be unknown too.
             match &definition {
                 Some(definition) => self.definitions.insert(name.into(), definition.clone()),
                 None => self.definitions.remove(name),
@@ -57,7 +69,7 @@ impl Anchors {
         }
 
         let mut complete = String::new();
-        for name in names(text, '*') {
+        for name in aliases_in(text) {
             let Some(definition) = self.definitions.get(name) else {
                 return Aliases::Unknown;
             };
@@ -125,9 +137,17 @@ fn after_anchors(line: &str) -> Vec<&str> {
     rests
 }
 
+pub(super) fn aliases_in(text: &str) -> impl Iterator<Item = &str> {
+    names_after('*', text)
+}
+
+pub(super) fn anchors_in(text: &str) -> impl Iterator<Item = &str> {
+    names_after('&', text)
+}
+
 /// Returns the names that follow `sign`, even where a colon or a quote lacks its space. A wildcard
 /// such as `*.example.com` is not one of them.
-pub(super) fn names(text: &str, sign: char) -> impl Iterator<Item = &str> {
+fn names_after(sign: char, text: &str) -> impl Iterator<Item = &str> {
     let all = text.lines().flat_map(words);
     let all = all.flat_map(|word| word.split([':', '"', '\'']));
     all.filter_map(move |word| word.strip_prefix(sign))

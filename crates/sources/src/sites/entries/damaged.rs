@@ -6,16 +6,14 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_store::manifest::{ManifestDocument, documents};
 use portcullis_store::objects::{Element, ReadyPolicy};
 
-use super::anchors::{Aliases, empty_anchor, names};
+use super::anchors::{Aliases, aliases_in, anchors_in, empty_anchor};
+use super::options::{is_option, option_name};
 use super::{
-    SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, is_option, leading_key, members,
-    misplaced_option, option_name, words,
+    SiteEntries, SiteEntry, SiteMistake, SitesReader, indentation, leading_key, members,
+    misplaced_option, words,
 };
 use crate::refusals::{self, is_content, without_separator};
 use crate::sites::SiteLocation;
-
-const USES_ALIAS: &str =
-    "the site uses an alias, which cannot be read until the document's layout is repaired";
 
 /// Returns whether the document after a `Sites` document is the rest of it, after a stray `---`.
 pub fn is_continuation(document: &ManifestDocument<'_>) -> bool {
@@ -87,7 +85,7 @@ impl SitesReader<'_> {
 
         // The fault is only reported if no entry explains it. A repeated key is reported with its
         // site, like any mistake in an entry.
-        let is_sound = |entry: &SiteEntry| entry.mistakes.iter().all(|it| it.message == USES_ALIAS);
+        let is_sound = |entry: &SiteEntry| entry.mistakes.iter().all(|it| it.is_consequence);
         let mut keys = AHashSet::new();
         let mut list = self.entries.list.iter();
         if list.all(|entry| is_sound(entry) && keys.insert(&entry.key)) {
@@ -98,13 +96,22 @@ impl SitesReader<'_> {
     /// Returns the index of the line `sites:`, even if it has a typo. Without one, the line before
     /// the first site takes its place.
     fn start_of_sites(&self) -> Option<usize> {
-        let find = |is_wanted: &dyn Fn(&str) -> bool| {
-            let mut lines = self.lines.iter();
-            lines.position(|line| is_content(line) && is_wanted(line))
-        };
-        find(&|line| line.starts_with("sites:"))
-            .or_else(|| find(&|line| line.trim_end().trim_end_matches(':').ends_with("sites")))
-            .or_else(|| find(&|line| self.starts_with_site(line))?.checked_sub(1))
+        if let Some(index) = self.find_line(|line| line.starts_with("sites:")) {
+            return Some(index);
+        }
+
+        let is_mistyped = |line: &str| line.trim_end().trim_end_matches(':').ends_with("sites");
+        if let Some(index) = self.find_line(is_mistyped) {
+            return Some(index);
+        }
+
+        let first_site = self.find_line(|line| self.starts_with_site(line))?;
+        first_site.checked_sub(1)
+    }
+
+    fn find_line(&self, is_wanted: impl Fn(&str) -> bool) -> Option<usize> {
+        let mut lines = self.lines.iter();
+        lines.position(|line| is_content(line) && is_wanted(line))
     }
 
     /// Adds the entries in the lines from `first` on.
@@ -174,23 +181,9 @@ impl SitesReader<'_> {
         let key = leading_key(text);
         let aliases = self.anchors.resolve(text);
 
-        let content = documents(text).next().map(|document| document.content);
-        let mistake = match (empty_anchor(text, start), content) {
-            (Some(mistake), _) => mistake,
-            _ if key == "<<" => misplaced_option(key, start),
-            (_, Some(Ok(entry @ Element::Map(_)))) => return self.add_entries(&entry, Some(index)),
-            (_, Some(Err(_))) if matches!(aliases, Aliases::Defined(_)) => {
-                SiteMistake::new("", start, Reason::InvalidYaml, USES_ALIAS)
-            }
-            (_, Some(Err(fault))) => {
-                let line = start + fault.line.saturating_sub(1);
-                SiteMistake::new("", line, fault.reason, fault.problem)
-            }
-            _ => {
-                let message =
-                    "expected HOST: TARGET, without a dash and with a space after the colon";
-                SiteMistake::new("", start, Reason::WrongType, message)
-            }
+        let mistake = match parse_entry(text, start, &aliases) {
+            Ok(entry) => return self.add_entries(&entry, Some(index)),
+            Err(mistake) => mistake,
         };
 
         let mut entry = SiteEntry::new(key, start);
@@ -217,7 +210,7 @@ impl SitesReader<'_> {
 
         // Any of the guards in the text may belong to any of its sites.
         let mut guarded = SiteEntry::new("", start);
-        guarded.add_apparent_options(text, aliases);
+        guarded.assume_guards_with(text, aliases);
 
         for (line, content) in (start..).zip(text.lines()) {
             for word in words(content) {
@@ -244,21 +237,56 @@ impl SiteEntry {
     /// Adds the options that an unreadable `text` seems to have. They only decide which requests
     /// fail closed: those that an access rule (a guard) may have been meant for.
     fn add_apparent_options(&mut self, text: &str, aliases: &Aliases) {
-        let (key, line) = (self.key.clone(), self.line);
-        let text = match aliases {
-            Aliases::Defined(complete) => complete,
-            Aliases::None | Aliases::Unknown => text,
-        };
-
-        refusals::read_damaged(text, |read| {
+        let key = self.key.clone();
+        refusals::read_damaged(aliases.complete(text), |read| {
             for (name, value) in read.get(&key).into_iter().flat_map(members) {
-                self.add_option(option_name(name), value, line);
+                self.add_option(option_name(name), value, self.line);
             }
         });
-        self.assume_guards_in(text, line);
+        self.assume_guards_with(text, aliases);
+    }
 
+    /// Adds each guard that occurs in an unreadable `text`, or that its aliases may stand for.
+    fn assume_guards_with(&mut self, text: &str, aliases: &Aliases) {
+        self.assume_guards_in(aliases.complete(text), self.line);
         if let Aliases::Unknown = aliases {
-            self.assume_some_guard(line);
+            self.assume_some_guard(self.line);
+        }
+    }
+}
+
+/// Parses the lines of one entry, the first of which has the number `start`.
+fn parse_entry<'t>(
+    text: &'t str,
+    start: u64,
+    aliases: &Aliases,
+) -> Result<Element<'t>, SiteMistake> {
+    // The parser would accept these two, and lose the options that they are meant to add.
+    if let Some(mistake) = empty_anchor(text, start) {
+        return Err(mistake);
+    }
+    if leading_key(text) == "<<" {
+        return Err(misplaced_option("<<", start));
+    }
+
+    match documents(text).next().map(|document| document.content) {
+        Some(Ok(entry @ Element::Map(_))) => Ok(entry),
+        // The parser has not seen the anchors, so its error would be about a correct alias.
+        Some(Err(_)) if matches!(aliases, Aliases::Defined(_)) => {
+            let message = "the site uses an alias, which cannot be read until the document's \
+                           layout is repaired";
+            Err(SiteMistake {
+                is_consequence: true,
+                ..SiteMistake::new("", start, Reason::InvalidYaml, message)
+            })
+        }
+        Some(Err(fault)) => {
+            let line = start + fault.line.saturating_sub(1);
+            Err(SiteMistake::new("", line, fault.reason, fault.problem))
+        }
+        _ => {
+            let message = "expected HOST: TARGET, without a dash and with a space after the colon";
+            Err(SiteMistake::new("", start, Reason::WrongType, message))
         }
     }
 }
@@ -269,7 +297,7 @@ fn cannot_start_entry(line: &str) -> bool {
     let word = leading_key(line);
     let has_name = word.contains(|c: char| c.is_alphanumeric() || c == '*') || word == "<<";
     let is_port = word.parse::<u16>().is_ok();
-    let is_reference = names(word, '*').chain(names(word, '&')).next().is_some();
+    let is_reference = aliases_in(word).chain(anchors_in(word)).next().is_some();
     line.trim().starts_with(['}', ']']) || !has_name || is_port || is_reference
 }
 
