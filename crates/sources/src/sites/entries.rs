@@ -19,10 +19,11 @@ use portcullis_store::manifest::ManifestDocument;
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
 
-use self::anchors::Anchors;
+use self::anchors::{Anchors, anchors_in};
 pub use self::damaged::{is_continuation, read_continuation};
 pub use self::options::TARGET_OPTIONS;
 use self::options::{UNREADABLE, annotation_text, is_misspelled_option, is_option, option_name};
+use super::SiteTarget;
 
 /// An option's value as annotation text, and its line.
 #[derive(Clone)]
@@ -123,6 +124,7 @@ struct SitesReader<'a> {
     by_key: AHashMap<&'a str, usize>,
     /// The hosts of the keys that have a path.
     hosts_with_paths: AHashSet<&'a str>,
+    anchor_names: AHashSet<&'a str>,
     entries: SiteEntries,
     /// Misplaced options before the first entry, which may be meant for every entry.
     for_all: SiteOptions,
@@ -140,6 +142,7 @@ impl<'a> SitesReader<'a> {
         let paths = by_key.keys().filter_map(|key| key.split_once('/'));
         Self {
             hosts_with_paths: paths.map(|(host, _)| host).collect(),
+            anchor_names: anchors_in(document.text).collect(),
             by_key,
             lines,
             first_line: document.line,
@@ -229,6 +232,13 @@ impl<'a> SitesReader<'a> {
         let options: Vec<_> = match value {
             Element::Map(_) => members(value).collect(),
             Element::Null => Vec::new(),
+            Element::String(name) if self.is_bare_alias(name) => {
+                let message = format!("write * before {} to use that anchor", quoted(name));
+                let mistake = SiteMistake::new("", line, Reason::WrongType, message);
+                entry.mistakes.push(mistake);
+                entry.assume_some_guard(line);
+                Vec::new()
+            }
             target => vec![("to", target)],
         };
         for (key, value) in options {
@@ -246,6 +256,11 @@ impl<'a> SitesReader<'a> {
         for (key, value, index) in nested {
             self.add_misplaced(key, value, Some(index));
         }
+    }
+
+    /// Returns whether a site's value is an alias without its `*`.
+    fn is_bare_alias(&self, value: &str) -> bool {
+        self.anchor_names.contains(value) && SiteTarget::parse(value).is_err()
     }
 
     /// Returns whether a key in the place of an option looks like a host or a path.

@@ -224,6 +224,10 @@ fn a_mistake_names_its_site_option_and_line() {
             "site b.test: line 6: the anchor has no value",
         ),
         (
+            "  a.test: &app {to: 1}\n  b.test: app",
+            "site b.test: line 4: write * before \"app\"",
+        ),
+        (
             "  a.test:\n    to:3000",
             "site a.test: line 4: add a space after the colon",
         ),

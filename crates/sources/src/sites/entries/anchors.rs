@@ -148,7 +148,9 @@ pub(super) fn anchors_in(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the names that follow `sign`, even where a colon or a quote lacks its space. A wildcard
 /// such as `*.example.com` is not one of them.
 fn names_after(sign: char, text: &str) -> impl Iterator<Item = &str> {
-    let all = text.lines().flat_map(words);
+    // Most lines have no sign, and splitting them all would slow down the start.
+    let lines = text.lines().filter(move |line| line.contains(sign));
+    let all = lines.flat_map(words);
     let all = all.flat_map(|word| word.split([':', '"', '\'']));
     all.filter_map(move |word| word.strip_prefix(sign))
         .filter(|name| name.starts_with(|c: char| c.is_alphanumeric() || c == '_'))

@@ -132,10 +132,7 @@ fn slips(file: &str) -> Vec<String> {
             );
         }
         if next == '*' && before.ends_with(' ') {
-            all.extend(["&", "* "].map(|sign| [before, sign, &after[1..]].concat()));
-        }
-        if next == '*' && before.ends_with("<<: ") {
-            all.push([before, &after[1..]].concat());
+            all.extend(["&", "* ", ""].map(|sign| [before, sign, &after[1..]].concat()));
         }
     }
     all
