@@ -3,8 +3,10 @@
 use std::net::TcpStream;
 
 use portcullis::testing::client::Client;
+use portcullis::testing::hellos::assert_one_hello;
 use portcullis::testing::wire::Wire;
 use portcullis::testing::{eventually, ports};
+use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 use serde_json::{Value, json};
 
 use super::backend::Backend;
@@ -76,6 +78,9 @@ fn rejects_conflicts_and_returns_warnings() {
     let warnings = expect_applied(&plane, &plain("web", "a.example.com"));
     assert!(!warnings.contains("Warning"), "{warnings}");
     gateway.expect_http("a.example.com", 200);
+
+    let webhook = ([127, 0, 0, 1], port).into();
+    assert_one_hello(webhook, "localhost", &[TLSv1_3, TLSv1_2]);
 
     // With equal creation times, the first one by name is older.
     let conflict = plain("young", "a.example.com");

@@ -5,9 +5,10 @@ use std::{
     collections::BTreeMap, env, error::Error, fs, path::PathBuf, sync::Arc, thread, time::Duration,
 };
 
-use portcullis_certs::{KeyPair, OcspSettings, Resolver};
-use rustls::{ServerConfig, crypto::aws_lc_rs};
+use portcullis_certs::{KeyPair, OcspSettings, Resolver, ServerConfigs};
+use rustls::{ServerConfig, crypto::aws_lc_rs, server::Acceptor};
 use tokio::{io::AsyncWriteExt, net::TcpListener};
+use tokio_rustls::LazyConfigAcceptor;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -16,12 +17,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .ok_or("usage: folder FOLDER [RESPONDER_CIDR]...")?;
     let resolver = Resolver::without_default();
     tokio::spawn(resolver.staple(OcspSettings::default().allowed_cidrs(env::args().skip(2))?));
-    let config = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into());
-    let config = config
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth();
-    let acceptor =
-        tokio_rustls::TlsAcceptor::from(Arc::new(config.with_cert_resolver(resolver.clone())));
+    let configs = ServerConfigs::new(&aws_lc_rs::default_provider(), |provider| {
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth();
+        Ok::<_, rustls::Error>(builder.with_cert_resolver(resolver.clone()))
+    })?;
     thread::spawn(move || {
         let mut pairs = BTreeMap::new();
         loop {
@@ -35,11 +36,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     loop {
         // A failed `accept` concerns one client or a temporary shortage, so the server keeps
         // listening.
-        let Ok(handshake) = listener.accept().await.map(|(tcp, _)| acceptor.accept(tcp)) else {
+        let Ok((tcp, _)) = listener.accept().await else {
             continue;
         };
-        tokio::spawn(async {
-            let mut stream = handshake.await?;
+        let configs = configs.clone();
+        tokio::spawn(async move {
+            let start = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+            let config = configs.for_client(&start.client_hello());
+            let mut stream = start.into_stream(config).await?;
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nhello\n").await?;
             stream.shutdown().await?;
             tokio::io::copy(&mut stream, &mut tokio::io::sink()).await // Unread data would cause a reset.

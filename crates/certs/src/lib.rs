@@ -2,6 +2,7 @@
 #![deny(missing_docs)]
 
 mod resolver;
+mod server_configs;
 
 pub use resolver::Resolver;
 pub use resolver::error::{Error, ErrorKind};
@@ -9,6 +10,7 @@ pub use resolver::gate::{Gate, Renewal};
 pub use resolver::key_pair::KeyPair;
 pub use resolver::settings::OcspSettings;
 pub use resolver::status::OcspStatus;
+pub use server_configs::ServerConfigs;
 
 // The modules below are public for the other crates of Portcullis, and may change in any release.
 //

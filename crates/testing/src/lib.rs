@@ -9,6 +9,7 @@ pub mod faketime;
 pub mod fuzz;
 pub mod geoip;
 pub mod hbone;
+pub mod hellos;
 pub mod knot;
 pub mod mesh_traffic;
 pub mod openssl;

@@ -17,7 +17,7 @@ use portcullis_base::names::{HostName, canonical_host};
 use portcullis_certs::keys::{ClientKeys, KeyPairAlgorithm};
 use rustls::server::{Acceptor, ClientHello, ServerConnection};
 use rustls::sign::CertifiedKey;
-use rustls::{AlertDescription, HandshakeKind, InvalidMessage, ProtocolVersion};
+use rustls::{AlertDescription, HandshakeKind, InvalidMessage, ProtocolVersion, ServerConfig};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
@@ -316,7 +316,9 @@ pub async fn accept<P>(
         identity.key_type = KeyPairAlgorithm::Rsa;
     }
 
-    let mut config = identity.policy.for_certificate(certified);
+    let mut config = identity
+        .policy
+        .for_handshake(certified, &start.client_hello());
 
     // The decrypted bytes go to a backend that may speak any protocol, not just HTTP.
     if is_relayed {
@@ -326,18 +328,8 @@ pub async fn accept<P>(
         );
     }
 
-    // rustls negotiates here. If that fails, there is no session yet that could send the alert.
-    let mut stream = match start.accepted.into_connection(config) {
-        Ok(session) => TlsStream::new(start.io, session),
-        Err((error, mut alert)) => {
-            let mut record = Vec::new();
-            // Errors do not matter, because the connection closes anyway.
-            let _ = alert.write_all(&mut record);
-            let _ = start.io.write_all(&record).await;
-
-            return Err(negotiation_error(error, shares_cipher_suite));
-        }
-    };
+    let session = negotiate(start, config).await;
+    let mut stream = session.map_err(|error| negotiation_error(error, shares_cipher_suite))?;
 
     // With client authentication, the verification result is kept for the connection's requests.
     let (completed, verification) = match identity.policy.authorities() {
@@ -365,6 +357,24 @@ pub async fn accept<P>(
         stapled,
         start: tls_start,
     }))
+}
+
+/// Lets rustls choose the version, the cipher suite and the group. If that fails, there is no session
+/// yet that could send the alert, so it is sent here.
+pub(super) async fn negotiate(
+    mut start: StartHandshake<TcpStream>,
+    config: Arc<ServerConfig>,
+) -> Result<Box<TlsStream>, rustls::Error> {
+    let (error, mut alert) = match start.accepted.into_connection(config) {
+        Ok(session) => return Ok(TlsStream::new(start.io, session)),
+        Err(failure) => failure,
+    };
+
+    // Errors do not matter, because the connection closes anyway.
+    let mut record = Vec::new();
+    let _ = alert.write_all(&mut record);
+    let _ = start.io.write_all(&record).await;
+    Err(error)
 }
 
 /// Classifies why rustls could not agree on parameters with a ClientHello.

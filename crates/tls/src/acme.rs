@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA256, digest};
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
+use portcullis_certs::{ServerConfigs, crypto};
 use rustls::ServerConfig;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
@@ -37,7 +38,7 @@ pub fn reverse_name(host: &HostName) -> Option<HostName> {
 
 /// TLS configuration with the self-signed certificate that answers one challenge.
 #[derive(Clone)]
-pub struct ChallengeTls(Arc<ServerConfig>);
+pub struct ChallengeTls(ServerConfigs);
 
 impl ChallengeTls {
     pub fn new(host: &HostName, key_authorization: &str) -> anyhow::Result<Self> {
@@ -54,18 +55,23 @@ impl ChallengeTls {
         let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
 
         // `with_single_cert` would reject the critical extension.
-        let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::new(SingleCertAndKey::from(pair.certified)));
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(Self(Arc::new(config)))
+        let certificate = Arc::new(SingleCertAndKey::from(pair.certified));
+        let configs = ServerConfigs::new(&crypto::provider(), |provider| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()?
+                .with_no_client_auth()
+                .with_cert_resolver(certificate.clone());
+            config.alpn_protocols = vec![PROTOCOL.to_vec()];
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            anyhow::Ok(config)
+        });
+        configs.map(Self)
     }
 
     /// Completes the handshake and closes the connection. The CA reports failures.
     pub(super) async fn answer(self, start: StartHandshake<TcpStream>) {
-        if let Ok(mut stream) = start.into_stream(self.0).await {
+        let config = self.0.for_client(&start.client_hello());
+        if let Ok(mut stream) = start.into_stream(config).await {
             let _ = stream.shutdown().await;
         }
     }

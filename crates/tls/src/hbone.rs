@@ -9,10 +9,12 @@ use std::{fmt, io};
 
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::server::Acceptor;
+use rustls::sign::CertifiedKey;
 use tokio::net::TcpStream;
+use tokio_rustls::LazyConfigAcceptor;
 
-use super::accept::{HandshakeError, hello_error};
+use super::accept::{HandshakeError, hello_error, negotiate};
 use super::mesh::{MeshClient, MeshTrust, spiffe_id};
 use super::policy::{TlsPolicy, TlsPolicyError, mesh_client_for};
 use super::spiffe::SpiffeId;
@@ -20,7 +22,8 @@ use super::stream::TlsStream;
 
 /// The server configuration of the HBONE port.
 pub struct HboneTls {
-    config: Arc<ServerConfig>,
+    policy: TlsPolicy,
+    own: Arc<CertifiedKey>,
     trust: Arc<MeshTrust>,
     /// SPIFFE ID in the gateway's certificate, if it has one.
     pub identity: Option<SpiffeId>,
@@ -33,9 +36,9 @@ impl HboneTls {
         trust: Arc<MeshTrust>,
         own: &KeyPair,
     ) -> Result<Self, TlsPolicyError> {
-        let config = TlsPolicy::hbone(settings, trust.clone(), own.certified.clone())?;
         Ok(Self {
-            config: Arc::new(config),
+            policy: TlsPolicy::hbone(settings, trust.clone())?,
+            own: own.certified.clone(),
             trust,
             identity: identity_of(own),
         })
@@ -47,8 +50,14 @@ impl HboneTls {
         &self,
         stream: TcpStream,
     ) -> Result<(Box<TlsStream>, Option<Rc<MeshClient>>), HandshakeError> {
-        let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other);
-        let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::failed)?);
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream);
+        let start = start.await.map_err(hello_error)?;
+        let config = self
+            .policy
+            .for_handshake(self.own.clone(), &start.client_hello());
+        let mut stream = negotiate(start, config)
+            .await
+            .map_err(|error| HandshakeError::failed(io::Error::other(error)))?;
         stream.handshake().await.map_err(hello_error)?;
 
         let chain = stream.session.peer_certificates();

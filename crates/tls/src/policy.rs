@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::digests::BundleId;
+use portcullis_certs::ServerConfigs;
 use portcullis_certs::keys::{ClientKeys, KeyPairAlgorithm};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::TlsVersion;
@@ -31,6 +32,8 @@ use super::tickets::Tickets;
 pub struct TlsPolicy {
     /// The configuration without a certificate, which is added for each handshake.
     base: ServerConfig,
+    /// The provider and verifier of `base`, for each key exchange group that a client may prefer.
+    by_group: ServerConfigs,
     clients: ClientPolicy,
     /// The cipher suites of `base`, which also determine its versions.
     suites: SuiteSet,
@@ -106,10 +109,24 @@ impl TlsPolicy {
             Some(tickets) => base.ticketer = tickets.clone(),
             None => base.send_tls13_tickets = 0,
         }
+        Self::from_config(base, verifier, ceiling, tickets)
+    }
+
+    /// Creates a policy that requests no client certificate. `verifier` is the one in `base`.
+    fn from_config(
+        base: ServerConfig,
+        verifier: Arc<dyn ClientCertVerifier>,
+        ceiling: SuiteSet,
+        tickets: Option<Arc<Tickets>>,
+    ) -> Result<Self, TlsPolicyError> {
+        let by_group = ServerConfigs::new(base.crypto_provider(), |provider| {
+            config(provider, verifier.clone())
+        })?;
         Ok(Self {
             suites: configured_suites(&base),
             ceiling,
             base,
+            by_group,
             clients: ClientPolicy::None,
             tickets,
             verifier,
@@ -207,22 +224,8 @@ impl TlsPolicy {
         verifier: Arc<dyn ClientCertVerifier>,
     ) -> Result<Self, TlsPolicyError> {
         let mut base = config(provider, verifier.clone())?;
-        base.alpn_protocols.clone_from(&self.base.alpn_protocols);
-        base.ignore_client_order = self.base.ignore_client_order;
-        base.max_fragment_size = self.base.max_fragment_size;
-        base.send_tls13_tickets = self.base.send_tls13_tickets;
-        base.ticketer = self.base.ticketer.clone();
-
-        let tickets = self.tickets.clone();
-        Ok(Self {
-            suites: configured_suites(&base),
-            ceiling: self.ceiling,
-            base,
-            clients: ClientPolicy::None,
-            tickets,
-            verifier,
-            variants: Mutex::default(),
-        })
+        copy_options(&self.base, &mut base);
+        Self::from_config(base, verifier, self.ceiling, self.tickets.clone())
     }
 
     /// Creates the policy for the mesh port. It uses no session tickets, so that each connection
@@ -235,40 +238,32 @@ impl TlsPolicy {
         let ceiling = ceiling(settings)?;
         let mut base = base(settings, ceiling, verifier.clone())?;
         base.send_tls13_tickets = 0;
-        let clients = ClientPolicy::Mesh(trust);
         Ok(Self {
-            suites: configured_suites(&base),
-            ceiling,
-            base,
-            clients,
-            tickets: None,
-            verifier,
-            variants: Mutex::default(),
+            clients: ClientPolicy::Mesh(trust),
+            ..Self::from_config(base, verifier, ceiling, None)?
         })
     }
 
-    /// Creates the configuration for the HBONE port: HTTP/2 over TLS 1.3, with the gateway's own
-    /// certificate and, like [`mesh`](Self::mesh), without session tickets.
+    /// Creates the policy for the HBONE port: HTTP/2 over TLS 1.3 and, like [`mesh`](Self::mesh),
+    /// no session tickets.
     pub(super) fn hbone(
         settings: &Settings,
         trust: Arc<MeshTrust>,
-        own: Arc<CertifiedKey>,
-    ) -> Result<ServerConfig, TlsPolicyError> {
+    ) -> Result<Self, TlsPolicyError> {
         let expected = ExpectedMeshClient {
             trust,
             required: settings.hbone_client_certificate,
         };
-        let verifier = PeerVerifier::new(expected);
+        let verifier = Arc::new(PeerVerifier::new(expected));
         // HBONE requires TLS 1.3, so it stays enabled even if the settings disable it.
         let mut suites = ceiling(settings)?.and(SuiteSet::TLS13);
         if suites.is_empty() {
             suites = SuiteSet::TLS13;
         }
-        let mut config = base(settings, suites, Arc::new(verifier))?;
+        let mut config = base(settings, suites, verifier.clone())?;
         config.send_tls13_tickets = 0;
         config.alpn_protocols = vec![b"h2".to_vec()];
-        config.cert_resolver = Arc::new(SingleCertAndKey::from(own));
-        Ok(config)
+        Self::from_config(config, verifier, suites, None)
     }
 
     /// Returns the mesh identity of a client that presented `certificates` under this policy, if
@@ -368,14 +363,19 @@ impl TlsPolicy {
             .any(|suite| hello.cipher_suites().contains(&suite.suite()))
     }
 
-    /// Returns the configuration for a handshake with this certificate.
-    pub(super) fn for_certificate(&self, certified: Arc<CertifiedKey>) -> Arc<ServerConfig> {
-        let mut config = self.base.clone();
+    /// Returns the configuration for a handshake with this certificate and client.
+    pub(super) fn for_handshake(
+        &self,
+        certified: Arc<CertifiedKey>,
+        hello: &ClientHello<'_>,
+    ) -> Arc<ServerConfig> {
+        let mut config = ServerConfig::clone(&self.by_group.for_client(hello));
+        copy_options(&self.base, &mut config);
         config.cert_resolver = Arc::new(SingleCertAndKey::from(certified));
         Arc::new(config)
     }
 
-    /// Like [`Self::for_certificate`], but for QUIC. Returns `None` if the client offers no allowed
+    /// Like [`Self::for_handshake`], but for QUIC. Returns `None` if the client offers no allowed
     /// suite.
     ///
     /// rustls requires AES-128-GCM, which protects the Initial packets. If the policy does not
@@ -392,7 +392,7 @@ impl TlsPolicy {
         // No workaround is needed if AES-128-GCM is allowed. Without any TLS 1.3 suite, rustls
         // rejects the configuration, and the caller reports the version.
         if allowed.is_empty() || allowed.contains(&initial) {
-            return Some(self.for_certificate(certified));
+            return Some(self.for_handshake(certified, hello));
         }
 
         let offered = hello.cipher_suites();
@@ -408,13 +408,13 @@ impl TlsPolicy {
 
         let provider = CryptoProvider {
             cipher_suites: vec![*allowed.first()?, initial],
-            ..CryptoProvider::clone(self.base.crypto_provider())
+            ..CryptoProvider::clone(self.by_group.for_client(hello).crypto_provider())
         };
         let mut policy = self.rebuild(provider.into(), self.verifier.clone()).ok()?;
 
         // The server's order must decide, or the client could still choose AES-128-GCM.
         policy.base.ignore_client_order = true;
-        Some(policy.for_certificate(certified))
+        Some(policy.for_handshake(certified, hello))
     }
 }
 
@@ -492,6 +492,15 @@ fn config(
     // control.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(config)
+}
+
+/// Copies the fields that a policy sets after [`config`].
+fn copy_options(from: &ServerConfig, to: &mut ServerConfig) {
+    to.alpn_protocols.clone_from(&from.alpn_protocols);
+    to.ignore_client_order = from.ignore_client_order;
+    to.max_fragment_size = from.max_fragment_size;
+    to.send_tls13_tickets = from.send_tls13_tickets;
+    to.ticketer = from.ticketer.clone();
 }
 
 #[derive(Debug)]

@@ -5,13 +5,16 @@ use std::io;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
+use portcullis_certs::{ServerConfigs, crypto};
 use rustls::DistinguishedName;
 pub use rustls::Error as TlsError;
 use rustls::client::ClientConfig;
-use rustls::server::{NoServerSessionStorage, ServerConfig};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{Acceptor, NoClientAuth, NoServerSessionStorage, ServerConfig};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector, client, server};
 
 use super::client::IssuedBy;
 use super::path::{Profile, Trust};
@@ -44,7 +47,7 @@ impl ServiceProtocol {
 
 /// TLS server configuration of a service.
 #[derive(Clone)]
-pub struct ServiceTls(Arc<ServerConfig>);
+pub struct ServiceTls(ServerConfigs);
 
 /// Why the configuration is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -61,18 +64,9 @@ impl ServiceTls {
     /// # Errors
     ///
     /// The key does not match the chain.
-    pub fn new(
-        (chain, key): ChainAndKey,
-        protocol: ServiceProtocol,
-    ) -> Result<Self, ServiceTlsError> {
-        let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(ServiceTlsError::Certificate)?
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .map_err(ServiceTlsError::Certificate)?;
-        config.alpn_protocols = protocol.alpn();
-        Ok(Self(Arc::new(config)))
+    pub fn new(identity: ChainAndKey, protocol: ServiceProtocol) -> Result<Self, ServiceTlsError> {
+        Self::build(identity, protocol, Arc::new(NoClientAuth))
+            .map_err(ServiceTlsError::Certificate)
     }
 
     /// Builds a server that requests a certificate under `trust`, and accepts any whose key the
@@ -83,7 +77,7 @@ impl ServiceTls {
     ///
     /// The key does not match the chain, or all roots have expired at `now`.
     pub fn with_client_auth(
-        (chain, key): ChainAndKey,
+        identity: ChainAndKey,
         protocol: ServiceProtocol,
         trust: &Trust,
         now: Timestamp,
@@ -94,18 +88,32 @@ impl ServiceTls {
         }
 
         let verifier = PeerVerifier::new(AnyCertificate { hints });
-        let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(ServiceTlsError::Certificate)?
-            .with_client_cert_verifier(Arc::new(verifier))
-            .with_single_cert(chain, key)
-            .map_err(ServiceTlsError::Certificate)?;
-        config.alpn_protocols = protocol.alpn();
+        Self::build(identity, protocol, Arc::new(verifier)).map_err(ServiceTlsError::Certificate)
+    }
 
-        // On a resumed session the client certificate would not be presented again.
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-        Ok(Self(Arc::new(config)))
+    fn build(
+        (chain, key): ChainAndKey,
+        protocol: ServiceProtocol,
+        verifier: Arc<dyn ClientCertVerifier>,
+    ) -> Result<Self, TlsError> {
+        let certified = CertifiedKey::from_der(chain, key, &crypto::provider())?;
+        let certificate = Arc::new(SingleCertAndKey::from(certified));
+
+        let configs = ServerConfigs::new(&crypto::provider(), |provider| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()?
+                .with_client_cert_verifier(verifier.clone())
+                .with_cert_resolver(certificate.clone());
+            config.alpn_protocols = protocol.alpn();
+
+            // On a resumed session the client certificate would not be presented again.
+            if verifier.offer_client_auth() {
+                config.session_storage = Arc::new(NoServerSessionStorage {});
+                config.send_tls13_tickets = 0;
+            }
+            Ok(config)
+        });
+        configs.map(Self)
     }
 
     /// Performs the handshake. The caller sets the deadline.
@@ -113,7 +121,9 @@ impl ServiceTls {
     /// # Errors
     /// The client closed the connection, or the handshake failed.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<ServiceStream> {
-        TlsAcceptor::from(self.0.clone()).accept(stream).await
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let config = self.0.for_client(&start.client_hello());
+        start.into_stream(config).await
     }
 }
 
@@ -157,7 +167,7 @@ impl ServiceClient {
         let trust = Trust::new(Profile::Edge, &roots, &[[]; 0])
             .map_err(|error| TlsError::General(error.to_string()))?;
 
-        let builder = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider())
+        let builder = ClientConfig::builder_with_provider(crypto::provider())
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(PeerVerifier::new(IssuedBy::new(trust))));

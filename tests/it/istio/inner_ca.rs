@@ -14,9 +14,11 @@ use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::hbone::NodeProxy;
+use portcullis::testing::hellos::assert_one_hello;
 use portcullis::testing::tcp::TcpBackend;
 use portcullis::testing::{TEST_TIMEOUT, ports};
 use portcullis::testing::{eventually, eventually_async};
+use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
@@ -271,6 +273,15 @@ fn issued_certificates_are_used_for_clients_and_backends() {
     ] {
         assert!(metrics.contains(&format!("\n{line}")), "{line}");
     }
+}
+
+#[test]
+fn common_clients_need_one_hello_at_the_ca() {
+    let (state, port) = (State::new(), free_port());
+    let _gateway = state.setup(port).start();
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    eventually("the CA listens", || TcpStream::connect(address).is_ok());
+    assert_one_hello(address, "localhost", &[TLSv1_3, TLSv1_2]);
 }
 
 #[test]

@@ -22,7 +22,9 @@ use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::PemPair;
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
+use portcullis::testing::hellos::assert_one_hello;
 use portcullis::testing::wire::Wire;
+use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::{Ingress, secret};
@@ -71,6 +73,14 @@ fn strict_requires_a_client_certificate() {
         "{}",
         mesh.status()
     );
+}
+
+#[test]
+fn common_clients_need_one_hello_on_the_mesh_ports() {
+    let backend = Backend::echo();
+    let mesh = Mesh::before(backend.address(), &[]);
+    assert_one_hello(mesh.port, "a.example", &[TLSv1_3, TLSv1_2]);
+    assert_one_hello(mesh.hbone, "a.example", &[TLSv1_3]);
 }
 
 #[test]

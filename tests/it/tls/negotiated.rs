@@ -4,11 +4,18 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
+use portcullis::testing::hellos::{COMMON_CLIENTS, GroupChoice, assert_one_hello};
+use portcullis::testing::wire::client_config_with;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use quinn::crypto::rustls::QuicClientConfig;
+use rustls::NamedGroup;
+use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;
@@ -174,6 +181,61 @@ fn each_kind_of_host_counts_what_openssl_negotiates() {
             r#"portcullis_tls_versions_total{version="TLSv1.3"} 6"#,
         ]
     );
+}
+
+#[test]
+fn common_clients_get_their_preferred_group_with_one_hello() {
+    let web = Backend::echo();
+    let gateway = start(&web);
+    for name in [OF_INGRESS, OF_LISTENER, OF_TLS_ROUTE, "unknown.example"] {
+        assert_one_hello(gateway.https, name, &[TLSv1_3, TLSv1_2]);
+    }
+
+    for version in ["-tls1_3", "-tls1_2"] {
+        let options = format!("{version} -groups X25519:P-256:P-384");
+        assert!(visit(&gateway, OF_INGRESS, &options).ends_with("curve=X25519."));
+    }
+}
+
+#[test]
+fn the_client_chooses_among_the_configured_groups() {
+    let web = Backend::echo();
+    let gateway = start(&web);
+    gateway.apply("ssl-ecdh-curve: secp384r1:prime256v1");
+
+    let group = NamedGroup::secp256r1;
+    for (client, hellos) in [("Java 17", 1), ("Chrome", 2)] {
+        let groups = COMMON_CLIENTS.iter().find(|it| it.client == client);
+        let choice = groups.unwrap().offer(gateway.https, OF_INGRESS, TLSv1_3);
+        assert_eq!(choice, GroupChoice { group, hellos }, "{client}");
+    }
+}
+
+/// rustls sends a key share only for its first group, so any other needs a second ClientHello.
+#[tokio::test]
+async fn http3_clients_get_their_preferred_group() {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
+
+    let web = Backend::echo();
+    let gateway = start(&web);
+    for suites in ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"] {
+        gateway.apply(&format!(
+            "ssl-ciphers: {suites}:ECDHE-RSA-AES128-GCM-SHA256"
+        ));
+        for (first, name) in [(X25519, "X25519"), (SECP256R1, "prime256v1")] {
+            let provider = CryptoProvider {
+                kx_groups: vec![first, SECP384R1],
+                ..aws_lc_rs::default_provider()
+            };
+            let tls = client_config_with(provider, &["h3"]);
+            let quic = Arc::new(QuicClientConfig::try_from(tls).unwrap());
+
+            let config = quinn::ClientConfig::new(quic);
+            let client = Http3::with(gateway.https, OF_INGRESS, config).await;
+            let response = client.get(OF_INGRESS, "/").await;
+            assert_eq!(response.text(), format!("curve={name}."), "{suites}");
+        }
+    }
 }
 
 #[tokio::test]

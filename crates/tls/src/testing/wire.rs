@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_net::testing::TEST_TIMEOUT;
-use rustls::crypto::aws_lc_rs;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
@@ -202,7 +202,11 @@ fn is_end(error: &io::Error) -> bool {
 }
 
 pub fn client_config(alpn: &[&str]) -> ClientConfig {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    client_config_with(aws_lc_rs::default_provider(), alpn)
+}
+
+pub fn client_config_with(provider: CryptoProvider, alpn: &[&str]) -> ClientConfig {
+    let mut config = ClientConfig::builder_with_provider(provider.into())
         .with_safe_default_protocol_versions()
         .expect("default versions")
         .dangerous()
