@@ -352,9 +352,15 @@ impl Generator<'_> {
             flaw: Some(Flaw::ShortLived),
             ..self.purposes[&secret]
         };
-        match self.rng.u32(..3) {
+        match self.rng.u32(..4) {
             0 => actions.extend([Action::Refer(own, Vec::new()), refer]),
             1 => actions.extend([Action::Write(secret, short_lived), refer, Action::Wait]),
+            2 => actions.extend([
+                Action::Write(secret, short_lived),
+                refer,
+                self.issue_by(Ca::SelfSigned, secret),
+                Action::Wait,
+            ]),
             _ => actions.extend([
                 Action::Issue(secret),
                 refer,
@@ -365,6 +371,8 @@ impl Generator<'_> {
 
         if self.one_in(3) {
             actions.push(Action::Renew(secret));
+        } else if self.one_in(2) {
+            actions.push(self.issue_by(Ca::SelfSigned, secret));
         }
         actions.push(self.issue_by(Ca::Company, secret));
         self.apply_in_order(actions);

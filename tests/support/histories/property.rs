@@ -1,6 +1,7 @@
 //! The property that must hold after each step of a history:
 //!
 //! - A client that verified a name before still does, with the exceptions in [`Name::may_lose`].
+//! - A self-signed certificate never follows a CA's while another one covers the name.
 //! - A good renewal is served, and so is an intended change.
 //! - No fix is held: see [`Name::find_blocked_repair`].
 //! - Clients get the same verdicts from an Ingress and from a listener.
@@ -50,6 +51,7 @@ impl Run<'_> {
             }
 
             let found = name.find_loss().or_else(|| name.find_blocked_repair());
+            let found = found.or_else(|| name.find_placeholder());
             let found = found.or_else(|| name.find_needless_hold());
             let found = found.or_else(|| name.find_difference(ingresses?));
             if let Some((kind, detail)) = found {
@@ -100,6 +102,10 @@ fn only_root_shows_flaw(certificate: &Certificate) -> bool {
 /// certificate.
 fn seems_to_work(certificate: &Certificate) -> bool {
     only_root_shows_flaw(certificate) || certificate.recipe.flaw == Some(Flaw::OldBundle)
+}
+
+fn loses_public_trust(old: &Certificate, new: &Certificate) -> bool {
+    old.recipe.ca == Ca::Public && new.recipe.ca != Ca::Public
 }
 
 /// A kind of violation, and its details.
@@ -187,17 +193,60 @@ impl<'a> Name<'a> {
         // A self-signed certificate is a placeholder, whose clients fail with any other
         // certificate.
         let replaces_placeholder = from == Ca::SelfSigned && to != Ca::SelfSigned;
-        *verifies
-            || (only_root_shows_flaw(certificate) && !names_old_root || replaces_placeholder)
-                && certificate.covers(HOSTS[self.host])
+        let looks_like_accident = from != Ca::SelfSigned
+            && (to == Ca::SelfSigned || !*verifies && certificate.chain.len() == 1);
+        !looks_like_accident
+            && (*verifies
+                || (only_root_shows_flaw(certificate) && !names_old_root || replaces_placeholder)
+                    && certificate.covers(HOSTS[self.host]))
+    }
+
+    /// Finds a self-signed certificate that has gone live when its predecessor expired, although
+    /// the default certificate works for the name.
+    fn find_placeholder(self) -> Found {
+        let (old, new) = (self.before()?.verified(2)?, self.verified(2)?);
+        let default = self.world().sources.get(&Source::Default)?;
+        let is_needless = self.run.form == Form::Ingresses
+            && self.event() == Event::Wait
+            && old.recipe.ca != Ca::SelfSigned
+            && new.recipe.ca == Ca::SelfSigned
+            && default.recipe.ca == Ca::Public
+            && self.would_work(default);
+        is_needless.then(|| {
+            let detail = format!("clients get {new} instead of {default}");
+            ("a placeholder goes live".into(), detail)
+        })
     }
 
     /// Whether `new` may have another CA and key type than `old`, whatever the settings are.
     fn is_repair(self, old: &Certificate, new: &Served) -> bool {
         let looks_good = new.verifies || only_root_shows_flaw(&new.certificate);
         new.verifies && self.is_accepted(&new.certificate)
-            || self.is_rollback(new)
-            || looks_good && self.may_replace_stand_in(old, &new.certificate)
+            || self.is_rollback(new) && !loses_public_trust(old, &new.certificate)
+            || looks_good
+                && self.may_replace_stand_in(old, &new.certificate)
+                && !self.needs_consent_after_stand_in(old, &new.certificate)
+    }
+
+    /// Whether `new`, the name's own certificate, must not replace the stand-in `old`.
+    fn needs_consent_after_stand_in(self, old: &Certificate, new: &Certificate) -> bool {
+        if new.recipe.ca == Ca::SelfSigned {
+            return old.recipe.ca != Ca::SelfSigned;
+        }
+
+        let (home, _) = self.origin(new);
+        let had_public = |past: Self| {
+            let own = past.verified(2).filter(|it| past.has(home, it));
+            past.exists() && own.is_some_and(|own| own.recipe.ca == Ca::Public)
+        };
+        loses_public_trust(old, new) && self.remembered_past().any(had_public)
+    }
+
+    /// Whether `offer` may be held because its source has had a public certificate.
+    fn may_have_been_public(self, offer: &Certificate) -> bool {
+        let (home, _) = self.origin(offer);
+        let mut versions = self.past().filter_map(|it| it.world().sources.get(&home));
+        versions.any(|version| version.recipe.ca == Ca::Public)
     }
 
     /// Whether the `ca.crt` alongside `offer` has the root of `old`.
@@ -249,7 +298,7 @@ impl<'a> Name<'a> {
     fn lacks_working_offer(self) -> bool {
         let works = |source: &Source| {
             let offer = self.world().sources.get(source);
-            offer.is_some_and(|offer| self.would_work(offer))
+            offer.is_some_and(|offer| offer.recipe.ca != Ca::SelfSigned && self.would_work(offer))
         };
         !self.intended().iter().all(works)
     }
@@ -280,9 +329,13 @@ impl<'a> Name<'a> {
             return None;
         }
 
-        let kind = if self.before()?.has_stand_in() {
+        let keeps_trust = !loses_public_trust(current, offer);
+        let kind = if self.before()?.has_stand_in()
+            && offer.recipe.ca != Ca::SelfSigned
+            && (keeps_trust || !self.may_have_been_public(offer))
+        {
             "a stand-in holds back the name's own certificate"
-        } else if self.has_left(offer, client) {
+        } else if self.has_left(offer, client) && keeps_trust {
             "the way back is held"
         } else if self.is_accepted(offer) && current.recipe.key == offer.recipe.key {
             "an accepted issuer is held"
@@ -329,9 +382,6 @@ impl<'a> Name<'a> {
 
     /// Whether `client` went from `offer` to another CA, and the gateway must remember that.
     fn has_left(self, offer: &Certificate, client: usize) -> bool {
-        // Replicas do not share this memory.
-        let in_cluster = self.run.history.setup.in_cluster;
-        let remembers = |it: &Self| !in_cluster || it.event() != Event::Replace;
         let is_change = |after: Self| {
             let before = after.past().nth(1).filter(|it| it.exists());
             after.exists()
@@ -341,7 +391,14 @@ impl<'a> Name<'a> {
                     .verified(client)
                     .is_some_and(|it| !it.has_root_of(offer))
         };
-        offer.recipe.ca != Ca::SelfSigned && self.past().take_while(remembers).any(is_change)
+        offer.recipe.ca != Ca::SelfSigned && self.remembered_past().any(is_change)
+    }
+
+    /// Returns the steps that the gateway can know about. Replicas do not share their memory.
+    fn remembered_past(self) -> impl Iterator<Item = Self> {
+        let in_cluster = self.run.history.setup.in_cluster;
+        self.past()
+            .take_while(move |it| !in_cluster || it.event() != Event::Replace)
     }
 
     fn has_expired(self, certificate: &Certificate) -> bool {
@@ -481,7 +538,10 @@ impl<'a> Name<'a> {
             let may_change = |old: &&Certificate| {
                 let has_stale_ca_crt =
                     offer.recipe.ca != Ca::Public && self.has_in_ca_crt(offer, old);
-                let needs_consent = old.recipe.ca == Ca::Public || has_stale_ca_crt;
+                let is_placeholder =
+                    offer.recipe.ca == Ca::SelfSigned && old.recipe.ca != Ca::SelfSigned;
+                let needs_consent =
+                    old.recipe.ca == Ca::Public || has_stale_ca_crt || is_placeholder;
                 !self.is_strict_for(old) && (!needs_consent || has_root(old))
             };
             let kind = match (is_renewal, offers.len()) {
