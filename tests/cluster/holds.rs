@@ -3,6 +3,7 @@
 //! Each test has its own namespace, in which its replicas also run.
 
 mod table;
+mod undo;
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};

@@ -4,6 +4,8 @@
 //! The gate is pure and independent of where certificates come from. It cannot know which CAs
 //! clients trust, so it compares the candidate with the certificates that they accept today.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{IssuerKind, KeyPair, Lineage};
@@ -27,7 +29,11 @@ pub enum Flaw {
     UnknownPublicRoot,
     /// The chain fails path validation, regardless of its root.
     InvalidChain,
+    /// The operator has named the certificate in `reject-certificate`.
+    Rejected,
     // The remaining flaws may be intended by the operator.
+    /// The chain has the same new root as a certificate that the operator has rejected.
+    RejectedRoot,
     /// A CA in the accompanying `ca.crt` issued the previous chain, but not this one.
     OutsideOwnCa,
     PublicTrustLost,
@@ -37,6 +43,30 @@ pub enum Flaw {
     SelfSigned,
     KeyTypeLost,
     OnlyCommonName,
+}
+
+/// A renewal that the operator has rejected. Its Secret may have another one by now.
+///
+/// Replicas and generations exchange it, so its field names must not change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Rejection {
+    pub serial: Box<str>,
+    lineage: Lineage,
+}
+
+impl Rejection {
+    pub fn of(pair: &KeyPair) -> Arc<Self> {
+        Arc::new(Self {
+            serial: (*pair.serial).into(),
+            lineage: pair.lineage.clone(),
+        })
+    }
+
+    /// Whether `next` leaves the CA of `previous` for the same one as the rejected renewal.
+    pub fn is_repeated(&self, previous: &KeyPair, next: &KeyPair) -> bool {
+        next.lineage.shares_ca_with(&self.lineage)
+            && !next.lineage.shares_ca_with(&previous.lineage)
+    }
 }
 
 /// The gate's decision about a candidate.
@@ -58,7 +88,7 @@ pub struct GateCandidate<'a> {
 /// What happens to a renewal that only some clients would reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strictness {
-    /// It is served, with a warning.
+    /// It is served with a warning, unless it [looks like an accident](Flaw::looks_like_accident).
     Lenient,
     /// It is held.
     Strict,
@@ -93,7 +123,9 @@ pub fn choose(
 
     // The remaining changes, such as a new private root, can be intended.
     match change_for_clients(serving, candidate.pair) {
-        Some(flaw) if strictness == Strictness::Strict => GateDecision::Hold { flaw, until },
+        Some(flaw) if strictness == Strictness::Strict || flaw.looks_like_accident() => {
+            GateDecision::Hold { flaw, until }
+        }
         warning => GateDecision::Serve(warning),
     }
 }
@@ -159,7 +191,7 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
@@ -171,6 +203,8 @@ impl Flaw {
         Self::IntermediateMissing,
         Self::UnknownPublicRoot,
         Self::InvalidChain,
+        Self::Rejected,
+        Self::RejectedRoot,
         Self::OutsideOwnCa,
         Self::PublicTrustLost,
         Self::UnknownIssuer,
@@ -215,6 +249,7 @@ impl Flaw {
             | Self::Precertificate
             | Self::Temporary
             | Self::InvalidChain
+            | Self::Rejected
             | Self::IntermediateMissing => false,
             // Clients in a test environment may trust a staging CA.
             Self::Staging
@@ -227,8 +262,15 @@ impl Flaw {
             | Self::KeyTypeLost
             | Self::OutsideOwnCa
             | Self::PublicTrustLost
+            | Self::RejectedRoot
             | Self::OnlyCommonName => true,
         }
+    }
+
+    /// Whether this change is far more often a mistake than a plan: a placeholder, or a chain that
+    /// was cut to its leaf. A wrong hold costs one annotation, and a wrong release is an outage.
+    pub fn looks_like_accident(self) -> bool {
+        matches!(self, Self::SelfSigned | Self::UnknownIssuer)
     }
 
     /// Whether clients that trust the issuer accept a certificate with this flaw.
@@ -241,6 +283,7 @@ impl Flaw {
                 | Self::OutsideOwnCa
                 | Self::PublicTrustLost
                 | Self::OtherRoot
+                | Self::RejectedRoot
                 | Self::SelfSigned
         )
     }
@@ -302,6 +345,7 @@ impl Flaw {
             }
             Self::InvalidChain | Self::OutsideOwnCa => Reason::InvalidChain,
             Self::PublicTrustLost => Reason::PublicTrustLost,
+            Self::Rejected | Self::RejectedRoot => Reason::RenewalRejected,
             Self::OtherRoot => Reason::RootChanged,
             Self::SelfSigned => Reason::SelfSignedCertificate,
             Self::KeyTypeLost => Reason::KeyTypeLost,
@@ -333,6 +377,8 @@ impl Flaw {
             Self::OtherRoot => {
                 "leads to another root than its predecessor, and that is not a public one"
             }
+            Self::Rejected => "is marked with reject-certificate",
+            Self::RejectedRoot => "has the same new root as the one that reject-certificate names",
             Self::InvalidChain => "has a chain that clients reject",
             Self::OutsideOwnCa => {
                 "does not lead to a CA in its ca.crt, unlike its predecessor, so an intermediate \

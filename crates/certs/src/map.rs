@@ -17,6 +17,7 @@ use portcullis_base::names::{HostName, HostPattern, parent_of};
 use portcullis_base::shared_map::SharedMap;
 use rustls::sign::CertifiedKey;
 
+use crate::gate::Rejection;
 use crate::keys::{ClientKeys, KeyPair};
 use crate::ocsp::{OcspReport, Stapled};
 use crate::revocation::{RevocationStatus, RevocationVerdict};
@@ -282,6 +283,8 @@ pub struct CertificateBinding {
     pub was_listed: bool,
     /// The certificate is served only because the name's own Secret or file has no working one.
     pub is_stand_in: bool,
+    /// The renewal that the operator has rejected in favor of this certificate.
+    pub rejection: Option<Arc<Rejection>>,
 }
 
 /// Why a certificate stays in service although its Secret or file now has another one, or none.
@@ -318,6 +321,7 @@ impl CertificateBinding {
             hold: None,
             was_listed: false,
             is_stand_in: false,
+            rejection: None,
         }
     }
 
@@ -342,6 +346,7 @@ impl CertificateBinding {
             && self.hold == other.hold
             && self.was_listed == other.was_listed
             && self.is_stand_in == other.is_stand_in
+            && self.rejection == other.rejection
     }
 }
 

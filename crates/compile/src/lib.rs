@@ -57,6 +57,7 @@ use self::routing::{gateways, solvers, streams};
 use self::scope::CompileScope;
 use self::tls::certificates::EarlierLeaves;
 use self::tls::certificates::RenewalGate;
+use self::tls::certificates::predecessors::Predecessors;
 use self::tls::certificates::renewal_warnings::RenewalWarnings;
 use self::tls::certificates::{hosts, withdrawals};
 use self::tls::expiries::ExpiryIndex;
@@ -99,6 +100,8 @@ pub struct Compiled {
     /// Earlier certificates that a name may return to. The caller initializes them like the
     /// warnings.
     pub earlier_leaves: Arc<EarlierLeaves>,
+    /// Replaced key pairs. The caller adds those of the previous generation.
+    pub predecessors: Predecessors,
     pub completed_chains: CompletedChains,
     /// The certificates in use that another process could not rebuild from the objects alone.
     pub holds: HeldCertificates,
@@ -155,6 +158,7 @@ impl Compiled {
             limit_server: ConfiguredServer::None,
             renewal_warnings: RenewalWarnings::new(),
             earlier_leaves: Arc::default(),
+            predecessors: Predecessors::default(),
             completed_chains: CompletedChains::new(),
             holds: HeldCertificates::default(),
             inherited: HeldCertificates::default(),
@@ -208,6 +212,7 @@ impl Compiled {
         let all = [
             self.rechecks.next(),
             departed.next_end,
+            self.predecessors.next_end,
             for_backends.recheck_at(),
         ];
         all.into_iter().flatten().min()
@@ -371,6 +376,7 @@ pub fn compile(
         out,
     );
     gate.update_earlier_leaves(&mut next.earlier_leaves);
+    next.predecessors.update(gate, changes, scope.new_settings);
     next.recertified.extend(recertified);
     next.certificates.leaves = staples.leaves;
     next.staple_demand = staples.staple_demand;

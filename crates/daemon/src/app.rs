@@ -287,13 +287,13 @@ impl Control {
             }
             ToGeneration::Refused { reason } => return Err(LinkError::Refused(reason).into()),
             ToGeneration::Status(status) => {
-                self.prepare_successor(&status);
                 if status.generations.len() == 1 {
                     // No other generation can use the caches now.
                     inputs::state_dir::delete_disabled_caches(&self.settings);
                 }
                 self.reporting.publish_generations(&status);
                 self.handover.status = status;
+                self.prepare_successor();
             }
 
             // `Closing::All` means a shutdown rather than a restart. With `accept-while-draining`,

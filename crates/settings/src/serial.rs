@@ -1,5 +1,7 @@
 //! Certificate serial numbers, as operators copy them from messages and from `openssl`.
 
+use std::fmt;
+
 use serde_json::Value as Json;
 
 use crate::field::SettingUnit;
@@ -22,6 +24,12 @@ impl Serial {
             "" => Some(Self("0".into())),
             significant => Some(Self(significant.into())),
         }
+    }
+}
+
+impl fmt::Display for Serial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }
 

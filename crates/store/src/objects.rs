@@ -86,7 +86,8 @@ pub use schema::known_fields;
 pub(crate) use schema::recover_type;
 pub use secret::{
     ACCEPT as ACCEPT_CERTIFICATE, ACCEPT_ISSUER, Authorities, Completion, CredentialsError,
-    FALLBACKS_TYPE, PairFields, Secret, SecretOrigin, TICKET_KEYS_TYPE, UserLists,
+    FALLBACKS_TYPE, PairFields, REJECT_CERTIFICATE, Secret, SecretOrigin, TICKET_KEYS_TYPE,
+    UserLists,
 };
 pub use service::{Service, ServiceKind, ServicePort};
 

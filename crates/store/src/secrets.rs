@@ -82,7 +82,7 @@ impl Store {
     }
 
     /// Marks everything that uses a Secret as changed.
-    pub(super) fn touch_secret(&mut self, name: &ObjectName) {
+    pub fn touch_secret(&mut self, name: &ObjectName) {
         self.touch_references(Kind::Secret, name);
         self.changes.policies |= self
             .request_authentications

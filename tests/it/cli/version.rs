@@ -59,13 +59,10 @@ fn copies_follow_the_workspace() {
 }
 
 #[test]
-fn the_upgrade_guide_starts_with_this_version() {
-    let guide = fs::read_to_string("docs/upgrading.md").unwrap();
-    let newest = guide.lines().find(|line| line.starts_with("- [")).unwrap();
-    assert!(
-        newest.starts_with(&format!("- [{VERSION}](upgrading/")),
-        "{newest}"
-    );
+fn the_changelog_starts_with_this_version() {
+    let changelog = fs::read_to_string("CHANGELOG.md").unwrap();
+    let newest = changelog.lines().find_map(|line| line.strip_prefix("## "));
+    assert_eq!(newest, Some(VERSION));
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod moves;
 mod new_replicas;
 mod repairs;
 pub mod sites;
+mod undo;
 mod verification;
 mod withdrawals;
 
@@ -191,11 +192,11 @@ held! {
     a_leaf_with_last_years_bundle_is_held: "", "IntermediateMissing", |pki, host| {
         PemPair { chain_pem: pki.first.pem() + &pki.root.pem(), ..pki.second.leaf(host).issue() }
     };
-    strictly_an_unknown_issuer_is_held: "strict-renewals: true", "IntermediateMissing", |pki, host| {
+    a_lone_leaf_from_a_new_intermediate_is_held: "", "IntermediateMissing", |pki, host| {
         pki.second.leaf(host).issue().without_chain()
     };
     strictly_another_root_is_held: "strict-renewals: true", "RootChanged", |_pki, host| Authority::new("other").intermediate("new").leaf(host).issue();
-    strictly_a_self_signed_certificate_is_held: "strict-renewals: true", "SelfSignedCertificate", |pki, host| {
+    a_self_signed_certificate_is_held: "", "SelfSignedCertificate", |pki, host| {
         pki.first.leaf(host).self_signed()
     };
     strictly_another_key_type_is_held: "strict-renewals: true", "KeyTypeLost", |pki, host| {

@@ -9,6 +9,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_compile::report::{CompileReport, ReportSubject};
+use portcullis_compile::tls::certificates::predecessors::Predecessors;
 use portcullis_proxy::exchange::last_addresses::LastAddresses;
 use portcullis_proxy::exchange::providers::IdentityProviders;
 use portcullis_proxy::limit_sharing::SharingStatus;
@@ -33,6 +34,8 @@ pub struct Configuration {
     pub wrong_clock: Option<String>,
     /// The watches and folders that the objects come from.
     pub sources: Vec<SourceStatus>,
+    /// The certificates with which a renewal can be undone.
+    pub predecessors: Predecessors,
     /// This field and the next three are live state: unlike the rest, their content changes.
     pub last_addresses: Option<Arc<LastAddresses>>,
     pub issuance: Option<Arc<dyn IssuanceView>>,
@@ -55,6 +58,7 @@ impl Configuration {
             is_served: true,
             wrong_clock: None,
             sources: Vec::new(),
+            predecessors: Predecessors::default(),
             last_addresses: None,
             issuance: None,
             providers: None,

@@ -312,7 +312,7 @@ topics! {
             "Fix the cause given in the message; see [ACME](acme.md).";
         CertificateNotYetValid: "The certificate is not valid yet.", "Check the clock, or wait.";
         CertificateRejected: "Clients have been rejecting a certificate since it replaced the previous one.",
-            "Restore the previous one, or [fix the new one](troubleshooting.md#clients-reject-a-new-certificate).";
+            "[Undo the renewal](undo.md), or [fix the new certificate](troubleshooting.md#clients-reject-a-new-certificate).";
         CertificateRevoked: "The CA has revoked the certificate.", "Replace it.";
         CertificateRotated: "A Normal Event: a new certificate has replaced the previous one.", "Nothing.";
         CertificateUnknown: "The OCSP responder doesn't recognize the certificate.",
@@ -354,6 +354,8 @@ topics! {
             "Provide the CA's current chain, and put the CA's root in `ca.crt`.";
         PublicTrustLost: "A new certificate is not publicly trusted, unlike the previous one, which stays in use.",
             "Restore a public certificate, or [accept it](certificates.md#release-a-held-renewal).";
+        RenewalRejected: "An operator has [rejected a renewal](undo.md). The previous certificate is in use, if this replica has it.",
+            "Provide a certificate that clients accept.";
         RootExpiring: "The private root of a served chain expires before the leaf, and has expired or will soon.",
             "Renew the root, distribute it to clients, and update it in `ca.crt` or the chain.";
         RootChanged: "A new certificate chains to a different root, which isn't publicly trusted.",

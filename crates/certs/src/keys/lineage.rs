@@ -22,7 +22,7 @@ const TEMPORARY: &str = "cert-manager.local";
 const CDN_ORIGIN: &str = "CloudFlare Origin SSL";
 
 /// The kind of CA that issued a chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum IssuerKind {
     SelfSigned,
     /// cert-manager stores the certificate until the real one is issued.
@@ -68,7 +68,7 @@ impl IssuerKind {
 /// A summary of the chain properties that decide whether clients accept it.
 ///
 /// Generations exchange it, so its field names must not change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Lineage {
     pub origin: IssuerKind,
     pub algorithm: KeyPairAlgorithm,
@@ -84,7 +84,7 @@ pub struct Lineage {
     issuers: Box<[ChainIssuer]>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct ChainIssuer {
     name: u64,
     /// A digest of the authority key identifier, or 0 if there is none.

@@ -61,7 +61,7 @@ impl Error {
         match &self.0 {
             ErrorCause::KeyPair(KeyPairError::KeyMismatch) => ErrorKind::KeyMismatch,
             ErrorCause::KeyPair(error) if error.part() == KeyPairPart::Key => ErrorKind::InvalidKey,
-            ErrorCause::KeyPair(_) | ErrorCause::Flaw(Flaw::InvalidChain) => {
+            ErrorCause::KeyPair(_) | ErrorCause::Flaw(Flaw::InvalidChain | Flaw::Rejected) => {
                 ErrorKind::InvalidCertificate
             }
             ErrorCause::Cidr(_) => ErrorKind::InvalidSetting,
@@ -77,7 +77,11 @@ impl Error {
                 Flaw::IntermediateMissing | Flaw::UnknownPublicRoot | Flaw::UnknownIssuer,
             ) => ErrorKind::IntermediateMissing,
             ErrorCause::Flaw(
-                Flaw::OtherRoot | Flaw::SelfSigned | Flaw::OutsideOwnCa | Flaw::PublicTrustLost,
+                Flaw::OtherRoot
+                | Flaw::RejectedRoot
+                | Flaw::SelfSigned
+                | Flaw::OutsideOwnCa
+                | Flaw::PublicTrustLost,
             ) => ErrorKind::RootChanged,
             ErrorCause::Flaw(Flaw::OnlyCommonName) => ErrorKind::NameMissing,
             ErrorCause::Flaw(Flaw::KeyTypeLost) => ErrorKind::KeyTypeChanged,

@@ -12,9 +12,10 @@ use crate::keys::CaCertificate;
 /// | is expired, not yet valid or not for servers, or lacks a name | refused | refused |
 /// | is from a staging CA, or a temporary one of cert-manager | refused | refused |
 /// | lacks an intermediate that the old chain has | completed | completed |
-/// | lacks another intermediate | refused for a public CA, else a warning | refused |
+/// | is a lone leaf from a public CA, or from a new issuer after a chain with an intermediate | refused | refused |
+/// | is self-signed, unlike the old one | refused | refused |
 /// | ends at no known public root, unlike the old one | refused | refused |
-/// | has another private root or key type, is self-signed, or has only a common name | a warning | refused |
+/// | has another private root or key type, or has only a common name | a warning | refused |
 ///
 /// Anything may replace a certificate that is no longer valid.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,7 +34,7 @@ pub struct Renewal {
 }
 
 impl Gate {
-    /// Creates a gate that refuses what clients are certain to reject.
+    /// Creates a gate that refuses what clients are certain or very likely to reject.
     pub fn new() -> Self {
         Self::default()
     }

@@ -12,6 +12,7 @@
 //! | `history` | the certificates that the name has served |
 //! | `withdrawals` | how long those may stay |
 //! | `rollback` | the earlier certificates that the name may return to |
+//! | `predecessors` | the replaced keys, with which a renewal can be undone |
 //! | `decision` | whether a candidate or a previous certificate is served |
 //! | `verdict` | whether one certificate may replace another |
 //! | `skipped` | the diagnostics about candidates that are not served |
@@ -28,6 +29,7 @@ pub mod gate;
 pub(crate) mod history;
 pub(crate) mod hosts;
 pub(crate) mod precedence;
+pub mod predecessors;
 mod preview;
 pub mod renewal_warnings;
 mod repairs;

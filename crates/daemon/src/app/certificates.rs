@@ -5,6 +5,7 @@ pub(crate) mod gate_state;
 pub(crate) mod issuers;
 pub(crate) mod kept_lists;
 pub(crate) mod ocsp_metrics;
+pub(crate) mod predecessors;
 pub(crate) mod replaced;
 pub(crate) mod revocation;
 pub(crate) mod stapler;

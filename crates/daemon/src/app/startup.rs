@@ -190,7 +190,7 @@ impl Control {
         if let Some(traffic_state) = traffic_state {
             self.restore_traffic_state(traffic_state);
 
-            // The restored state includes warnings about removed guards, which need a compile.
+            // The restored state includes removed guards and replaced keys, which need a compile.
             self.publish();
         }
         self.workers.share_limits(&self.config.compiled);

@@ -136,6 +136,11 @@ super::generate::topic! {
     /// does the same.
     accept_certificates: Vec<Serial> = Vec::new(),
         Dynamic, None, "04a1f3c2";
+    /// Serial numbers of certificates that your clients reject. The gateway
+    /// [serves the previous certificate again](undo.md). On a Secret, the
+    /// `portcullis.dev/reject-certificate` annotation does the same.
+    reject_certificates: Vec<Serial> = Vec::new(),
+        Dynamic, None, "04a1f3c2";
     /// CAs that [the gate](certificates.md#accept-an-issuer) accepts, so that it doesn't hold or
     /// report a certificate because of its issuer. `KEY` applies to files, issued certificates and
     /// the default certificate. `NAMESPACE/KEY` applies to the Secrets in one namespace. On a

@@ -9,7 +9,7 @@ use portcullis_settings::issuer_key::IssuerKey;
 use portcullis_settings::serial::Serial;
 
 use super::field::quoted;
-use super::secret::{ACCEPT, ACCEPT_ISSUER, CERTIFICATE_NAME};
+use super::secret::{ACCEPT, ACCEPT_ISSUER, CERTIFICATE_NAME, REJECT_CERTIFICATE};
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName, is_label, is_subdomain};
 use crate::annotations::{crl_urls, may_restrict};
 use crate::near_misses::words::nearest;
@@ -129,19 +129,17 @@ fn decode_secret_annotations(
                 key.to_owned(),
                 field.text(diagnostics).unwrap_or_default().to_owned(),
             );
-        } else if key == ACCEPT {
-            let Some(serial) = field.text(diagnostics) else {
+        } else if key == ACCEPT || key == REJECT_CERTIFICATE {
+            let Some(serials) = field.text(diagnostics) else {
                 continue;
             };
 
-            // This annotation exempts the certificate with this serial number from the checks that
-            // can hold a renewal back. An invalid number is kept, but exempts nothing: the checks
-            // parse it again.
-            if Serial::parse(serial).is_none() {
+            // An invalid number is kept, but names no certificate: the gate parses it again.
+            if serials.split(',').any(|it| Serial::parse(it).is_none()) {
                 let message = format!("expected {}", Serial::EXPECTED);
                 diagnostics.ignored(&field, Reason::InvalidValue, message);
             }
-            read.insert(key.to_owned(), serial.to_owned());
+            read.insert(key.to_owned(), serials.to_owned());
         } else if key == ACCEPT_ISSUER {
             let Some(issuer) = field.text(diagnostics) else {
                 continue;
@@ -162,7 +160,7 @@ fn decode_secret_annotations(
             {
                 read.insert(key.to_owned(), name.to_owned());
             }
-        } else if let Some(meant) = nearest(key, [ACCEPT, ACCEPT_ISSUER]) {
+        } else if let Some(meant) = nearest(key, [ACCEPT, ACCEPT_ISSUER, REJECT_CERTIFICATE]) {
             let message = format!("unknown annotation: did you mean {meant}?");
             diagnostics.ignored(&field, Reason::UnknownAnnotation, message);
         }

@@ -37,6 +37,8 @@ pub const ACCEPT: &str = "portcullis.dev/accept-certificate";
 /// Annotation that names the key of a CA. The gate must not hold or report that CA's certificates
 /// because of their issuer.
 pub const ACCEPT_ISSUER: &str = "portcullis.dev/accept-issuer";
+/// Annotation with the serial numbers of renewals to undo, separated by commas.
+pub const REJECT_CERTIFICATE: &str = "portcullis.dev/reject-certificate";
 /// Maximum number of ticket keys in one Secret. The newest ones are used.
 const MAX_TICKET_KEYS: usize = 16;
 /// The `type` of Secrets with a workload certificate, as written by Citadel.

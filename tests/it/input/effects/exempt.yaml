@@ -49,6 +49,7 @@ Needs a client of the workload CA (it/inner_ca.rs, cluster/ca):
 Needs an issuer that has worked (it/acme/names.rs): [IssuerUnavailable]
 Needs a CRL within two seconds, which a shared gateway can miss (it/gate.rs): [CandidateRevoked]
 Needs chains that OpenSSL judges (it/gate/verification.rs): [InvalidChain, PublicTrustLost, RootExpiring]
+Needs the serial number of a renewal (it/gate/undo.rs): [RenewalRejected]
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]
 Needs a folder that disappears (it/directory.rs): [Unreadable]
 

@@ -24,6 +24,7 @@ impl Page {
         collect(Path::new("docs"), &mut pages);
         let others = [
             "README.md",
+            "CHANGELOG.md",
             "CONTRIBUTING.md",
             "SECURITY.md",
             "bench/README.md",

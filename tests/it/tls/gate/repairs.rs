@@ -102,7 +102,7 @@ fn move_from_public_wildcard_is_held_unless_hold_is_legacy() {
 }
 
 #[test]
-fn rollback_is_never_held() {
+fn rollback_is_only_held_if_it_loses_public_trust() {
     let (public, company) = (Pki::new(), Pki::new());
     let own = company.first.leaf(&[HOST]).issue();
 
@@ -133,16 +133,67 @@ fn rollback_is_never_held() {
         let mistake = public.first.leaf(&[HOST]).issue();
         write(&gateway, "own.yaml", &secret("own", &mistake, None));
         expect_served(&gateway, &public, &mistake, "the public certificate");
-        let other = company.first.leaf(&[HOST]).issue();
-        write(&gateway, "own.yaml", &secret("own", &other, None));
-        eventually("the hold", || {
-            messages(&gateway, "error")
-                .concat()
-                .contains("is not publicly trusted")
-        });
         write(&gateway, "own.yaml", &secret("own", &own, None));
-        expect_served(&gateway, &company, &own, "the return from a public CA");
+        until_trust_is_kept(&gateway);
+        expect_served(&gateway, &public, &mistake, "the hold");
     }
+}
+
+#[test]
+fn a_placeholder_never_ends_a_stand_in() {
+    let (public, company) = (Pki::new(), Pki::new());
+    let placeholder = company.first.leaf(&[HOST]).self_signed();
+    let own = company.first.leaf(&[HOST]).issue();
+
+    for [before, after] in moves_to_own_secret() {
+        let (gateway, wildcard) = start_with_wildcard(&public, "", &before);
+        write(&gateway, "site.yaml", &after);
+        write(&gateway, "own.yaml", &secret("own", &placeholder, None));
+        let gateway = through_interruptions(gateway, |gateway, when| {
+            until_trust_is_kept(gateway);
+            expect_served(gateway, &public, &wildcard, when);
+        });
+
+        write(&gateway, "own.yaml", &secret("own", &own, None));
+        expect_served(&gateway, &company, &own, &after);
+    }
+}
+
+#[test]
+fn a_stand_in_keeps_the_public_trust_that_the_hosts_secret_had() {
+    let (public, chart) = (Pki::new(), Pki::new());
+    let leaf = || public.first.leaf(&[HOST]);
+    let made_up = chart.first.leaf(&[HOST]).issue();
+
+    for is_deleted in [false, true] {
+        let until = if is_deleted { now() + DAY } else { now() - 60 };
+        let first = leaf().valid(now() - DAY, until).issue();
+        let routes = ingress(HOST, Some("own"));
+        let all = secret("own", &first, None) + &routes;
+        let (gateway, wildcard) = start_with_wildcard(&public, "secret-grace-period: 1s", &all);
+        if is_deleted {
+            write(&gateway, "site.yaml", &routes);
+        }
+        expect_served(&gateway, &public, &wildcard, "the stand-in");
+
+        let gateway = gateway.stop_and_start();
+        write(
+            &gateway,
+            "site.yaml",
+            &(secret("own", &made_up, None) + &routes),
+        );
+        through_interruptions(gateway, |gateway, when| {
+            until_trust_is_kept(gateway);
+            expect_served(gateway, &public, &wildcard, when);
+        });
+    }
+}
+
+fn until_trust_is_kept(gateway: &Gateway) {
+    eventually("the hold", || {
+        let errors = messages(gateway, "error").concat();
+        errors.contains("is not publicly trusted")
+    });
 }
 
 #[test]

@@ -190,9 +190,9 @@ fn intended_changes_are_not_held() {
     ]
     .map(Authority::new);
     let by = |ca: &Authority| ca.leaf(&[HOST]).issue();
-    let self_signed = || first.leaf(&[HOST]).self_signed();
+    let self_signed = |serial| first.leaf(&[HOST]).serial(serial).self_signed();
     let original = by(&first);
-    let gateway = setup("")
+    let gateway = setup("accept-certificates: ['07']")
         .trusting(&public.pem())
         .manifest(ingress(HOST, Some("tls")))
         .named("tls.yaml", &secret("tls", &original, Some(&first.pem())))
@@ -209,8 +209,8 @@ fn intended_changes_are_not_held() {
         ("a new key", by(&first), Some(&first)),
         ("a ca.crt for clients", by(&first), Some(&clients)),
         ("another private CA", by(&second), Some(&clients)),
-        ("a self-signed certificate", self_signed(), None),
-        ("another one", self_signed(), None),
+        ("an accepted self-signed certificate", self_signed(7), None),
+        ("another one", self_signed(8), None),
         ("a public CA", by(&public), None),
         (
             "another key type",

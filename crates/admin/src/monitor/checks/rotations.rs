@@ -89,7 +89,9 @@ impl HostChecks<'_> {
             symptom: "Rejected certificate",
             object: Some(ObjectRef::new(Kind::Secret, secret)),
             message,
-            repair: self.repairs.rejected(host, secret, &rotation.old_serial),
+            repair: self
+                .repairs
+                .rejected(host, secret, &certificate.pair, self.now),
             since: self.now,
         })
     }

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::{is_for_development, is_private};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
 use portcullis_store::manifest::has_manifest_extension;
+use portcullis_store::objects::REJECT_CERTIFICATE;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
 use crate::monitor::problem::Instructions;
@@ -297,28 +300,80 @@ impl Repairs<'_> {
         }
     }
 
-    /// Returns instructions for clients that reject the certificate that replaced serial
-    /// `old_serial`.
+    /// Returns instructions for clients that reject `pair`, the renewal in `secret`.
     pub fn rejected(
         self,
         host: &HostPattern,
         secret: &ObjectName,
-        old_serial: &str,
+        pair: &KeyPair,
+        now: Timestamp,
     ) -> Instructions {
-        let check = self.handshakes(host);
-        match self.0.inventory.writer_of(secret) {
-            // Neither of these lets the operator restore a certificate.
-            CertificateWriter::Gateway => return check,
-            CertificateWriter::CertManager(_) => return self.certificate(secret),
-            CertificateWriter::File(_) | CertificateWriter::Operator => {}
+        let predecessors = self.0.predecessors.of(secret).iter();
+        let earlier = predecessors
+            .map(|old| &old.certificate.pair)
+            .take_while(|old| old.fingerprint != pair.fingerprint);
+        if let Some(previous) = earlier.filter(|old| old.is_accepted_at(now)).last() {
+            return self.undo(secret, &pair.serial, &previous.serial);
         }
 
-        let source = self.0.inventory.source_of(secret);
-        let text = format!(
-            "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
-             that clients trust into {source}. To see the chain"
+        let mut repair = match self.0.inventory.writer_of(secret) {
+            CertificateWriter::Gateway => self.handshakes(host),
+            CertificateWriter::CertManager(_) => self.certificate(secret),
+            CertificateWriter::File(_) | CertificateWriter::Operator => Instructions {
+                text: format!(
+                    "Restore it yourself, or put a complete chain from a CA that clients trust \
+                     into {}. To see the chain",
+                    self.0.inventory.source_of(secret)
+                ),
+                ..self.handshakes(host)
+            },
+        };
+        let gone =
+            "This replica no longer has the previous certificate, so it cannot undo the renewal. ";
+        repair.text.insert_str(0, gone);
+        repair
+    }
+
+    /// Returns instructions for rejecting `serial`, so that `previous` is served again.
+    fn undo(self, secret: &ObjectName, serial: &str, previous: &str) -> Instructions {
+        let text = format!("Undo the renewal, so that clients get serial {previous} again");
+        let is_secret = matches!(
+            self.0.inventory.writer_of(secret),
+            CertificateWriter::CertManager(_) | CertificateWriter::Operator
         );
-        Instructions { text, ..check }
+        if is_secret && self.is_cluster() {
+            let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
+            let code = format!(
+                "kubectl -n {namespace} annotate secret {name} --overwrite {REJECT_CERTIFICATE}={serial}"
+            );
+            return Instructions { text, code };
+        }
+        if is_secret {
+            return Instructions {
+                text: format!("{text}. Add this to the metadata of Secret {secret}"),
+                code: format!("annotations: {{ {REJECT_CERTIFICATE}: \"{serial}\" }}"),
+            };
+        }
+
+        // Files and issued certificates have no Secret to annotate. Earlier rejections must stay.
+        let earlier = self.settings().reject_certificates.iter();
+        let serials: Vec<_> = earlier
+            .map(ToString::to_string)
+            .chain([serial.to_owned()])
+            .collect();
+        let serials = serials.join(",");
+        match &self.settings().configmap {
+            Some(map) if self.is_cluster() => {
+                let (namespace, name) = (quote(&map.namespace), quote(&map.name));
+                let patch = format!(r#"{{"data":{{"reject-certificates":"{serials}"}}}}"#);
+                let code = format!("kubectl -n {namespace} patch configmap {name} -p '{patch}'");
+                Instructions { text, code }
+            }
+            _ => Instructions {
+                text: format!("{text}. Put this into the settings file"),
+                code: format!("reject-certificates: \"{serials}\""),
+            },
+        }
     }
 
     fn has_acme(self) -> bool {

@@ -1,11 +1,12 @@
-//! The certificates and issuers that the operator has accepted.
+//! The certificates and issuers that the operator has accepted or rejected.
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::CertificateBinding;
 use portcullis_settings::issuer_key::IssuerKey;
 use portcullis_settings::serial::Serial;
-use portcullis_store::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER};
+use portcullis_store::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE};
 
 use super::gate::RenewalGate;
 
@@ -18,10 +19,48 @@ impl RenewalGate<'_> {
     /// Returns whether the operator has accepted the serial number of `pair`, which is from
     /// `secret`.
     pub(crate) fn accepts(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
-        let annotation = self.annotation(secret, ACCEPT_CERTIFICATE);
-        let annotation = annotation.and_then(Serial::parse);
-        let mut serials = annotation.iter().chain(&self.settings.accept_certificates);
-        serials.any(|serial| Serial::parse(&pair.serial).as_ref() == Some(serial))
+        let listed = &self.settings.accept_certificates;
+        is_listed(
+            &pair.serial,
+            listed,
+            self.annotation(secret, ACCEPT_CERTIFICATE),
+        )
+    }
+
+    /// Returns whether the operator has rejected `pair`, which is from `secret`, and not also
+    /// accepted it.
+    pub(super) fn rejects(&self, secret: &ObjectName, pair: &KeyPair) -> bool {
+        self.rejects_serial(secret, &pair.serial) && !self.accepts(secret, pair)
+    }
+
+    pub(super) fn rejects_binding(&self, binding: &CertificateBinding) -> bool {
+        let certificate = &binding.certificate;
+        let mut secret = certificate.secret.iter();
+        secret.any(|secret| self.rejects(secret, &certificate.pair))
+    }
+
+    /// Returns why the operator's rejections keep `next` from replacing `previous`.
+    pub(super) fn rejection(
+        &self,
+        previous: &CertificateBinding,
+        next: &CertificateBinding,
+    ) -> Option<Flaw> {
+        let (secret, pair) = (next.certificate.secret.as_ref()?, &next.certificate.pair);
+        if self.rejects(secret, pair) {
+            return Some(Flaw::Rejected);
+        }
+
+        // The issuer keeps renewing from its new root, and clients would reject each result.
+        let rejection = previous.rejection.as_ref()?;
+        let is_repeated = self.rejects_serial(secret, &rejection.serial)
+            && rejection.is_repeated(&previous.certificate.pair, pair)
+            && !self.tolerates(Flaw::RejectedRoot, secret, pair);
+        is_repeated.then_some(Flaw::RejectedRoot)
+    }
+
+    fn rejects_serial(&self, secret: &ObjectName, serial: &str) -> bool {
+        let listed = &self.settings.reject_certificates;
+        is_listed(serial, listed, self.annotation(secret, REJECT_CERTIFICATE))
     }
 
     /// Returns whether the operator has accepted the current certificate in `secret`.
@@ -53,4 +92,12 @@ impl RenewalGate<'_> {
     fn annotation(&self, secret: &ObjectName, key: &str) -> Option<&str> {
         Some(self.store.secret(secret)?.metadata.annotations.get(key)?)
     }
+}
+
+fn is_listed(serial: &str, setting: &[Serial], annotation: Option<&str>) -> bool {
+    let annotated = annotation.into_iter().flat_map(|text| text.split(','));
+    let mut all = annotated
+        .filter_map(Serial::parse)
+        .chain(setting.iter().cloned());
+    all.any(|listed| Serial::parse(serial) == Some(listed))
 }

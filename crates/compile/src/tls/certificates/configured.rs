@@ -184,6 +184,7 @@ impl RenewalGate<'_> {
                 && known.pair.root_until == pair.root_until
                 && known.pair.accepted_until == pair.accepted_until
                 && known.pair.warnings == pair.warnings
+                && known.secret_created == self.creation_time(secret)
             {
                 return bound(known.clone());
             }

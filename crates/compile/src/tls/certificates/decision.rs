@@ -3,6 +3,7 @@
 mod change_causes;
 mod key_types;
 mod stand_ins;
+mod undo;
 
 use std::sync::Arc;
 
@@ -71,8 +72,17 @@ pub(crate) fn decide<'a>(
     sources: &'a [CandidateSource<'a>],
     still_needed: impl Fn(&CertificateBinding) -> Option<CertificateBinding>,
 ) -> CertificateDecision<'a> {
-    let history = &history.map(|old| stand_ins::renewed(gate, name, old, sources));
-    let mut decider = Decider::new(gate, name, history, sources, still_needed);
+    let mut history = history.map(|old| stand_ins::renewed(gate, name, old, sources));
+    let waiting = undo::restore_predecessors(gate, name, &mut history, sources);
+    if let Some(stand_in) = stand_ins::after_lost_predecessor(gate, &history, sources) {
+        history.restore(stand_in);
+    }
+
+    let mut decider = Decider::new(gate, name, &history, sources, still_needed);
+    for (predecessor, until) in waiting {
+        decider.decision.awaited.push(predecessor);
+        decider.recheck(until);
+    }
 
     let mut best = SourceSelection::default();
     for source in sources {
@@ -549,10 +559,7 @@ impl<'a, 'g> Decider<'a, 'g> {
             binding.is_stand_in |= is_stand_in;
         }
 
-        // Replaced certificates are remembered, so that a rollback to them is not held.
-        for old in self.history.iter() {
-            self.gate.remember(self.name, old, &served);
-        }
+        self.remember_replaced(&served);
 
         // Only certificates that are really served get a warning.
         for (flaw, previous, next) in &self.warnings {
@@ -575,6 +582,27 @@ impl<'a, 'g> Decider<'a, 'g> {
             served,
             source: best.source,
             ..self.decision
+        }
+    }
+
+    /// Remembers what later decisions need to know about the certificates that are not `served`.
+    fn remember_replaced(&self, served: &[CertificateBinding]) {
+        for old in self.history.iter() {
+            self.gate.remember(self.name, old, served);
+            self.gate.remember_public_trust(old, served);
+            // Deleting a Secret withdraws its key, even if the Secret returns.
+            if !self.history.had_deletion {
+                self.gate.remember_key(old, served);
+            }
+        }
+
+        // A new process has no history, but may find an expired public certificate in the Secret.
+        for skipped in &self.decision.skipped {
+            if let (SkipReason::Shadowed(_), Ok(own)) =
+                (skipped.reason, &skipped.candidate.certificate)
+            {
+                self.gate.remember_public_trust(own, served);
+            }
         }
     }
 

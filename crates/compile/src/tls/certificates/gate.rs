@@ -2,6 +2,7 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
@@ -35,8 +36,11 @@ pub struct RenewalGate<'a> {
     pub(super) renewal_warnings: RenewalWarnings,
     /// The warnings of this compile.
     new_warnings: RefCell<Vec<RenewalWarning>>,
-    /// The leaf certificates that this compile has replaced, which their names may roll back to.
-    pub(super) replaced: RefCell<Vec<(HostPattern, Fingerprint)>>,
+    /// The leaf certificates that this compile has replaced, for [`super::EarlierLeaves`].
+    pub(super) replaced: RefCell<Vec<(String, Fingerprint)>>,
+    /// The certificates that this compile has renewed, by Secret and age.
+    pub(super) renewed:
+        RefCell<BTreeMap<(ObjectName, Timestamp, Fingerprint), Arc<ServedCertificate>>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
     /// The certificates that hold back a replacement, by their Secret. Also listed on demand.
@@ -65,6 +69,7 @@ impl<'a> RenewalGate<'a> {
             renewal_warnings,
             new_warnings: RefCell::default(),
             replaced: RefCell::default(),
+            renewed: RefCell::default(),
             routed: OnceCell::new(),
             held: OnceCell::new(),
             verified: VerificationCache::default(),
@@ -90,6 +95,7 @@ impl<'a> RenewalGate<'a> {
             && pair.is_accepted_at(self.now)
             && !self.store.is_revoked(&pair.fingerprint)
             && !self.is_of_earlier_namespace(binding)
+            && !self.rejects_binding(binding)
     }
 
     /// Returns whether the certificate belongs to the operator rather than to a namespace: a file,

@@ -9,7 +9,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{
-    AwaitedCertificate, CertificateBinding, HostCertificates, ServedCertificate,
+    AwaitedCertificate, CertificateBinding, Hold, HostCertificates, ServedCertificate,
 };
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
@@ -23,6 +23,10 @@ use super::verdict::Usability;
 pub(crate) struct CertificateHistory {
     served: Vec<CertificateBinding>,
     awaited: Vec<AwaitedCertificate>,
+    /// Whether a replacement was held, even if its predecessor has left the history since.
+    pub had_hold: bool,
+    /// Whether a certificate's Secret was deleted, even if it has returned since.
+    pub had_deletion: bool,
 }
 
 impl CertificateHistory {
@@ -43,6 +47,10 @@ impl CertificateHistory {
                 .filter_map(|old| gate.unless_withdrawn(old))
                 .collect(),
             awaited: previous.awaited().to_vec(),
+            had_hold: previous
+                .iter()
+                .any(|old| matches!(old.hold, Some(Hold::Replacement(_)))),
+            had_deletion: previous.iter().any(|old| old.missing_since.is_some()),
         }
     }
 
@@ -97,6 +105,16 @@ impl CertificateHistory {
         Self {
             served: self.served.iter().map(change).collect(),
             awaited: self.awaited.clone(),
+            ..*self
+        }
+    }
+
+    /// Adds `binding` in the place of the certificate from its Secret, or else first.
+    pub(super) fn restore(&mut self, binding: CertificateBinding) {
+        let mut all = self.served.iter_mut();
+        match all.find(|old| old.certificate.secret == binding.certificate.secret) {
+            Some(old) => *old = binding,
+            None => self.served.insert(0, binding),
         }
     }
 

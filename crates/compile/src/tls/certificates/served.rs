@@ -21,6 +21,10 @@ impl RenewalGate<'_> {
         pair: &KeyPair,
         warning: Option<&RenewalWarning>,
     ) -> Option<Finding> {
+        if self.rejects(secret, pair) {
+            return Some(self.report_missing_predecessor(secret, pair));
+        }
+
         // A warning no longer applies once the chain has changed, for example by completion.
         let warning = warning.filter(|warning| warning.chain == pair.digest);
 
@@ -59,6 +63,24 @@ impl RenewalGate<'_> {
             message += &format!(" (this warning ends on {})", date(warning.until));
         }
         Some(Finding::warning(flaw.reason(), message).with_repair(repair))
+    }
+
+    /// Explains why `pair` is served although the operator has rejected it.
+    fn report_missing_predecessor(&self, secret: &ObjectName, pair: &KeyPair) -> Finding {
+        let cause = if self.predecessors_in(secret).next().is_some() {
+            "the previous one lacks one of its names, is rejected too, or waits for its revocation check"
+        } else {
+            "this replica has no previous one (a replaced key is kept in memory for a day, unless \
+             it expires, is revoked, or its Secret is deleted)"
+        };
+        let flaw = Flaw::Rejected;
+        let message = format!(
+            "the certificate {}, but is still served: {cause}",
+            flaw.predicate()
+        );
+        Finding::error(flaw.reason(), message)
+            .with_effect(Effect::UntrustedCertificate)
+            .with_repair(self.repair_for_flaw(secret, pair, flaw))
     }
 
     /// Attaches a problem with `pair` itself to its Secret and its hostnames.

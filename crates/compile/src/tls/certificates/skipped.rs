@@ -178,7 +178,9 @@ impl RenewalGate<'_> {
         let is_handed_over = skipped.source.hands_over && winner.has_issued();
         let finding = match (usability, skipped.source.kind) {
             (Usability::Rejected, _) => {
-                let flaw = self.own_flaw(pair)?;
+                let flaw = self
+                    .own_flaw(pair)
+                    .or(self.rejects(secret, pair).then_some(Flaw::Rejected))?;
                 let message = format!(
                     "the certificate of {} {}, so {name} uses the one from {}",
                     self.describe_source(candidate),

@@ -9,6 +9,7 @@ use portcullis_certs::map::CertificateBinding;
 use portcullis_tls::path::{PeerRole, own_chain};
 
 use super::gate::RenewalGate;
+use super::renewal_warnings::RenewalWarning;
 use super::verification::ChangeCause;
 
 /// A proposed replacement of one certificate by another.
@@ -62,6 +63,10 @@ impl RenewalGate<'_> {
             return GateVerdict::Serve;
         };
 
+        if let Some(flaw) = self.rejection(change.previous, change.next) {
+            return GateVerdict::Hold(flaw);
+        }
+
         // A client certificate is verified by backends, whose trusted CAs are unknown, so it has
         // its own rules.
         if change.purpose == PeerRole::Client {
@@ -77,14 +82,16 @@ impl RenewalGate<'_> {
                 && (*flaw != Flaw::KeyTypeLost || change.key_type == KeyTypeChange::Lost)
         };
 
-        // These flaws need no verification: dates, purpose, revocation and test CAs. `Lenient`
-        // returns the flaws that affect only some clients as `difference`, so that the match below
-        // can decide on them.
+        // These flaws need no verification: dates, purpose, revocation and test CAs. The flaws
+        // that verification or the cause can explain become `difference`, for the match below.
         let candidate = GateCandidate {
             pair: next,
             is_revoked: self.store.is_revoked(&next.fingerprint),
         };
         let difference = match gate::choose(&[previous], candidate, Strictness::Lenient, self.now) {
+            GateDecision::Hold { flaw, .. } if flaw.looks_like_accident() => {
+                Some(flaw).filter(matters)
+            }
             GateDecision::Hold { flaw, .. } if matters(&flaw) => return GateVerdict::Hold(flaw),
             GateDecision::Hold { .. } => None,
             GateDecision::Serve(difference) => difference.filter(matters),
@@ -113,8 +120,8 @@ impl RenewalGate<'_> {
             None => GateVerdict::Serve,
             // Clients accepted this root and key type before the last warning.
             Some(_) if self.is_rollback(previous, next) => GateVerdict::Serve,
-            // The name has served `next` before. A rollback from a public CA still gets a warning,
-            // because it can cost clients.
+            // The name has served `next` before. With `keep-public-trust: false`, a rollback from a
+            // public CA still gets a warning, because it can cost clients.
             Some(_) if change.cause == ChangeCause::Rollback && !self.is_public(previous) => {
                 GateVerdict::Serve
             }
@@ -125,6 +132,15 @@ impl RenewalGate<'_> {
                 if self.has_wrong_bundle(next, change.cause) && self.verifies(secret, previous) =>
             {
                 GateVerdict::Hold(Flaw::UnknownIssuer)
+            }
+            // A stand-in shows that the name has something better than a placeholder, but not
+            // whether the name's own CA uses an intermediate.
+            Some(flaw)
+                if (flaw == Flaw::SelfSigned || change.cause == ChangeCause::Replacement)
+                    && self.is_accident(flaw, self.is_public(previous), secret, next)
+                    && self.verifies(secret, previous) =>
+            {
+                GateVerdict::Hold(flaw)
             }
             // The previous certificate was only borrowed while the name's own was unusable, so it
             // says nothing about what the name's clients trust.
@@ -162,11 +178,15 @@ impl RenewalGate<'_> {
             && !self.is_public(next)
             && !self.is_for_cdn(next);
 
+        let is_held = |flaw: &Flaw| {
+            self.settings.strict_renewals || self.is_accident(*flaw, was_public, file, next)
+        };
+
         let flaws = [
             self.flaw_for_all_clients(file, next),
             lacks_intermediate.then_some(Flaw::IntermediateMissing),
             loses_public_trust.then_some(Flaw::PublicTrustLost),
-            Flaw::between(before, &next.lineage).filter(|_| self.settings.strict_renewals),
+            Flaw::between(before, &next.lineage).filter(is_held),
         ];
         let mut flaws = flaws.into_iter().flatten();
         flaws.find(|flaw| !self.tolerates(*flaw, file, next))
@@ -174,6 +194,10 @@ impl RenewalGate<'_> {
 
     /// Returns why even clients that trust its root would reject `pair`, which is from `secret`.
     pub fn flaw_for_all_clients(&self, secret: &ObjectName, pair: &KeyPair) -> Option<Flaw> {
+        if self.rejects(secret, pair) {
+            return Some(Flaw::Rejected);
+        }
+
         match self.own_flaw(pair) {
             // Clients may know a root that the gateway does not.
             None | Some(Flaw::UnknownPublicRoot) => {
@@ -230,7 +254,10 @@ impl RenewalGate<'_> {
     /// type again, but only back to what clients accepted before.
     pub(super) fn is_rollback(&self, previous: &KeyPair, next: &KeyPair) -> bool {
         let warning = self.renewal_warnings.get(&previous.fingerprint);
-        warning.is_some_and(|warning| Flaw::between(&warning.before, &next.lineage).is_none())
+        warning.is_some_and(|RenewalWarning { before, .. }| {
+            Flaw::between(before, &next.lineage).is_none()
+                && !next.lineage.lacks_intermediate_of(before)
+        })
     }
 
     /// Rates a certificate without its history, so that a new replica gets the same result.
@@ -238,7 +265,10 @@ impl RenewalGate<'_> {
         let pair = &binding.certificate.pair;
         if !pair.is_accepted_at(self.now) {
             Usability::OutOfDate
-        } else if self.is_rejected(binding) || self.store.is_revoked(&pair.fingerprint) {
+        } else if self.is_rejected(binding)
+            || self.rejects_binding(binding)
+            || self.store.is_revoked(&pair.fingerprint)
+        {
             Usability::Rejected
         } else {
             Usability::Works

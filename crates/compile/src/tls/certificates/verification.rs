@@ -54,10 +54,21 @@ impl RenewalGate<'_> {
             return None;
         }
 
-        // A rollback only needs a chain that is valid in itself. It ignores the current `ca.crt`,
-        // which may have come with the certificate that is being reverted.
+        // No name loses public trust without consent. The exception is a name that only borrowed
+        // that trust, and now gets a certificate from its own CA. Only the CDN connects to an origin
+        // certificate, and it trusts its own CA.
+        let is_from_own_ca =
+            cause == ChangeCause::AfterStandIn && next.lineage.origin != IssuerKind::SelfSigned;
+        let loses_public_trust = self.settings.keep_public_trust
+            && !is_from_own_ca
+            && self.is_public(previous)
+            && !self.is_for_cdn(next);
+        let lost_trust = loses_public_trust.then_some(Flaw::PublicTrustLost);
+
+        // Otherwise, a rollback only needs a chain that is valid in itself. It ignores the current
+        // `ca.crt`, which may have come with the certificate that is being reverted.
         if cause == ChangeCause::Rollback && self.defect_in_itself(next).is_none() {
-            return None;
+            return lost_trust;
         }
 
         // Keeping the predecessor only helps if clients accept it. They reject one with an inherent
@@ -76,22 +87,34 @@ impl RenewalGate<'_> {
         let is_within_ca = |pair| self.against_ca(secret, pair) == Some(Ok(()));
         let leaves_ca = !is_within_ca(next) && is_within_ca(previous);
 
-        // Only an ordinary replacement must keep public trust. A rollback, or the return to the
-        // name's own certificate after a borrowed one, may change the CA.
-        let keeps_trust = self.settings.keep_public_trust && cause == ChangeCause::Replacement;
-
         // `is_rollback` means that `next` undoes a change that caused a warning, so it returns to a
         // CA that clients accepted before.
-        let flaw = if leaves_ca && !self.is_rollback(previous, next) {
-            Flaw::OutsideOwnCa
-        } else if keeps_trust && self.is_public(previous) {
-            Flaw::PublicTrustLost
-        } else {
-            return None;
-        };
+        if leaves_ca && !self.is_rollback(previous, next) && !self.is_for_cdn(next) {
+            return Some(Flaw::OutsideOwnCa);
+        }
+        lost_trust
+    }
 
-        // Only the CDN connects to an origin certificate, and it trusts its own CA.
-        (!self.is_for_cdn(next)).then_some(flaw)
+    /// Returns whether nothing explains a change that [looks like an accident](Flaw::looks_like_accident).
+    /// `next` is from `secret`, and `was_public` describes its predecessor.
+    pub(super) fn is_accident(
+        &self,
+        flaw: Flaw,
+        was_public: bool,
+        secret: &ObjectName,
+        next: &KeyPair,
+    ) -> bool {
+        // The operator allows any private certificate after a public one.
+        if was_public && !self.settings.keep_public_trust {
+            return false;
+        }
+
+        // A root may sign leaves itself, as the local CA does.
+        let is_whole_chain = flaw == Flaw::UnknownIssuer
+            && (secret.is_issued()
+                || self.against_ca(secret, next) == Some(Ok(()))
+                || self.is_for_cdn(next));
+        flaw.looks_like_accident() && !is_whole_chain && !self.is_public(next)
     }
 
     /// Returns whether the chain reaches no root although it came with additional certificates.

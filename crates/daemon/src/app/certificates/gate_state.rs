@@ -18,6 +18,7 @@ use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::HostPattern;
 use portcullis_base::pem;
 use portcullis_base::text::SecretText;
+use portcullis_certs::gate::Rejection;
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{CertificateBinding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
@@ -74,6 +75,8 @@ pub(crate) struct SavedBinding {
     pub was_listed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_created: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<Arc<Rejection>>,
 }
 
 /// Why a certificate is held. A reason from a later version is read as `Replacement`.
@@ -96,23 +99,22 @@ impl SavedHold {
     pub fn is_for_stand_in(self) -> bool {
         self == Self::Replacement
     }
-}
 
-impl From<Hold> for SavedHold {
-    fn from(hold: Hold) -> Self {
-        match hold {
+    pub fn of(binding: &CertificateBinding) -> Option<Self> {
+        Some(match binding.hold? {
             Hold::Replacement(
                 Reason::PublicTrustLost
                 | Reason::RootChanged
                 | Reason::SelfSignedCertificate
+                | Reason::IntermediateMissing
                 | Reason::KeyTypeLost
                 | Reason::AlternativeNamesMissing,
-            ) => Self::NeedsConsent,
+            ) if !binding.is_stand_in => Self::NeedsConsent,
             Hold::Replacement(_) => Self::Replacement,
             Hold::NameLost => Self::NameLost,
             Hold::Moving => Self::Moving,
             Hold::Unreadable => Self::Unreadable,
-        }
+        })
     }
 }
 
@@ -391,6 +393,7 @@ impl GateState {
             // has no working one of its own. Earlier releases store all replacement holds alike, so
             // those count as stand-ins, which never block the name's own certificate.
             is_stand_in: saved.hold.is_some_and(SavedHold::is_for_stand_in),
+            rejection: saved.rejection,
         };
 
         self.holds.push(slot, binding);
@@ -480,7 +483,11 @@ impl GateState {
         }
 
         let mut held = self.for_next_process();
-        held.retain(|(_, binding)| binding.hold.is_some());
+        held.retain(|(_, binding)| {
+            // A rejection never causes the key of a mounted file to be written.
+            let is_mounted = binding.certificate.secret.iter().any(ObjectName::is_path);
+            binding.hold.is_some() && !(is_mounted && binding.rejection.is_some())
+        });
 
         // Many hosts can share a certificate. After sorting, only the first of them needs the PEM
         // text.
@@ -531,8 +538,9 @@ fn saved(slot: &HoldSlot, binding: &CertificateBinding, pem: SecretText) -> Opti
         missing_since: binding.missing_since,
         pem,
         listener,
-        hold: binding.hold.map(SavedHold::from),
+        hold: SavedHold::of(binding),
         was_listed: binding.was_listed,
         secret_created: binding.certificate.secret_created,
+        rejection: binding.rejection.clone(),
     })
 }

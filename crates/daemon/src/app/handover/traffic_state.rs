@@ -1,6 +1,6 @@
 //! State that is learned from traffic, which the next generation would otherwise have to collect
 //! again: failing endpoints, resolved addresses, rate limit counters, verified passwords, the
-//! gateway's own mesh identity and the keys of token issuers.
+//! gateway's own mesh identity and the keys of token issuers. Replaced key pairs travel with it.
 //!
 //! The supervisor stores it and passes it to the next generation. It is sent when another
 //! generation starts and when that one is ready, and every [`INTERVAL`] in case this one crashes.
@@ -24,9 +24,10 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::app::Control;
+use crate::app::certificates::predecessors::{self, SavedPredecessor};
 use crate::app::certificates::workload_ca::WorkloadCaHandle;
 use crate::supervisor::handover_state::HandoverState;
-use crate::supervisor::messages::{FromGeneration, SupervisorStatus};
+use crate::supervisor::messages::FromGeneration;
 
 /// Maximum age of the state after a crash.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
@@ -50,20 +51,23 @@ struct TrafficState {
     providers: Vec<SavedProvider>,
     monitor: Option<monitor::SavedMonitor>,
     removed_guards: Vec<SavedRemovals>,
+    /// Only sent while a successor is starting, because there can be one for each certificate.
+    predecessors: Vec<SavedPredecessor>,
 }
 
 impl Control {
     /// Sends the state to the supervisor if another generation is starting.
-    pub(crate) fn prepare_successor(&mut self, status: &SupervisorStatus) {
-        if status
-            .generations
-            .iter()
-            .any(|other| other.state == GenerationState::Starting)
-        {
+    pub(crate) fn prepare_successor(&mut self) {
+        if self.has_successor() {
             // The saved history should include the change that caused the restart.
             drop(self.reporting.admin.monitor.observe(clock::now()));
             self.send_traffic_state();
         }
+    }
+
+    fn has_successor(&self) -> bool {
+        let mut generations = self.handover.status.generations.iter();
+        generations.any(|other| other.state == GenerationState::Starting)
     }
 
     /// Sends the current state to the supervisor.
@@ -74,7 +78,7 @@ impl Control {
         }
 
         let ca = self.certificates.ca.as_ref();
-        let traffic_state = TrafficState {
+        let mut traffic_state = TrafficState {
             at: unix_millis(),
             endpoints: self.workers.shared.load().clusters.save_state(),
             addresses: self.workers.last_addresses.save_state(),
@@ -85,7 +89,11 @@ impl Control {
             providers: self.workers.providers.save_state(),
             monitor: Some(self.reporting.admin.monitor.save_state()),
             removed_guards: self.config.store.save_removed_guards(),
+            predecessors: Vec::new(),
         };
+        if self.has_successor() {
+            traffic_state.predecessors = predecessors::save(&self.config.compiled.predecessors);
+        }
 
         let written = serde_json::to_vec(&traffic_state)
             .map(Zeroizing::new)
@@ -132,6 +140,7 @@ impl Control {
         self.config
             .store
             .restore_removed_guards(saved.removed_guards);
+        predecessors::restore(saved.predecessors, &mut self.config);
 
         if let Some(ca) = &self.certificates.ca {
             if let Some(identity) = &saved.identity {

@@ -100,6 +100,7 @@ impl Control {
         let report = self.config.compiled.report.clone();
 
         let configuration = Configuration {
+            predecessors: self.config.compiled.predecessors.clone(),
             last_addresses: Some(self.workers.last_addresses.clone()),
             issuance: Some(self.certificates.issuers.status.clone()),
             providers: Some(self.workers.providers.clone()),

@@ -27,7 +27,12 @@ impl BackendClientCertificates {
         for (secret, before) in &self.by_secret.clone() {
             let has_changed = changes.secrets.contains(secret);
             // A hold is always checked again, because time, a setting or a namespace can end it.
-            if !has_changed && !has_inherited && before.hold.is_none() {
+            // The setting that rejects a certificate changes no Secret.
+            let is_rejected = before
+                .presented
+                .iter()
+                .any(|it| gate.rejects_binding(it.first()));
+            if !has_changed && !has_inherited && !is_rejected && before.hold.is_none() {
                 continue;
             }
 

@@ -4,6 +4,7 @@
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::Flaw;
 use portcullis_certs::map::CertificateBinding;
 
 use super::{Decider, SkipReason, SkippedCertificate};
@@ -25,21 +26,26 @@ impl Decider<'_, '_> {
             return ChangeCause::AfterStandIn;
         }
 
-        // A name also serves the certificates of wider names, so it can roll back to those too.
-        let is_fallback = matches!(source.kind, CandidateKind::Fallback);
-        let default = is_fallback.then_some(HostPattern::Any);
-        let names = [Some(self.name.clone()), self.name.wildcard(), default];
-        if (names.iter().flatten()).any(|name| self.gate.has_served(name, next)) {
-            return ChangeCause::Rollback;
-        }
-
         // While an earlier candidate still fails, a file or fallback is only the next stand-in.
         let is_own = matches!(
             source.kind,
             CandidateKind::Ingress(_) | CandidateKind::References
         ) || self.decision.skipped.is_empty();
-        if old.is_stand_in && is_own && self.is_borrowed(old, source, candidate) {
-            ChangeCause::AfterStandIn
+        // If the name's own Secret had public trust, the stand-in continues it.
+        if old.is_stand_in
+            && is_own
+            && self.is_borrowed(old, source, candidate)
+            && !self.gate.has_lost_public_trust(next)
+        {
+            return ChangeCause::AfterStandIn;
+        }
+
+        // A name also serves the certificates of wider names, so it can roll back to those too.
+        let is_fallback = matches!(source.kind, CandidateKind::Fallback);
+        let default = is_fallback.then_some(HostPattern::Any);
+        let names = [Some(self.name.clone()), self.name.wildcard(), default];
+        if (names.iter().flatten()).any(|name| self.gate.has_served(name, next)) {
+            ChangeCause::Rollback
         } else {
             ChangeCause::Replacement
         }
@@ -56,7 +62,15 @@ impl Decider<'_, '_> {
             return self.history.iter().all(|old| old.is_stand_in);
         }
 
+        let mut own = skipped.candidate.certificate.iter();
         let has_failed = match skipped.reason {
+            // Only this replica may know that the Secret had public trust. Others learn from the
+            // stored hold that the change needs consent.
+            SkipReason::Held(Flaw::PublicTrustLost)
+                if own.any(|it| self.gate.has_lost_public_trust(it)) =>
+            {
+                false
+            }
             SkipReason::Unusable(_) => true,
             SkipReason::Shadowed(usability) => usability < Usability::Expiring,
             SkipReason::Held(flaw) if !flaw.may_be_intended() => true,

@@ -3,15 +3,17 @@
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::gate::{Flaw, Rejection};
 use portcullis_certs::map::{CertificateBinding, Hold};
 use portcullis_tls::path::PeerRole;
 
-use super::{Decider, SkipReason, SkippedCertificate, key_algorithm};
+use super::{Decider, SkipReason, SkippedCertificate, is_self_signed, key_algorithm};
 use crate::tls::certificates::configured::{
     CandidateKind, CandidateSource, ConfiguredCertificate, Unusable,
 };
 use crate::tls::certificates::gate::{RECHECK, RenewalGate};
-use crate::tls::certificates::verdict::{CertificateChange, GateVerdict, KeyTypeChange};
+use crate::tls::certificates::history::CertificateHistory;
+use crate::tls::certificates::verdict::{CertificateChange, GateVerdict, KeyTypeChange, Usability};
 use crate::tls::certificates::verification::ChangeCause;
 
 /// A certificate from the history that the name may keep.
@@ -135,6 +137,30 @@ pub(super) fn renewed(
     }
 }
 
+/// Returns the certificate that continues a hold whose previous certificate has expired or was
+/// revoked. Without it, the held candidate would pass as a first certificate, although a valid one
+/// covers the name.
+pub(super) fn after_lost_predecessor(
+    gate: &RenewalGate<'_>,
+    history: &CertificateHistory,
+    sources: &[CandidateSource<'_>],
+) -> Option<CertificateBinding> {
+    if !history.had_hold || history.iter().any(|old| gate.is_good(old)) {
+        return None;
+    }
+
+    // The first candidate is the held one. Another key type may be held too, and is not public.
+    let candidates = sources.iter().flat_map(|source| &source.candidates);
+    let others = candidates.skip(1).flat_map(|it| &it.certificate);
+    let best = others
+        .filter(|it| gate.usability(it) == Usability::Works && !is_self_signed(it))
+        .min_by_key(|it| !gate.is_public(&it.certificate.pair))?;
+    Some(CertificateBinding {
+        is_stand_in: true,
+        ..best.clone()
+    })
+}
+
 impl Decider<'_, '_> {
     /// Returns the previous certificates that stay in service because the candidate is skipped,
     /// each with its hold, which records why it was not replaced.
@@ -175,6 +201,9 @@ impl Decider<'_, '_> {
                 continue;
             }
 
+            if reason == SkipReason::Held(Flaw::Rejected) {
+                old.rejection = candidate.pair().map(|pair| Rejection::of(pair));
+            }
             old.hold = match reason {
                 // Waiting for the first checks is not a hold.
                 SkipReason::Waiting(_) => old.hold,

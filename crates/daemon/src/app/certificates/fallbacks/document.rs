@@ -13,6 +13,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::text::SecretText;
+use portcullis_certs::gate::Rejection;
 use portcullis_certs::keys::Lineage;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -60,6 +61,8 @@ pub(super) struct HeldEntry {
     pub ingress: Option<(String, String)>,
     pub hold: SavedHold,
     pub owner: SecretIdentity,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<Arc<Rejection>>,
 }
 
 /// The creation times that distinguish a Secret from a later one with the same name, as UIDs would.

@@ -13,6 +13,7 @@ use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 
 use super::document::{FallbackEntry, HeldEntry, RevokedEntry, SecretIdentity};
+use crate::app::certificates::gate_state::SavedHold;
 
 /// Returns the entry for a hold, or `None` if `binding` is not held or its Secret was deleted.
 pub(super) fn from_hold(
@@ -25,7 +26,8 @@ pub(super) fn from_hold(
     let (host, listener) = slot.to_fields();
 
     Some(FallbackEntry::Held(HeldEntry {
-        hold: binding.hold?.into(),
+        hold: SavedHold::of(binding)?,
+        rejection: binding.rejection.clone(),
         owner: secret_identity(store, secret, binding.ingress.as_ref())?,
         secret: fields(secret),
         content: HEXLOWER.encode(binding.certificate.pair.digest.as_bytes()),
@@ -129,6 +131,7 @@ pub(super) fn to_binding(
     let binding = CertificateBinding {
         hold: Some(held.hold.into()),
         is_stand_in: held.hold.is_for_stand_in(),
+        rejection: held.rejection.clone(),
         ..CertificateBinding::new(certificate.into(), ingress)
     };
     Some((

@@ -15,6 +15,7 @@ fn held(namespace: &str, number: usize, pem_bytes: usize) -> (FallbackEntry, Arc
         listener: None,
         ingress: Some((namespace.into(), name)),
         hold: SavedHold::Replacement,
+        rejection: None,
         owner: SecretIdentity {
             secret: Some(Timestamp::from_unix(1_700_000_000)),
             namespace: Some(Timestamp::from_unix(1_600_000_000)),
