@@ -38,7 +38,7 @@ stage_documents() {
   local arch=$1 folder=$2
   install -Dm644 LICENSE "$folder/copyright"
   cp "$(file_for "$arch" licenses.txt)" "$folder/third-party-licenses.txt"
-  cp -r README.md SECURITY.md docs "$(file_for "$arch" cdx.json)" "$folder"
+  cp -r README.md CHANGELOG.md SECURITY.md docs "$(file_for "$arch" cdx.json)" "$folder"
 }
 
 stage_help() {

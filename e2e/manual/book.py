@@ -18,7 +18,7 @@ from urllib.parse import unquote, urlsplit
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 DOCS = ROOT / "docs"
-PAGES_OUTSIDE = {ROOT / "CONTRIBUTING.md": "contributing.md", ROOT / "SECURITY.md": "security.md"}
+PAGES_OUTSIDE = {ROOT / name: name.lower() for name in ("CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")}
 
 # Code comes first, so that nothing in it is taken for a link.
 CODE_OR_LINK = re.compile(
