@@ -246,6 +246,11 @@ fn evaluate_key<'a>(
     // because its files may be outdated.
     if key.place == KeyOrigin::PluggedIn && rank != SignerRank::StandsIn {
         remove_dropped_roots(key, &mut next_list, context.flag_roots);
+
+        // An expired issuer is remembered until its CRL is withdrawn, which depends on that date.
+        next_list.retain_issuers(|issuer| {
+            context.proven <= issuer.not_after || context.published.has_crl_of(issuer)
+        });
     }
     for root in context.flag_roots.iter() {
         let new = initial_root_state(root, PeerOrigin::Flag, &next_list, candidates, now);
@@ -336,7 +341,7 @@ fn remove_dropped_roots(key: &CandidateKey, list: &mut RootList, flag_roots: &Ro
         return;
     }
 
-    let dropped = list.record_supplied(key.authority.signer(), key.authority.roots());
+    let dropped = list.record_supplied(&key.authority);
     for root in dropped.iter().filter(|root| !flag_roots.has_key_of(root)) {
         match list.state_of(root) {
             Some(RootState::Previous { .. }) => list.retire_by_files(root),
@@ -374,10 +379,9 @@ fn build_authority(
         .with_roots(roots, renewing, list.revision(), warnings, now)
         .map_err(|error| KeyRejection::unfit(key, error))?;
 
-    let longest_ttl = list.service.longest_ttl.unwrap_or_default();
     let kept = context
         .published
-        .crls_to_keep(&authority, longest_ttl, context.proven);
+        .crls_to_keep(&authority, list, context.proven);
     Ok(authority.with_inherited_crls(kept, now))
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Only the ConfigMaps in the storage namespace count, because tenants can write the others.
 
-use std::time::Duration;
-
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
@@ -14,6 +12,7 @@ use time::OffsetDateTime;
 
 use super::authority::{Authority, TtlPolicy, trust_in, v1_crl_issuer};
 use super::bundle::RootBundle;
+use super::certificate::ParsedCertificate;
 use super::distribution::{self, CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP};
 use super::ownership::writer_of;
 use super::root_list::{RootList, stored};
@@ -107,18 +106,23 @@ impl PublishedTrust {
         trust_bundle(&self.roots, &self.crls, trust_domain)
     }
 
+    pub(crate) fn has_crl_of(&self, issuer: &ParsedCertificate) -> bool {
+        let mut lists = self
+            .crls
+            .iter()
+            .filter_map(|der| RevocationList::parse(der));
+        lists.any(|list| list.is_of(&issuer.subject))
+    }
+
     /// Returns the published CRLs that must be kept, because `stored`, the authority from the CA's
     /// files or Secret, has no version of them that is as new. A former issuer's CRL is kept while
     /// that issuer's certificates can still be valid.
     pub(crate) fn crls_to_keep(
         &self,
         stored: &Authority,
-        configured_ttl: Duration,
+        roots: &RootList,
         now: OffsetDateTime,
     ) -> Vec<CertificateRevocationListDer<'static>> {
-        // Earlier certificates may have been issued with a longer lifetime than the one that is
-        // configured now.
-        let longest_ttl = configured_ttl.max(TtlPolicy::default().max);
         let now = Timestamp::from(now);
         let signer_end = Timestamp::from(stored.expires_at());
 
@@ -132,10 +136,10 @@ impl PublishedTrust {
                 continue;
             };
 
-            // The certificates that a CRL covers have expired once the longest lifetime has passed
-            // since its issue. But the ConfigMaps hold the only copy, so a clock that is past the
-            // signer's own expiry, and may be wrong, does not end it.
-            let has_ended = list.this_update + longest_ttl <= now && now < signer_end;
+            // The ConfigMaps hold the only copy, so a clock that is past the signer's own expiry,
+            // and may be wrong, does not end a CRL.
+            let has_ended =
+                needed_until(&list, roots).is_some_and(|end| end < now) && now < signer_end;
             // Some peers require even an empty CRL, but an empty version 1 CRL is not worth
             // keeping, because ztunnel rejects it.
             let is_useful = !list.is_empty() || v1_crl_issuer(der).is_none();
@@ -159,6 +163,19 @@ impl PublishedTrust {
         }
         kept
     }
+}
+
+/// Returns how long workloads need the CRL of a former issuer, or `None` if no end is known.
+fn needed_until(list: &RevocationList, roots: &RootList) -> Option<Timestamp> {
+    // An entry can name an intermediate, whose leaked key signs new certificates for as long as its
+    // chain is valid.
+    if !list.is_empty() {
+        return roots.issuer_expiry(list).map(Timestamp::from);
+    }
+
+    // An empty CRL only serves the workload certificates that were issued under it.
+    let longest_ttl = roots.service.longest_ttl.unwrap_or_default();
+    Some(list.this_update + longest_ttl.max(TtlPolicy::default().max))
 }
 
 /// Reads a ConfigMap of the storage namespace. The inner error is a missing permission. A damaged

@@ -14,9 +14,11 @@ pub(crate) mod stored;
 use std::time::Duration;
 
 use portcullis_base::clock::Timestamp;
+use portcullis_tls::path::RevocationList;
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 
+use crate::authority::Authority;
 use crate::bundle::RootBundle;
 use crate::certificate::{ParsedCertificate, RootFingerprint};
 
@@ -155,6 +157,9 @@ pub struct RootList {
     roots: Vec<ListedRoot>,
     /// `None` in a list written by 0.5 or earlier, so that an upgrade treats no root as dropped.
     supplied: Option<SuppliedRoots>,
+    /// The signing certificates that a plugged-in CA has used, and their chains. They tell a new
+    /// certificate from a restored one, and show how long a CRL is needed.
+    issuers: Vec<ParsedCertificate>,
 }
 
 impl RootList {
@@ -332,35 +337,60 @@ impl RootList {
         self.rotation().is_none() && supplied.is_some_and(|supplied| supplied.has_retired)
     }
 
-    /// Records the `roots` in the files that supply `signer`, and returns the roots that the files
+    /// Records the certificates in a plugged-in CA's `files`, and returns the roots that the files
     /// have dropped.
     ///
-    /// Files with another signing certificate drop nothing, because they may be a restored backup.
-    pub(crate) fn record_supplied(
-        &mut self,
-        signer: &ParsedCertificate,
-        roots: &RootBundle,
-    ) -> RootBundle {
-        let mut current = SuppliedRoots {
-            signer: signer.fingerprint().to_string(),
-            roots: roots.iter().map(ParsedCertificate::key_digest).collect(),
-            has_retired: false,
-        };
+    /// Files that return to an earlier signing certificate drop nothing, because they may be a
+    /// restored backup.
+    pub(crate) fn record_supplied(&mut self, files: &Authority) -> RootBundle {
+        let (signer, roots) = (files.signer(), files.roots());
+        let fingerprint = signer.fingerprint().to_string();
+        let is_new = self.is_new_signer(signer);
+        let before = self.supplied.take();
+        let before = before.filter(|before| is_new || before.signer == fingerprint);
 
         let mut dropped = RootBundle::default();
-        if let Some(before) = &self.supplied
-            && before.signer == current.signer
-        {
-            current.has_retired = before.has_retired;
-            for root in self.iter().map(|listed| &listed.certificate) {
-                if before.roots.contains(&root.key_digest()) && !roots.has_key_of(root) {
-                    dropped.insert(root.clone());
-                }
+        for ListedRoot { certificate, state } in self.iter() {
+            let digest = certificate.key_digest();
+            let was_supplied = before.iter().any(|before| before.roots.contains(&digest))
+                || (is_new && *state == RootState::peer(PeerOrigin::Files));
+            if was_supplied && !roots.has_key_of(certificate) {
+                dropped.insert(certificate.clone());
             }
         }
 
-        self.supplied = Some(current);
+        self.supplied = Some(SuppliedRoots {
+            signer: fingerprint,
+            roots: roots.iter().map(ParsedCertificate::key_digest).collect(),
+            has_retired: before.is_some_and(|before| before.has_retired),
+        });
+        for issuer in std::iter::once(signer).chain(files.chain()) {
+            if !self.issuers.contains(issuer) {
+                self.issuers.push(issuer.clone());
+            }
+        }
         dropped
+    }
+
+    /// Returns whether `signer` succeeds all recorded certificates, so that no backup can hold it.
+    fn is_new_signer(&self, signer: &ParsedCertificate) -> bool {
+        let is_predecessor =
+            |known: &ParsedCertificate| known != signer && known.not_before <= signer.not_before;
+        !self.issuers.is_empty() && self.issuers.iter().all(is_predecessor)
+    }
+
+    /// Returns when the issuer of `crl` expires, or `None` if the list does not know that issuer.
+    pub(crate) fn issuer_expiry(&self, crl: &RevocationList) -> Option<OffsetDateTime> {
+        let roots = self.iter().map(|listed| &listed.certificate);
+        roots
+            .chain(&self.issuers)
+            .filter(|issuer| crl.is_of(&issuer.subject))
+            .map(|issuer| issuer.not_after)
+            .max()
+    }
+
+    pub(crate) fn retain_issuers(&mut self, is_needed: impl Fn(&ParsedCertificate) -> bool) {
+        self.issuers.retain(is_needed);
     }
 
     /// Records a root that a file or flag names. Only a root that is unlisted or of unknown origin

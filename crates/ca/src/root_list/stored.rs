@@ -28,6 +28,9 @@ struct ListDocument {
     roots: Vec<RootDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
     supplied: Option<SuppliedRoots>,
+    /// DER in base64.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    issuers: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,13 +80,14 @@ pub async fn write<S: CaStore>(
 pub fn encode(list: &RootList) -> String {
     let document_of = |listed: &ListedRoot| RootDocument {
         state: listed.state,
-        certificate: STANDARD.encode(listed.certificate.der()),
+        certificate: encode_certificate(&listed.certificate),
     };
     let document = ListDocument {
         revision: list.revision,
         service: list.service.clone(),
         roots: list.iter().map(document_of).collect(),
         supplied: list.supplied.clone(),
+        issuers: list.issuers.iter().map(encode_certificate).collect(),
     };
     serde_json::to_string(&document).unwrap_or_default()
 }
@@ -96,12 +100,24 @@ pub fn decode(text: &str) -> Option<RootList> {
         service: document.service,
         roots: Vec::new(),
         supplied: document.supplied,
+        issuers: Vec::new(),
     };
     for root in document.roots {
-        let der = STANDARD.decode(root.certificate).ok()?;
-        list.set(&ParsedCertificate::from_der(der.into()).ok()?, root.state);
+        list.set(&decode_certificate(&root.certificate)?, root.state);
+    }
+    for issuer in document.issuers {
+        list.issuers.push(decode_certificate(&issuer)?);
     }
     Some(list)
+}
+
+fn encode_certificate(certificate: &ParsedCertificate) -> String {
+    STANDARD.encode(certificate.der())
+}
+
+fn decode_certificate(text: &str) -> Option<ParsedCertificate> {
+    let der = STANDARD.decode(text).ok()?;
+    ParsedCertificate::from_der(der.into()).ok()
 }
 
 #[cfg(test)]
@@ -163,6 +179,13 @@ mod tests {
     fn the_supplied_roots_keep_their_stored_form() {
         let supplied = r#"],"supplied":{"signer":"ab","roots":["cd"]}}"#;
         let text = stored_list().replace("]}", supplied);
+        assert_eq!(encode(&decode(&text).unwrap()), text);
+    }
+
+    #[test]
+    fn the_issuers_keep_their_stored_form() {
+        let issuer = encode_certificate(TestCa::root(ca_params("mesh")).signer());
+        let text = stored_list().replace("]}", &format!(r#"],"issuers":["{issuer}"]}}"#));
         assert_eq!(encode(&decode(&text).unwrap()), text);
     }
 

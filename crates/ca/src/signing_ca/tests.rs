@@ -63,8 +63,10 @@ impl Mesh {
 
     fn plug_text(&self, signer: &TestCa, roots: String, lists: &str) {
         let mut secret = RawSecret::new(ObjectName::new(STORAGE, "cacerts"), "kubernetes.io/tls");
+        let mut chain = signer.signer().to_pem();
+        chain.extend(signer.chain().iter().skip(1).map(ParsedCertificate::to_pem));
         let files = [
-            ("tls.crt", signer.signer().to_pem()),
+            ("tls.crt", chain),
             ("tls.key", signer.key.serialize_pem()),
             ("ca.crt", roots),
             ("ca-crl.pem", lists.into()),
@@ -81,6 +83,20 @@ impl Mesh {
             .contents()
             .secrets
             .insert(secret.name.clone(), RawSecret { version, ..secret });
+    }
+
+    fn secret(&self, name: &str) -> RawSecret {
+        self.store.contents().secrets[&ObjectName::new(STORAGE, name)].clone()
+    }
+
+    /// Cuts the root list off at a field that an earlier release lacks, and deletes the CA's copy.
+    fn truncate_list(&self, field: &str) {
+        self.lose();
+        let mut contents = self.store.contents();
+        let name = ObjectName::new(STORAGE, LEGACY_MAP);
+        let map = contents.config_maps.get_mut(&name).unwrap();
+        let list = map.data.get_mut("portcullis-roots").unwrap();
+        list.replace_range(list.find(field).unwrap().., "}");
     }
 
     fn own_secret(&self) -> RawSecret {
@@ -360,25 +376,59 @@ async fn a_peer_leaves_with_the_files_unless_a_command_added_it() {
 }
 
 #[tokio::test]
-async fn files_with_another_signing_certificate_drop_no_root() {
-    let (mesh, (old, first), (new, second)) = (Mesh::new(), company(), company());
-    let earlier = old.below(params("earlier"));
+async fn files_with_an_earlier_signing_certificate_drop_no_root() {
+    let (mesh, (root, first), (peer, _)) = (Mesh::new(), company(), company());
+    let second = root.below(params("second"));
+    let mut older = params("older");
+    older.not_before -= hours(1);
 
-    // The cases are a restored backup, and then a switch that workloads have not seen yet.
-    for (signer, kept, missing) in [(&earlier, &old, &new), (&second, &new, &old)] {
-        mesh.plug(&first, &[&old, &new], "");
-        let mut ca = mesh.start().await.unwrap();
+    mesh.plug(&first, &[&root], "");
+    let mut ca = mesh.start().await.unwrap();
+    mesh.plug(&second, &[&root, &peer], "");
+    ca.reconcile(NOW).await;
 
-        mesh.plug(signer, &[kept], "");
+    // The CA has seen the first backup, and only knows the date of the other.
+    for restored in [&first, &root.below(older)] {
+        mesh.plug(restored, &[&root], "");
         for _ in 0..2 {
             ca.reconcile(NOW).await;
         }
-        assert!(mesh.leaf().is_issued_by(signer.signer()) && mesh.trusts(missing.signer()));
+        assert!(mesh.leaf().is_issued_by(restored.signer()) && mesh.trusts(peer.signer()));
         assert_eq!(
             ca.warnings(NOW),
-            [TrustWarning::RootNotInFiles(missing.signer().describe())]
+            [TrustWarning::RootNotInFiles(peer.signer().describe())]
         );
     }
+
+    mesh.plug(&root.below(params("third")), &[&root], "");
+    ca.reconcile(NOW).await;
+    assert!(!mesh.trusts(peer.signer()));
+}
+
+#[tokio::test]
+async fn a_new_signing_certificate_drops_the_roots_that_its_files_lack() {
+    let (mesh, (old, first), (new, second)) = (Mesh::new(), company(), company());
+    let [(one, _), (other, _)] = [company(), company()];
+    let trusted_with = async |signer: &TestCa, roots: &[&TestCa]| {
+        mesh.plug(signer, roots, "");
+        mesh.start().await.unwrap();
+        assert!(mesh.leaf().is_issued_by(signer.signer()));
+        [&old, &one, &other].map(|root| mesh.trusts(root.signer()))
+    };
+
+    trusted_with(&first, &[&old, &new, &one, &other]).await;
+    let renewed = old.below(params("renewed"));
+    let trusted = trusted_with(&renewed, &[&old, &new, &other]).await;
+    assert_eq!(trusted, [true, false, true]);
+
+    // Workloads still have certificates under the old root, so only a later edit drops it.
+    assert_eq!(trusted_with(&second, &[&new]).await, [true, false, false]);
+    let [third, fourth, fifth] = ["3", "4", "5"].map(|name| new.below(params(name)));
+    assert_eq!(trusted_with(&third, &[&new]).await, [true, false, false]);
+
+    trusted_with(&fourth, &[&old, &new]).await;
+    assert_eq!(trusted_with(&fifth, &[&new]).await, [false; 3]);
+    assert_eq!(mesh.state_of(old.signer()).await, Some(RootState::Retired));
 }
 
 #[tokio::test]
@@ -390,14 +440,7 @@ async fn upgrade_retires_no_previously_dropped_root() {
     }
 
     // A root list from 0.5 has no record of the files.
-    mesh.lose();
-    {
-        let mut contents = mesh.store.contents();
-        let name = ObjectName::new(STORAGE, LEGACY_MAP);
-        let map = contents.config_maps.get_mut(&name).unwrap();
-        let list = map.data.get_mut("portcullis-roots").unwrap();
-        list.replace_range(list.find(r#","supplied""#).unwrap().., "}");
-    }
+    mesh.truncate_list(r#","supplied""#);
     mesh.plug(&second, &[&new], "");
 
     for _ in 0..2 {

@@ -170,3 +170,50 @@ async fn former_signer_crl_is_kept_until_its_leaves_expire() {
     ca.reconcile(time).await;
     assert!(!mesh.lists().contains(&of_former));
 }
+
+#[tokio::test]
+async fn an_intermediate_stays_revoked_until_its_issuer_expires() {
+    let day = |days| NOW + time::Duration::days(days);
+    let lasting = |name, days| {
+        let mut params = params(name);
+        params.not_after = day(days);
+        params
+    };
+
+    for is_issuer_known in [true, false] {
+        let (mesh, root) = (Mesh::new(), TestCa::root(lasting("root", 900)));
+        let issuer = root.below(lasting("issuing", 500));
+        let [leaked, fresh] = ["leaked", "fresh"].map(|name| issuer.below(lasting(name, 400)));
+        let revocation = list(&issuer, &[&leaked.signer().serial], NOW);
+        let empty = list(&fresh, &[], NOW);
+        mesh.plug(&fresh, &[&root], &(revocation.clone() + &empty));
+        mesh.start().await.unwrap();
+        if !is_issuer_known {
+            mesh.truncate_list(r#","issuers""#);
+        }
+
+        let later = root.below(lasting("later", 900));
+        mesh.plug(&later, &[&root], &list(&later, &[], NOW));
+        for (days, is_revoked) in [(499, true), (501, !is_issuer_known)] {
+            let mut ca = mesh.start_at(day(days)).await.unwrap();
+            let booted = std::time::Instant::now();
+            for uptime in [Duration::ZERO, JUMP_GRACE, JUMP_GRACE] {
+                let time = ca.time(WallAndMonotonic {
+                    wall: day(days) + uptime,
+                    monotonic: booted + uptime,
+                });
+                mesh.put(mesh.secret("cacerts"));
+                ca.reconcile(time).await;
+            }
+            assert_eq!(mesh.lists().contains(&revocation), is_revoked, "{days}");
+            assert!(!mesh.lists().contains(&empty));
+        }
+
+        let list = mesh.commands().signer().await.unwrap().list;
+        assert!(!crate::root_list::stored::encode(&list).contains(&base64_of(&issuer)));
+    }
+}
+
+fn base64_of(ca: &TestCa) -> String {
+    data_encoding::BASE64.encode(ca.signer().der())
+}
