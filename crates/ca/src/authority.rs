@@ -92,6 +92,8 @@ pub struct Authority {
     trust: Trust,
     /// Set if `revocations` name the signing certificate or its chain.
     revoked: Option<ChainRefusal>,
+    /// Set while the key's root is still being distributed. The key then issues nothing.
+    is_waiting: bool,
     expires_at: OffsetDateTime,
     /// The roots whose certificates may authenticate their own renewal. `None` means all roots.
     renewing: Option<RenewableRoots>,
@@ -148,6 +150,7 @@ impl Authority {
             expires_at: signer.not_after,
             key,
             revoked: None,
+            is_waiting: false,
             renewing: None,
             list_revision: 0,
             inherited_lists: Vec::new(),
@@ -247,6 +250,7 @@ impl Authority {
             expires_at: self.signer.not_after,
             key: Arc::clone(&self.key),
             revoked: None,
+            is_waiting: self.is_waiting,
             renewing: self.renewing.clone(),
             list_revision: self.list_revision,
             inherited_lists: Vec::new(),
@@ -332,6 +336,7 @@ impl Authority {
     ) -> Result<IssuedCertificate, IssueError> {
         self.validate(&issued.leaf, &self.trust, now)
             .map_err(|refusal| rejection(refusal, &issued.leaf))?;
+        self.can_issue(now)?;
         Ok(issued)
     }
 
@@ -413,8 +418,17 @@ impl Authority {
     pub fn can_issue(&self, now: OffsetDateTime) -> Result<(), IssueError> {
         match &self.revoked {
             Some(refusal) => Err(IssueError::Rejected(refusal.clone())),
+            None if self.is_waiting => Err(IssueError::Waiting),
             None => self.check_validity(now),
         }
+    }
+
+    pub(crate) fn wait_for_phase_2(&mut self) {
+        self.is_waiting = true;
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.is_waiting
     }
 
     fn check_validity(&self, now: OffsetDateTime) -> Result<(), IssueError> {
@@ -534,6 +548,7 @@ impl Authority {
     /// Compares two authorities, ignoring formatting, root order and the root list revision.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         self.signer == other.signer
+            && self.is_waiting == other.is_waiting
             && self.chain == other.chain
             && self.revocations == other.revocations
             && self.inherited_lists == other.inherited_lists

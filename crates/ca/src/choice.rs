@@ -35,7 +35,7 @@ pub(crate) enum SignerRank {
     /// The key belongs to the signing root, but a CRL revokes it. It issues nothing, but the CRL
     /// must still be published.
     Revoked,
-    /// The key belongs to another trusted root, which is better than issuing nothing.
+    /// The key belongs to another trusted root, and is a last resort.
     StandsIn,
     /// No workload can depend on a root yet, so the key's own root becomes the signing root.
     Bootstraps,
@@ -257,7 +257,14 @@ fn evaluate_key<'a>(
         next_list.add_if_unknown(root, new);
     }
 
-    let authority = build_authority(key, &root, &next_list, context)?;
+    let mut authority = build_authority(key, &root, &next_list, context)?;
+
+    // Running workloads may lack the next root, and would reject its certificates. Its key still
+    // distributes the roots, so that phase 1 can complete.
+    if state.is_some_and(RootState::is_next) && list.has_valid_certificates(now) {
+        authority.wait_for_phase_2();
+    }
+
     if let Some(refusal) = authority.revocation() {
         // A revoked key issues nothing, so it must not displace the current signing root. If it is
         // under that root itself, or no root signs, it is kept so that its CRL is still published.
@@ -296,7 +303,7 @@ fn rank_key(
             // So the operator has distributed the root first, and now supplies its key.
             RootState::Peer { .. } if key.place == KeyOrigin::PluggedIn => SignerRank::Signs,
             // Workloads trust this root although it is not the signing root. Its key is a last
-            // resort, which is better than issuing nothing.
+            // resort.
             RootState::Peer { .. } | RootState::Next { .. } | RootState::Previous { .. } => {
                 SignerRank::StandsIn
             }

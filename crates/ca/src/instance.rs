@@ -139,7 +139,7 @@ pub enum InstanceError {
 /// A failure that the CA survives. The message completes a sentence whose subject is the CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaProblem {
-    #[error("waits, and neither issues nor writes anything: {0}")]
+    #[error("waits, and issues nothing: {0}")]
     Waiting(String),
     #[error("writes no Secrets and ConfigMaps, because it must be able to {requirement}: {error}")]
     Election { requirement: String, error: String },
@@ -262,12 +262,9 @@ impl Instance {
         let authority = controller.authority();
         let mut tasks = JoinSet::new();
 
-        let mut leadership = Leadership::start(
-            &store,
-            &options.controller.root.storage_namespace,
-            &options.pod,
-            stop.clone(),
-        );
+        let storage_namespace = options.controller.root.storage_namespace.clone();
+        let mut leadership =
+            Leadership::start(&store, &storage_namespace, &options.pod, stop.clone());
         controller.set_leadership(leadership.is_leader.clone());
 
         let (problem_sender, mut signer_problem) = watch::channel(None);
@@ -319,6 +316,12 @@ impl Instance {
             if problems != reported {
                 report(&problems);
                 reported = problems;
+            }
+
+            let is_waiting = authority.load().is_waiting();
+            metrics.is_waiting.set(is_waiting.into());
+            if is_waiting {
+                present_stored_identity(own.as_ref(), &store, &storage_namespace).await;
             }
 
             // With an RSA signer, this process's certificates get RSA keys, which are slow to
@@ -572,26 +575,16 @@ async fn wait_for_signer(
             // Once the CA is waiting, no error is fatal, because a restore can bring the files back
             // one by one.
             Err(error) if error.lacks_signer() || reported.is_some() => error.to_string(),
-            result => {
-                metrics.is_waiting.set(0);
-                return result;
+            Err(error) => return Err(error),
+            Ok(controller) => {
+                let is_waiting = controller.authority().load().is_waiting();
+                metrics.is_waiting.set(is_waiting.into());
+                return Ok(controller);
             }
         };
 
-        // Without a signer, a gateway in this process (`own`) can still join the mesh with a
-        // certificate that was issued earlier.
         let namespace = &options.controller.root.storage_namespace;
-        if let Some(own) = own
-            && own
-                .load_from_secret(store, namespace, now())
-                .await
-                .is_some()
-        {
-            tracing::info!(
-                "the gateway presents the certificate in the Secret of its account while the CA \
-                 waits"
-            );
-        }
+        present_stored_identity(own, store, namespace).await;
 
         metrics.is_waiting.set(1);
         let problem = CaProblem::Waiting(error);
@@ -600,6 +593,21 @@ async fn wait_for_signer(
             report(&[problem]);
         }
         sleep(WAITING_INTERVAL).await;
+    }
+}
+
+/// While the CA waits, a gateway in this process can still join the mesh with a certificate that
+/// was issued earlier.
+async fn present_stored_identity(own: Option<&OwnCertificate>, store: &AnyStore, namespace: &str) {
+    let Some(own) = own else { return };
+    if own
+        .load_from_secret(store, namespace, now())
+        .await
+        .is_some()
+    {
+        tracing::info!(
+            "the gateway presents the certificate in the Secret of its account while the CA waits"
+        );
     }
 }
 
@@ -613,7 +621,11 @@ fn current_problems(
     if let Some(problem) = controller.clock_problem() {
         problems.push(CaProblem::Clock(problem));
     } else if let Some(error) = controller.root_error() {
-        problems.push(CaProblem::Root(error.to_owned()));
+        if controller.authority().load().is_waiting() {
+            problems.push(CaProblem::Waiting(error.to_owned()));
+        } else {
+            problems.push(CaProblem::Root(error.to_owned()));
+        }
     }
     if let Some(error) = leadership.error.borrow().clone() {
         let requirement = leadership.requirement.clone();

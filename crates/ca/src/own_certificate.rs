@@ -137,11 +137,9 @@ impl OwnCertificate {
         authority: &Arc<Authority>,
         now: OffsetDateTime,
     ) -> Result<bool, OwnCertificateError> {
-        if self
-            .issuance
-            .as_ref()
-            .is_some_and(|issuance| issuance.is_current(authority, now))
-        {
+        let issuance = self.issuance.as_ref();
+        let is_current = issuance.is_some_and(|issuance| issuance.is_current(authority, now));
+        if is_current || authority.is_waiting() {
             return Ok(false);
         }
 

@@ -389,6 +389,17 @@ impl RootList {
             .max()
     }
 
+    /// Returns whether workloads can still have valid certificates from before the rotation.
+    pub(crate) fn has_valid_certificates(&self, now: OffsetDateTime) -> bool {
+        let last_signer = self.supplied.as_ref().and_then(|supplied| {
+            let mut issuers = self.issuers.iter();
+            issuers.find(|issuer| issuer.fingerprint().to_string() == supplied.signer)
+        });
+        let roots = self.roots(|state| state.is_trusted() && !state.is_next());
+        last_signer.is_none_or(|signer| now <= signer.not_after)
+            && !roots.without_expired(now).is_empty()
+    }
+
     pub(crate) fn retain_issuers(&mut self, is_needed: impl Fn(&ParsedCertificate) -> bool) {
         self.issuers.retain(is_needed);
     }

@@ -222,10 +222,11 @@ impl Service {
             .current_dir(state.folder.path())
             .stdout(Stdio::piped());
         let mut process = Process::spawn_with_log(&mut command);
-        let mut line = String::new();
-        BufReader::new(process.child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
+        let line = BufReader::new(process.child.stdout.take().unwrap())
+            .lines()
+            .map(Result::unwrap)
+            .find(|line| !line.contains("/metrics"))
+            .unwrap_or_default();
         let port = line.trim().rsplit(':').next().unwrap().to_owned();
         Self {
             _process: process,

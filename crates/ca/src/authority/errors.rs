@@ -64,6 +64,8 @@ pub enum IssueError {
     SignerExpired(OffsetDateTime),
     #[error("signing certificate is not valid before {0}: check the clock")]
     SignerNotYetValid(OffsetDateTime),
+    #[error("the key of the next root issues nothing before phase 2: see `portcullis ca show`")]
+    Waiting,
     #[error("peers would reject the certificate: {0}")]
     Rejected(ChainRefusal),
     #[error("the name constraints of the CA do not permit all of these names: {0}")]
@@ -79,6 +81,7 @@ impl IssueError {
             Self::Ttl { .. } => "TTL_ERROR",
             Self::SignerExpired(_)
             | Self::SignerNotYetValid(_)
+            | Self::Waiting
             | Self::Rejected(_)
             | Self::Forbidden(_)
             | Self::Generation(_) => "CERT_GEN_ERROR",

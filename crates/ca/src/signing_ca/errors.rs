@@ -71,6 +71,11 @@ pub enum SignerProblem {
     )]
     StandIn(String),
     #[error(
+        "no key of the signing root can be used, and workloads may not trust the next root {0} \
+         yet: restore that key, or start phase 2 with `portcullis ca rotate-key`"
+    )]
+    Waiting(String),
+    #[error(
         "the Secret or files of the plugged-in CA were not found, so the CA signs with its \
          copy of the key: restore them, or point to them with --ca-dir"
     )]

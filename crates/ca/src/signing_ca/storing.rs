@@ -287,7 +287,9 @@ fn choice_problems(
     }
 
     let key = choice.key;
-    if choice.list.state_of(&choice.root) != Some(RootState::Signing) {
+    if choice.authority.is_waiting() {
+        problems.push(SignerProblem::Waiting(choice.root.describe()));
+    } else if choice.list.state_of(&choice.root) != Some(RootState::Signing) {
         problems.push(SignerProblem::StandIn(choice.root.describe()));
     // A spare that is not self-signed is the copy of a plugged-in CA whose original is gone.
     } else if key.place == KeyOrigin::Spare

@@ -9,14 +9,15 @@ use crate::accounts::AccountOptions;
 use crate::authority::TrustWarning;
 use crate::bundle::RootBundle;
 use crate::clock::{JUMP_GRACE, WallAndMonotonic};
-use crate::commands::{CommandError, Commands};
+use crate::commands::{CommandError, Commands, RotateKeyOptions};
 use crate::controller::{CaController, ControllerOptions};
 use crate::distribution::{CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP, RootConfigMaps};
 use crate::fixtures::{
     FORCED, HOUR, NOW, TestCa, account, ca_params, commands, hours, namespace, next_phase,
-    openssl_verify, revocation_list_at,
+    openssl_verify, revocation_list_at, web,
 };
 use crate::metrics::CaMetrics;
+use crate::own_certificate::OwnCertificate;
 use crate::root_list::{PeerOrigin, RootState};
 use crate::store::memory::MemoryStore;
 use crate::store::{RawConfigMap, RawSecret, ResourceVersion, StoreError};
@@ -477,6 +478,43 @@ async fn cert_manager_root_change_needs_trust_and_three_phases() {
         assert_eq!(observe(&mesh).await, (true, true, true));
         next_phase(&mesh.store).await;
         assert_eq!(observe(&mesh).await, (false, true, true));
+    }
+}
+
+#[tokio::test]
+async fn without_the_old_key_the_next_one_waits_for_phase_2() {
+    for has_old_signer_expired in [false, true] {
+        let (mesh, (old, _), (new, second)) = (Mesh::new(), company(), company());
+        let mut short = params("first");
+        short.not_after = NOW + hours(10);
+        mesh.plug(&old.below(short), &[&old], "");
+        mesh.start().await.unwrap();
+        let leaf = mesh.leaf();
+
+        mesh.lose();
+        mesh.plug(&second, &[&new], "");
+        mesh.commands().trust(&new.root_bundle()).await.unwrap();
+        let mut ca = mesh.start().await.unwrap();
+        assert!(mesh.leaf() == leaf && mesh.trusts(new.signer()));
+        assert!(ca.root_error().unwrap().contains("start phase 2"));
+
+        let identity = portcullis_tls::own_identity::OwnIdentity::default();
+        let mut gateway = OwnCertificate::new(web().id().clone(), HOUR, identity.clone());
+        gateway.refresh(&ca.authority().load_full(), NOW).unwrap();
+        assert!(identity.certificate().is_none());
+
+        if has_old_signer_expired {
+            ca.reconcile(NOW + hours(11)).await;
+        } else {
+            let settle = Some(Duration::ZERO);
+            let advance = RotateKeyOptions {
+                settle,
+                ..Default::default()
+            };
+            mesh.commands().advance(advance).await.unwrap();
+            ca.reconcile(NOW).await;
+        }
+        assert!(mesh.leaf().is_issued_by(second.signer()));
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +28,7 @@ const TIMEOUTS: ControlTimeouts = ControlTimeouts {
 pub async fn serve(
     listener: TcpListener,
     registry: Registry,
-    is_ready: Arc<AtomicBool>,
+    is_ready: impl Fn() -> bool + Clone + Send + Sync + 'static,
     stop: Stop,
 ) {
     let registry = Arc::new(registry);
@@ -43,14 +42,9 @@ pub async fn serve(
 
     port.serve(|stream, stop| {
         let registry = Arc::clone(&registry);
-        let is_ready = Arc::clone(&is_ready);
+        let is_ready = is_ready.clone();
         http1::serve(stream, TIMEOUTS, stop, move |request| {
-            ready(answer(
-                &request,
-                &registry,
-                is_ready.load(Ordering::Relaxed),
-                started,
-            ))
+            ready(answer(&request, &registry, is_ready(), started))
         })
     })
     .await;

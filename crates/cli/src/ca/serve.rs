@@ -178,6 +178,7 @@ pub async fn serve(context: CaContext, args: CaServeArgs) -> anyhow::Result<Exit
     let metrics = CaMetrics::default();
     let mut registry = Registry::default();
     metrics.register(&mut registry);
+    let is_waiting = metrics.is_waiting.clone();
     let stopped = stop_on_termination()?;
 
     let control_plane = args.xds.control_plane(&setup, &mut registry);
@@ -222,7 +223,9 @@ pub async fn serve(context: CaContext, args: CaServeArgs) -> anyhow::Result<Exit
     let mut admin_task = None;
     if let Some(listener) = admin {
         outln!("serving /metrics on {}", listener.local_addr()?);
-        let server = metrics_server::serve(listener, registry, is_ready.clone(), stopped.clone());
+        let is_ready = Arc::clone(&is_ready);
+        let probe = move || is_ready.load(Ordering::Relaxed) && is_waiting.get() == 0;
+        let server = metrics_server::serve(listener, registry, probe, stopped.clone());
         admin_task = Some(tokio::spawn(server));
     }
 

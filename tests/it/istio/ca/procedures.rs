@@ -190,6 +190,33 @@ fn immediate_root_replacement_with_restarts_loses_no_call() {
 }
 
 #[test]
+fn a_root_change_without_the_old_key_loses_no_call() {
+    let ((mesh, service), root) = (Mesh::start(), Authority::new("company"));
+    let (signer, before) = (root.intermediate("mesh"), mesh.credentials("web"));
+    drop(service);
+    for secret in [OWN, COPY] {
+        fs::remove_file(mesh.state.secret_path(secret)).unwrap();
+    }
+    mesh.plug(&signer, &root.pem());
+    fs::write(mesh.state.path("root.pem"), root.pem()).unwrap();
+    mesh.state.json(&["trust", "root.pem"]);
+
+    let [admin] = ports::free_addresses();
+    let admin_address = format!("--admin-address={admin}");
+    let _service = Service::start(&mesh.state, &[SERVE, &[&admin_address]].concat());
+    let readiness = || Client::plain(admin).get("localhost", "/readyz").status;
+    mesh.settle("both roots", |it| it.roots.contains(&root.pem()));
+    assert_eq!(mesh.credentials("web").chain, before.chain);
+    assert_eq!(readiness(), 503);
+    let issue = ["issue", "--spiffe", "spiffe://cluster.local/ns/shop/sa/web"];
+    assert_eq!(mesh.state.code(&issue), 1);
+
+    mesh.state.json(&["rotate-key", "--settle=0s"]);
+    mesh.settle("the new signer", |it| it.chain.contains(&signer.pem()));
+    eventually("readiness", || readiness() == 200);
+}
+
+#[test]
 fn a_leaked_root_is_replaced_without_a_wait() {
     replace_a_leaked_root(false);
 }
