@@ -35,6 +35,8 @@ const ACCOUNT_ANNOTATION: &str = "istio.io/service-account.name";
 /// The Secret annotation that lists the DNS names that its account requested. A renewal keeps a
 /// certificate's other names, but drops these once they are no longer requested.
 const REQUESTED_NAMES_ANNOTATION: &str = "ca.portcullis.dev/requested-dns-names";
+/// The same for the names that the CA's options give the account.
+const CONFIGURED_NAMES_ANNOTATION: &str = "ca.portcullis.dev/configured-dns-names";
 const NAME_PREFIX: &str = "istio.";
 
 /// Which ServiceAccounts get a Secret, and what its certificate contains.
@@ -52,7 +54,7 @@ pub struct AccountOptions {
     /// The names of the CA's own service. No account can request them, and the cluster domain is
     /// derived from them.
     pub ca_hosts: Vec<String>,
-    /// Removes DNS names that are neither configured nor requested from valid certificates.
+    /// Removes inherited DNS names, such as Citadel's, from valid certificates.
     pub prune_dns_names: bool,
     /// Writes RSA keys as PKCS#1 instead of PKCS#8.
     pub pkcs1: bool,

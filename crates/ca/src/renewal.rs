@@ -25,7 +25,7 @@ pub enum RenewalAction {
         until: Option<OffsetDateTime>,
     },
     Issue(IssueReason),
-    /// Update `root-cert.pem` only.
+    /// Update the roots and metadata, and keep the certificate.
     UpdateRoots,
     Delete,
     /// A Secret of another type has this name; the CA leaves it unchanged.

@@ -6,13 +6,13 @@ use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use time::OffsetDateTime;
 
 use super::{
-    ACCOUNT_ANNOTATION, AccountNames, AccountOptions, CERT_CHAIN, KEY, REQUESTED_NAMES_ANNOTATION,
-    ROOT_CERT, SECRET_TYPE,
+    ACCOUNT_ANNOTATION, AccountNames, AccountOptions, CERT_CHAIN, CONFIGURED_NAMES_ANNOTATION, KEY,
+    REQUESTED_NAMES_ANNOTATION, ROOT_CERT, SECRET_TYPE,
 };
 use crate::authority::{Authority, BACKDATE};
 use crate::bundle::RootBundle;
 use crate::certificate::ParsedCertificate;
-use crate::ownership::ENVIRONMENT_LABEL;
+use crate::ownership::{ENVIRONMENT_LABEL, writer_of};
 use crate::renewal::{IssueReason, RenewalAction, StoredChain};
 use crate::store::{Namespace, RawSecret, ServiceAccount};
 
@@ -70,7 +70,12 @@ pub fn plan(
             Ok(stored)
                 if has_expected_names(&stored.leaf, account, existing, authority, options, now) =>
             {
-                stored.plan(name, authority, &options.grace, now)
+                match stored.plan(name, authority, &options.grace, now) {
+                    RenewalAction::Keep { .. } if needs_record(name, existing, options) => {
+                        RenewalAction::UpdateRoots
+                    }
+                    action => action,
+                }
             }
             Ok(_) => RenewalAction::Issue(IssueReason::NamesChanged),
             Err(reason) => RenewalAction::Issue(reason),
@@ -151,14 +156,25 @@ pub(super) fn inherited_names(
         _ => Vec::new(),
     };
 
-    // Requested names do not carry over, so that withdrawing a request removes them.
-    names.retain(|name| !requested_names(secret).any(|requested| requested == name));
+    // Recorded names do not carry over, so that they can be withdrawn.
+    for annotation in [REQUESTED_NAMES_ANNOTATION, CONFIGURED_NAMES_ANNOTATION] {
+        names.retain(|name| !recorded_names(secret, annotation).any(|recorded| recorded == name));
+    }
     names
 }
 
-/// Returns the DNS names that the account requested when the certificate in `secret` was issued.
-fn requested_names(secret: &RawSecret) -> impl Iterator<Item = &str> {
-    let list = secret.annotations.get(REQUESTED_NAMES_ANNOTATION);
+/// Returns whether `secret` lacks the record of its configured names, as after an upgrade. A name
+/// that is removed later would then count as inherited. A takeover leaves Citadel's Secrets, which
+/// have no writer label, unchanged.
+fn needs_record(account: &ObjectName, secret: &RawSecret, options: &AccountOptions) -> bool {
+    let configured = options.dns_names.of(&account.namespace, &account.name);
+    writer_of(&secret.labels).is_some()
+        && recorded_names(secret, CONFIGURED_NAMES_ANNOTATION).ne(configured)
+}
+
+/// Returns the DNS names in one of the Secret's annotations.
+fn recorded_names<'a>(secret: &'a RawSecret, annotation: &str) -> impl Iterator<Item = &'a str> {
+    let list = secret.annotations.get(annotation);
     list.into_iter().flat_map(|list| list.split(','))
 }
 
@@ -194,11 +210,12 @@ fn has_expected_names(
     // name the same account.
     let is_for_account = leaf.uris == [names.id().to_string()]
         && annotated_account.is_some_and(|name| **name == *account.name.name);
-    // The Secret records which DNS names the account requested. A withdrawn request needs a new
-    // certificate, although other extra names are tolerated below.
+    // A withdrawn name needs a new certificate, although other extra names are tolerated below.
     let is_request_unchanged =
-        requested_names(secret).eq(names.requested().iter().map(String::as_str));
-    if !is_for_account || !is_request_unchanged {
+        recorded_names(secret, REQUESTED_NAMES_ANNOTATION).eq(names.requested());
+    let is_still_configured = recorded_names(secret, CONFIGURED_NAMES_ANNOTATION)
+        .all(|recorded| names.dns().iter().any(|name| name == recorded));
+    if !is_for_account || !is_request_unchanged || !is_still_configured {
         return false;
     }
 

@@ -16,8 +16,8 @@ use time::OffsetDateTime;
 use super::history::SecretState;
 use super::plan::{expected_names, inherited_names};
 use super::{
-    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, REQUESTED_NAMES_ANNOTATION, ROOT_CERT,
-    SECRET_TYPE, account_name, managed, plan, secret_name,
+    ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, CONFIGURED_NAMES_ANNOTATION, KEY,
+    REQUESTED_NAMES_ANNOTATION, ROOT_CERT, SECRET_TYPE, account_name, managed, plan, secret_name,
 };
 use crate::authority::{Authority, IssueError};
 use crate::csr::CertifiableKey;
@@ -182,9 +182,20 @@ pub(crate) async fn reconcile_changed<S: CaStore>(
             return (name, action, Ok(ReconcileOutcome::Deferred));
         }
 
+        // In an unmanaged namespace, the certificate may still have names that are withdrawn.
+        let updated = existing
+            .filter(|_| action == RenewalAction::UpdateRoots && managed(namespace, options))
+            .map(|secret| with_configured_names(secret.clone(), &name, options));
+
         let issue = |key| issue(&name, key, account, existing, authority, options, now);
         let outcome = writer
-            .apply(&secret_name(&name), existing, &action, issue, now)
+            .apply(
+                &secret_name(&name),
+                updated.as_ref().or(existing),
+                &action,
+                issue,
+                now,
+            )
             .await;
         (name, action, outcome)
     };
@@ -313,15 +324,7 @@ fn issue(
     secret
         .annotations
         .insert(ACCOUNT_ANNOTATION.to_owned(), name.name.to_string());
-    // The annotation records which names the account requested. The next renewal does not inherit
-    // those, so that a withdrawn name disappears.
-    secret.annotations.remove(REQUESTED_NAMES_ANNOTATION);
-    if !names.requested().is_empty() {
-        secret.annotations.insert(
-            REQUESTED_NAMES_ANNOTATION.to_owned(),
-            names.requested().join(","),
-        );
-    }
+    record_names(&mut secret, REQUESTED_NAMES_ANNOTATION, names.requested());
 
     secret.data.insert(
         CERT_CHAIN.to_owned(),
@@ -338,7 +341,28 @@ fn issue(
     secret.owner = account
         .filter(|account| !account.uid.is_empty())
         .map(ServiceAccount::reference);
-    Ok(secret)
+    Ok(with_configured_names(secret, name, options))
+}
+
+fn with_configured_names(
+    mut secret: RawSecret,
+    account: &ObjectName,
+    options: &AccountOptions,
+) -> RawSecret {
+    let names = options.dns_names.of(&account.namespace, &account.name);
+    record_names(&mut secret, CONFIGURED_NAMES_ANNOTATION, names);
+    secret
+}
+
+/// Lists `names` in an annotation, so that the next certificate does not inherit them.
+fn record_names(secret: &mut RawSecret, annotation: &str, names: &[String]) {
+    if names.is_empty() {
+        secret.annotations.remove(annotation);
+    } else {
+        secret
+            .annotations
+            .insert(annotation.to_owned(), names.join(","));
+    }
 }
 
 impl ReconcileSummary {

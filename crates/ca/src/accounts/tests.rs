@@ -440,12 +440,47 @@ fn grace_ratios_outside_0_to_1_are_rejected() {
     assert!(with(1.01).is_err() && with(-0.1).is_err() && with(f64::NAN).is_err());
 }
 
+/// Returns a Secret as Citadel leaves it: its certificate has a name that nothing records.
 async fn with_unconfigured_name() -> Fixture {
     let mut fixture = Fixture::new().await;
     fixture.options.dns_names = CustomDnsNames::parse("web.shop:web.example").0;
     fixture.pass(NOW).await;
     fixture.options.dns_names = CustomDnsNames::default();
+    for secret in fixture.store.contents().secrets.values_mut() {
+        secret.annotations.remove(CONFIGURED_NAMES_ANNOTATION);
+    }
     fixture
+}
+
+#[tokio::test]
+async fn a_removed_name_leaves_the_secret_and_an_inherited_one_stays() {
+    let mut fixture = with_unconfigured_name().await;
+    for (configured, expected) in [
+        (
+            "web.shop:a.example,web.shop:b.example",
+            &["a.example", "b.example", "web.example"][..],
+        ),
+        ("web.shop:b.example", &["b.example", "web.example"]),
+        ("", &["web.example"]),
+    ] {
+        fixture.options.dns_names = CustomDnsNames::parse(configured).0;
+        fixture.pass(NOW).await;
+        assert_eq!(fixture.leaf().dns_names, expected);
+        assert!(fixture.pass(NOW).await.is_unchanged());
+    }
+}
+
+#[tokio::test]
+async fn a_name_from_an_earlier_release_can_be_removed_before_a_renewal() {
+    let mut fixture = with_unconfigured_name().await;
+    let leaf = fixture.leaf();
+    fixture.options.dns_names = CustomDnsNames::parse("web.shop:web.example").0;
+    fixture.pass(NOW).await;
+    assert!(fixture.leaf() == leaf && fixture.pass(NOW).await.is_unchanged());
+
+    fixture.options.dns_names = CustomDnsNames::default();
+    fixture.pass(NOW).await;
+    assert!(fixture.leaf().dns_names.is_empty());
 }
 
 #[tokio::test]

@@ -114,8 +114,7 @@ pub struct CaServeArgs {
     /// Additional DNS names for ServiceAccounts, as ACCOUNT.NAMESPACE:DNSNAME,…
     #[arg(long, value_name = "LIST", default_value = "")]
     custom_dns_names: String,
-    /// Remove unconfigured DNS names from certificates in Secrets. Otherwise a valid certificate
-    /// keeps its names.
+    /// Remove inherited DNS names, such as Citadel's, from certificates in Secrets.
     #[arg(long, switch(), default_value_t = false)]
     prune_dns_names: bool,
     /// Run the CSR service without creating Secrets for ServiceAccounts.

@@ -42,8 +42,7 @@ super::generate::topic! {
     /// `account.namespace:name`.
     ca_custom_dns_names: Vec<String> = Vec::new(),
         Restart("the CA is started with the process"), None, "web.shop:web.shop.svc";
-    /// Removes DNS names that aren't configured from the certificates in ServiceAccount Secrets. By
-    /// default, a valid certificate keeps its names.
+    /// Removes inherited DNS names, such as Citadel's, from the certificates in Secrets.
     ca_prune_dns_names: bool = false,
         Restart("the CA is started with the process"), None, "true";
     /// Signs the PodCertificateRequests for this signer name, and publishes its ClusterTrustBundle.

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use rcgen::{GeneralSubtree, NameConstraints};
 
 use super::*;
-use crate::accounts::{CERT_CHAIN, ReconcileSummary, reconcile_all};
+use crate::accounts::{CERT_CHAIN, CONFIGURED_NAMES_ANNOTATION, ReconcileSummary, reconcile_all};
 use crate::certificate::ParsedCertificate;
 use crate::fixtures::{NOW, TestCa, account, authority, ca_params, hours, openssl_verify};
 use crate::identity::CustomDnsNames;
@@ -164,6 +164,9 @@ async fn withdrawn_names_are_dropped_and_inherited_ones_stay() {
     shop.options.dns_names = CustomDnsNames::parse("web.shop:old.shop.svc").0;
     shop.reconcile(NOW).await;
     shop.options.dns_names = CustomDnsNames::default();
+    for secret in shop.store.contents().secrets.values_mut() {
+        secret.annotations.remove(CONFIGURED_NAMES_ANNOTATION);
+    }
 
     shop.annotate("web");
     shop.reconcile(NOW).await;
