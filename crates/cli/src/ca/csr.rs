@@ -1,6 +1,6 @@
 //! `ca csr`: requests a certificate from a running CSR service.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::issue::{IssuedBundle, write_bundle};
 use super::output::{CertificateView, Printer};
-use super::{CaContext, duration, now, read, read_roots};
+use super::{CaContext, Switch as _, duration, now, read, read_roots};
 
 #[derive(Args)]
 pub struct CsrArgs {
@@ -54,6 +54,10 @@ pub struct CsrArgs {
     /// Output directory for cert-chain.pem, key.pem and root-cert.pem. Default: standard output.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Accept a certificate that lacks DNS names of the one that it replaces. Otherwise the command
+    /// fails and writes nothing.
+    #[arg(long, switch(), default_value_t = false)]
+    prune_dns_names: bool,
 }
 
 /// Generates a key, requests a certificate for it as a workload would, and writes the result.
@@ -67,7 +71,7 @@ pub async fn csr(context: &CaContext, args: CsrArgs, output: Printer) -> anyhow:
     let request = request(&args, &key)?;
 
     let identity = identity(&args)?;
-    let previous_names = identity.as_ref().map(dns_names).unwrap_or_default();
+    let replaced = replaced_certificates(identity.as_ref(), args.out.as_deref());
 
     let anchors = roots.iter().map(ParsedCertificate::der);
     let sender = client::connect(
@@ -103,6 +107,12 @@ pub async fn csr(context: &CaContext, args: CsrArgs, output: Printer) -> anyhow:
         "the CSR service returned a certificate for another key"
     );
 
+    if !args.prune_dns_names {
+        for previous in &replaced {
+            require_dns_names(previous, &leaf)?;
+        }
+    }
+
     let bundle = IssuedBundle {
         certificate: CertificateView::new(&leaf, now()),
         cert_chain,
@@ -110,48 +120,47 @@ pub async fn csr(context: &CaContext, args: CsrArgs, output: Printer) -> anyhow:
         root_cert: root_cert.clone(),
     };
     write_bundle(bundle, args.out.as_deref(), output)?;
-
-    // A certificate for another workload is not a renewal, so its names cannot be compared.
-    if args.impersonate.is_none() {
-        warn_about_lost_names(&previous_names, &leaf);
-    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn dns_names((chain, _): &ClientKeyPair) -> Vec<String> {
-    let leaf = chain.first().cloned().map(ParsedCertificate::from_der);
-    match leaf {
-        Some(Ok(leaf)) => leaf.dns_names,
-        _ => Vec::new(),
-    }
+/// Returns the client certificate and the certificate in `out`, as far as they are valid.
+fn replaced_certificates(
+    identity: Option<&ClientKeyPair>,
+    out: Option<&Path>,
+) -> Vec<ParsedCertificate> {
+    let presented = identity.and_then(|(chain, _)| chain.first().cloned());
+    let stored = out.and_then(|out| read(&out.join("cert-chain.pem")).ok());
+
+    let mut leaves = Vec::new();
+    leaves.extend(presented.and_then(|der| ParsedCertificate::from_der(der).ok()));
+    leaves.extend(stored.and_then(|pem| ParsedCertificate::first_from_pem(&pem).ok()));
+    leaves.retain(|leaf| leaf.is_valid_at(now()));
+    leaves
 }
 
-/// Warns about DNS names that the renewed certificate no longer covers.
-///
-/// The service does not copy names from the previous certificate, or a withdrawn name would renew
-/// itself forever. This is not an error, because the workload still needs its identity renewed.
-fn warn_about_lost_names(previous: &[String], renewed: &ParsedCertificate) {
-    let Some(Ok(id)) = renewed.uris.first().map(|uri| SpiffeId::parse(uri)) else {
-        return;
-    };
-    let account = format!("{}.{}", id.service_account(), id.namespace());
-
-    let lost = previous
-        .iter()
-        .filter(|name| !renewed.dns_names.contains(name));
-    let (names, entries): (Vec<_>, Vec<_>) = lost
-        .map(|name| (name.as_str(), format!("{account}:{name}")))
-        .unzip();
-    if !names.is_empty() {
-        errln!(
-            "warning: the new certificate no longer covers {}, so clients that verify such a name \
-             will reject it. If that is not intended, list the Service in the account's \
-             {SERVICES_ANNOTATION} annotation, or run `ca serve` with --custom-dns-names {}, and \
-             renew again.",
-            names.join(", "),
-            entries.join(",")
-        );
+/// Fails if `renewed` lacks a DNS name that the same workload has in `previous`. The service does
+/// not copy names from the previous certificate, or a withdrawn name would renew itself forever.
+fn require_dns_names(
+    previous: &ParsedCertificate,
+    renewed: &ParsedCertificate,
+) -> anyhow::Result<()> {
+    let mut lost = previous.dns_names.clone();
+    lost.retain(|name| !renewed.dns_names.contains(name));
+    if lost.is_empty() || previous.uris != renewed.uris {
+        return Ok(());
     }
+
+    let id = SpiffeId::parse(renewed.uris.first().map_or("", String::as_str))?;
+    let account = format!("{}.{}", id.service_account(), id.namespace());
+    let entries = Vec::from_iter(lost.iter().map(|name| format!("{account}:{name}")));
+    anyhow::bail!(
+        "the certificate of {id} was not replaced, because the new one does not cover {}. To keep \
+         the names, list the Service in the account's {SERVICES_ANNOTATION} annotation, or run \
+         `ca serve` with --custom-dns-names {}, and renew again. To drop them, add \
+         --prune-dns-names",
+        lost.join(", "),
+        entries.join(",")
+    )
 }
 
 /// Builds the gRPC request for a certificate for `key`, with the caller's token if there is one.

@@ -38,16 +38,18 @@ fn covers(state: &State, host: &str) -> bool {
     output.unwrap().status.success()
 }
 
-/// Renews the certificate in the folder `web`, and returns the warnings.
-fn renew(state: &State, service: &Service) -> String {
+/// Renews the certificate in the folder `web`, or returns the error.
+fn renew(state: &State, service: &Service, flags: &str) -> Result<(), String> {
     let command = format!(
-        "csr --address {} --client-cert web/cert-chain.pem --client-key web/key.pem --out web",
+        "csr --address {} --client-cert web/cert-chain.pem --client-key web/key.pem {flags}",
         service.address
     );
     let output = state.run(&Vec::from_iter(command.split(' ')));
-    let warnings = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{warnings}");
-    warnings
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(String::from_utf8(output.stderr).unwrap())
+    }
 }
 
 #[test]
@@ -65,32 +67,33 @@ fn account_has_its_service_names_until_it_withdraws_them() {
 
     // The service reads the accounts independently of the Secrets.
     eventually("a renewal with the names", || {
-        renew(&state, &service);
-        covers(&state, "web.shop.svc")
+        renew(&state, &service, "--out web")
     });
 
     annotate(&state, "");
     eventually("no names", || state.leaf(WEB).dns_names.is_empty());
     eventually("a renewal without the names", || {
-        renew(&state, &service).contains("no longer covers web.shop.svc,")
+        renew(&state, &service, "--out web --prune-dns-names").unwrap();
+        !covers(&state, "web.shop.svc")
     });
-    assert!(!covers(&state, "web.shop.svc"));
 }
 
 #[test]
-fn renewal_reports_a_lost_name_and_the_flag_to_keep_it() {
+fn a_renewal_that_would_lose_a_name_fails_and_writes_nothing() {
     let state = State::new();
     state.json(&["init"]);
     let id = "spiffe://cluster.local/ns/default/sa/web";
     state.json(&["issue", "--spiffe", id, "--dns", "web.test", "--out", "web"]);
 
     let service = Service::start(&state, &[]);
-    let warnings = renew(&state, &service);
-    assert!(
-        warnings.contains("--custom-dns-names web.default:web.test,"),
-        "{warnings}"
-    );
-    assert!(!covers(&state, "web.test"));
+    let key = fs::read(state.path("web/key.pem")).unwrap();
+    for out in ["--out web", "--out next"] {
+        let error = renew(&state, &service, out).unwrap_err();
+        let advice = "--custom-dns-names web.default:web.test,";
+        assert!(error.contains(advice), "{error}");
+    }
+    assert_eq!(fs::read(state.path("web/key.pem")).unwrap(), key);
+    assert!(covers(&state, "web.test") && !state.path("next").exists());
     drop(service);
 
     let flags = [
@@ -100,7 +103,12 @@ fn renewal_reports_a_lost_name_and_the_flag_to_keep_it() {
     ];
     let service = Service::start(&state, &flags);
     for _ in 0..2 {
-        assert_eq!(renew(&state, &service), "");
+        renew(&state, &service, "--out web").unwrap();
         assert!(covers(&state, "web.test"));
     }
+
+    // The replaced files count, whichever credential authenticates the request.
+    state.json(&["issue", "--spiffe", id, "--dns", "api.test", "--out", "api"]);
+    let error = renew(&state, &service, "--out api").unwrap_err();
+    assert!(error.contains("does not cover api.test"), "{error}");
 }
