@@ -445,7 +445,8 @@ ca:
   # Services that expose ports 8060 and 15012. Add istio-citadel once you have deleted Citadel's own Service.
   services: [istio-ca]
   clusterDomain: cluster.local
-  # If false, only namespaces labeled ca.istio.io/override=true or ca.istio.io/env get Secrets.
+  # If false, only namespaces labeled ca.istio.io/override=true or ca.istio.io/env get Secrets. With
+  # mesh.ztunnel.enabled, new Secrets need such a label anyway, except for the gateway's.
   enableNamespacesByDefault: true
   # SHA-256 fingerprint of a published root to abandon. Once it's abandoned, no running workload is trusted. The CA
   # reports the fingerprint while it waits for its Secret. Remove this value afterwards.

@@ -47,6 +47,9 @@ pub struct AccountOptions {
     pub storage_namespace: String,
     /// Applies to namespaces without `ca.istio.io/*` labels.
     pub enable_by_default: bool,
+    /// If set, only these accounts get a new Secret in a namespace without `ca.istio.io/*` labels.
+    /// Existing Secrets are still renewed.
+    pub only_accounts: Option<Vec<ObjectName>>,
     pub key: KeyAlgorithm,
     pub lifetime: Duration,
     pub grace: GracePeriod,
@@ -68,6 +71,7 @@ impl Default for AccountOptions {
             trust_domain: super::identity::DEFAULT_TRUST_DOMAIN.to_owned(),
             storage_namespace: "istio-system".to_owned(),
             enable_by_default: true,
+            only_accounts: None,
             key: KeyAlgorithm::default(),
             lifetime: Duration::from_secs(90 * 24 * 3600),
             grace: GracePeriod::default(),

@@ -278,6 +278,27 @@ fn the_chart_installs_a_working_ca() {
 }
 
 #[test]
+#[ignore = "requires a control plane and Helm: cargo xtask test cluster"]
+fn for_ztunnel_only_the_gateway_and_labeled_namespaces_get_keys() {
+    let (helm, plane) = (helm(), ControlPlane::start_private());
+    let values = "mesh.ztunnel.enabled=true,mesh.edgeIdentity.enabled=true";
+    install_chart(&helm, &plane, values);
+    plane.account("default", "unused");
+    let _ca = start_ca(&plane);
+    for secret in ["istio.portcullis", "istio.portcullis-edge"] {
+        eventually(secret, || plane.get("portcullis", "secret", secret));
+    }
+
+    // This Secret shows that the CA has finished the run that saw the unused account.
+    plane.namespace("shop");
+    plane.kubectl(&["label", "namespace", "shop", "ca.istio.io/override=true"]);
+    plane.account("shop", "web");
+    eventually("istio.web", || plane.get("shop", "secret", "istio.web"));
+    assert!(plane.is_missing("default", "secret", "istio.unused"));
+    assert!(plane.is_missing("istio-system", "secret", "istio.portcullis-ca"));
+}
+
+#[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn the_chart_has_alerts_and_a_network_policy_for_the_ca() {
     let helm = helm();

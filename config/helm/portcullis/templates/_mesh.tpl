@@ -123,6 +123,15 @@ xds-report: {{ .Values.ca.namespace }}/portcullis-xds
 {{- end }}
 {{- end -}}
 
+{{- /* The accounts whose Secrets, NAMESPACE/istio.ACCOUNT, hold the identities of the gateway. */ -}}
+{{- define "portcullis.gatewayAccounts" -}}
+{{- $accounts := list -}}
+{{- range pick (include "portcullis.meshSettings" . | fromYaml) "hbone-certificate" "mesh-edge-certificate" -}}
+{{- if regexMatch `^[^/]+/istio\.[^/]+$` . }}{{ $accounts = append $accounts (replace "/istio." "/" .) }}{{ end -}}
+{{- end -}}
+{{- join "," $accounts -}}
+{{- end -}}
+
 {{- /* Environment variables, so that a change restarts the pods: most of these settings require a restart. */ -}}
 {{- define "portcullis.meshEnv" -}}
 {{- range $key, $value := include "portcullis.meshSettings" . | fromYaml }}

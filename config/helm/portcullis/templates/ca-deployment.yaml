@@ -67,6 +67,9 @@ spec:
         - --mesh-root-namespace={{ .Values.mesh.rootNamespace }}
         - --waypoint-service={{ include "portcullis.namespace" . }}/{{ include "portcullis.fullname" . }}-mesh
         - --waypoint-controller={{ include "portcullis.waypointController" . }}
+        {{- with include "portcullis.gatewayAccounts" . }}
+        - --gateway-accounts={{ . }}
+        {{- end }}
         {{- end }}
         {{- with $ca.listenedNamespaces }}
         - --listened-namespaces={{ join "," . }}

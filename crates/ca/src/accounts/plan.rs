@@ -16,7 +16,7 @@ use crate::ownership::{ENVIRONMENT_LABEL, writer_of};
 use crate::renewal::{IssueReason, RenewalAction, StoredChain};
 use crate::store::{Namespace, RawSecret, ServiceAccount};
 
-/// Whether the CA creates Secrets for the accounts of a namespace.
+/// Whether the CA issues certificates for the accounts of a namespace.
 ///
 /// | `ca.istio.io/override` | `ca.istio.io/env` | managed |
 /// |---|---|---|
@@ -25,16 +25,27 @@ use crate::store::{Namespace, RawSecret, ServiceAccount};
 /// | other | the CA's own namespace | yes |
 /// | other | other | no |
 pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool {
-    let Some(namespace) = namespace else {
-        return options.enable_by_default;
-    };
-    let label = |name: &str| namespace.metadata.labels.get(name).map(String::as_str);
-    match (label("ca.istio.io/override"), label(ENVIRONMENT_LABEL)) {
-        (Some("true"), _) => true,
-        (Some("false"), _) => false,
-        (_, None) => options.enable_by_default,
-        (_, Some(environment)) => environment == options.storage_namespace,
+    opts_in(namespace, options).unwrap_or(options.enable_by_default)
+}
+
+/// Returns what the namespace's labels request, or `None` if they leave it to the default.
+fn opts_in(namespace: Option<&Namespace>, options: &AccountOptions) -> Option<bool> {
+    let labels = &namespace?.metadata.labels;
+    match labels.get("ca.istio.io/override").map(String::as_str) {
+        Some("true") => Some(true),
+        Some("false") => Some(false),
+        _ => Some(*labels.get(ENVIRONMENT_LABEL)? == options.storage_namespace),
     }
+}
+
+fn gets_new_secret(
+    account: &ObjectName,
+    namespace: Option<&Namespace>,
+    options: &AccountOptions,
+) -> bool {
+    let only = options.only_accounts.as_ref();
+    let is_selected = only.is_none_or(|accounts| accounts.contains(account));
+    opts_in(namespace, options).unwrap_or(options.enable_by_default && is_selected)
 }
 
 /// Decides what to do with the Secret for the account `name`. `account` is `None` if the account
@@ -56,7 +67,7 @@ pub fn plan(
         (_, Some(secret)) if secret.kind != SECRET_TYPE => return RenewalAction::Unmanaged,
         (None, Some(_)) => return RenewalAction::Delete,
         // The API server creates no objects in a terminating namespace.
-        (Some(_), None) if managed && !terminating => {
+        (Some(_), None) if gets_new_secret(name, namespace, options) && !terminating => {
             return RenewalAction::Issue(IssueReason::Missing);
         }
         // No Secret exists and none is needed.

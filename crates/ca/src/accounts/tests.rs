@@ -235,6 +235,27 @@ async fn ca_16_opted_out_secrets_are_deleted_when_due() {
 }
 
 #[tokio::test]
+async fn only_selected_accounts_get_new_secrets_and_existing_ones_renew() {
+    let mut fixture = Fixture::new().await;
+    fixture.pass(NOW).await;
+    fixture.options.only_accounts = Some(vec![ObjectName::new("shop", "gateway")]);
+    {
+        let mut contents = fixture.store.contents();
+        let labeled = namespace("bank", &[("ca.istio.io/override", "true")]);
+        contents.namespaces.push(labeled);
+        let accounts = [("shop", "gateway"), ("shop", "db"), ("bank", "db")];
+        contents
+            .accounts
+            .extend(accounts.map(|(namespace, name)| account(namespace, name)));
+    }
+
+    let done = fixture.pass(NOW + time::Duration::days(50)).await;
+    assert_eq!((done.created, done.refreshed, done.deleted), (2, 1, 0));
+    let unused = ObjectName::new("shop", "istio.db");
+    assert!(!fixture.store.contents().secrets.contains_key(&unused));
+}
+
+#[tokio::test]
 async fn renewal_starts_with_the_grace_period() {
     let lifetime = |fixture: &mut Fixture, lifetime, ratio, min_grace| {
         fixture.options = AccountOptions {

@@ -522,6 +522,8 @@ fn account_options(context: &CaContext, args: &CaServeArgs) -> anyhow::Result<Ac
         prune_dns_names: args.prune_dns_names,
         // Namespaces in `--listened-namespaces` get Secrets regardless of their labels.
         enable_by_default: citadel.enable_namespaces_by_default || !citadel.namespaces().is_empty(),
+        // ztunnel requests its certificates over gRPC, so a key in a Secret would only be a risk.
+        only_accounts: args.xds.xds.then(|| args.xds.gateway_accounts.clone()),
         pkcs1: !citadel.pkcs8_keys,
         dual_use: citadel.experimental_dual_use,
     })

@@ -30,8 +30,12 @@ pub struct XdsArgs {
     trust_domain_aliases: Vec<String>,
     /// With --xds: the Service that exposes the gateway's HBONE port. Without it, Services that
     /// request a waypoint fail closed.
-    #[arg(long, value_name = "NAMESPACE/NAME", requires = "xds", value_parser = service)]
+    #[arg(long, value_name = "NAMESPACE/NAME", requires = "xds", value_parser = object_name)]
     waypoint_service: Option<ObjectName>,
+    /// With --xds: the gateway's ServiceAccounts. Other accounts get a new Secret only if their
+    /// namespace has the ca.istio.io/override or ca.istio.io/env label.
+    #[arg(long, value_name = "NAMESPACE/NAME", requires = "xds", value_delimiter = ',', value_parser = object_name)]
+    pub gateway_accounts: Vec<ObjectName>,
     /// With --xds: controller name in waypoint GatewayClasses.
     #[arg(
         long,
@@ -82,9 +86,9 @@ fn namespace(text: &str) -> Result<String, &'static str> {
         .ok_or("expected the name of a namespace")
 }
 
-fn service(text: &str) -> Result<ObjectName, &'static str> {
+fn object_name(text: &str) -> Result<ObjectName, &'static str> {
     match text.split_once('/') {
-        Some((namespace, name)) if is_label(namespace) && is_label(name) => {
+        Some((namespace, name)) if is_label(namespace) && is_subdomain(name) => {
             Ok(ObjectName::new(namespace, name))
         }
         _ => Err("expected NAMESPACE/NAME"),
