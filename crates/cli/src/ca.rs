@@ -67,8 +67,8 @@ enum CaCommand {
     /// Start the next phase of a CA key rotation: trust the new root, sign with it, then remove the
     /// old one.
     RotateKey(root::RotateKeyArgs),
-    /// Make workloads trust another root, such as a partner's, or your company's root before you
-    /// switch to it.
+    /// Make workloads trust another root of the same trust domain, such as your company's before
+    /// you switch to it.
     Trust(trust::CaTrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
