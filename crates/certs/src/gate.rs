@@ -12,6 +12,9 @@ use crate::keys::{IssuerKind, KeyPair, Lineage};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 
+/// With fewer seconds left than this, an older certificate does not replace a newer one.
+const LAST_DAY: i64 = 24 * 3600;
+
 /// Why clients may reject a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Flaw {
@@ -34,6 +37,8 @@ pub enum Flaw {
     // The remaining flaws may be intended by the operator.
     /// The chain has the same new root as a certificate that the operator has rejected.
     RejectedRoot,
+    /// The certificate is older than its predecessor, and about to expire.
+    Outdated,
     /// A CA in the accompanying `ca.crt` issued the previous chain, but not this one.
     OutsideOwnCa,
     PublicTrustLost,
@@ -173,7 +178,13 @@ fn rejected_by_all_clients(
     if pair.lineage.has_unknown_public_root && lineages.any(Lineage::has_known_public_root) {
         return Some(Flaw::UnknownPublicRoot);
     }
-    None
+
+    // A restored backup or a stale copy in Git would take the name down within hours.
+    let is_newer = |old: &&KeyPair| {
+        old.not_before > pair.not_before && old.accepted_until > pair.accepted_until + LAST_DAY
+    };
+    let is_outdated = pair.accepted_until < now + LAST_DAY && serving.iter().any(is_newer);
+    is_outdated.then_some(Flaw::Outdated)
 }
 
 /// Finds a difference from `serving` that some clients may not accept.
@@ -191,7 +202,7 @@ fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw>
 }
 
 impl Flaw {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Expired,
         Self::NotYetValid,
         Self::Revoked,
@@ -205,6 +216,7 @@ impl Flaw {
         Self::InvalidChain,
         Self::Rejected,
         Self::RejectedRoot,
+        Self::Outdated,
         Self::OutsideOwnCa,
         Self::PublicTrustLost,
         Self::UnknownIssuer,
@@ -263,6 +275,7 @@ impl Flaw {
             | Self::OutsideOwnCa
             | Self::PublicTrustLost
             | Self::RejectedRoot
+            | Self::Outdated
             | Self::OnlyCommonName => true,
         }
     }
@@ -333,6 +346,7 @@ impl Flaw {
     pub fn reason(self) -> Reason {
         match self {
             Self::Expired => Reason::CandidateExpired,
+            Self::Outdated => Reason::CertificateExpiring,
             Self::NotYetValid => Reason::CandidateNotYetValid,
             Self::Revoked => Reason::CandidateRevoked,
             Self::NotForServers => Reason::ServerAuthUsageMissing,
@@ -357,6 +371,7 @@ impl Flaw {
     pub fn predicate(self) -> &'static str {
         match self {
             Self::Expired => "has expired",
+            Self::Outdated => "is older than its predecessor, and expires within a day",
             Self::NotYetValid => "is not valid yet",
             Self::Revoked => "is revoked",
             Self::NotForServers => "lacks serverAuth in its extended key usage",

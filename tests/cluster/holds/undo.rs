@@ -32,10 +32,9 @@ fn advised_command(replica: &Gateway) -> Option<Vec<String>> {
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    let mut lines = text.lines();
-    let command = lines.find_map(|line| line.trim().strip_prefix("kubectl "))?;
-    let words = command.split(' ').map(str::to_owned);
-    command.contains("annotate").then(|| words.collect())
+    let line = text.lines().find(|line| line.contains(" annotate "))?;
+    let arguments = line.trim().strip_prefix("kubectl ")?;
+    Some(arguments.split(' ').map(str::to_owned).collect())
 }
 
 #[test]

@@ -172,6 +172,9 @@ macro_rules! held {
 
 held! {
     an_expired_renewal_is_held: "", "CandidateExpired", |pki, host| pki.first.leaf(host).valid(now() - 9 * DAY, now() - DAY).issue();
+    an_older_certificate_on_its_last_day_is_held: "", "CertificateExpiring", |pki, host| {
+        pki.first.leaf(host).valid(now() - 89 * DAY, now() + DAY / 2).issue()
+    };
     an_early_renewal_is_held: "", "CandidateNotYetValid", |pki, host| pki.first.leaf(host).valid(now() + DAY, now() + 9 * DAY).issue();
     an_expired_intermediate_is_held: "", "CandidateExpired", |pki, host| {
         pki.root.intermediate_valid("old", now() - 9 * DAY, now() - DAY).leaf(host).issue()

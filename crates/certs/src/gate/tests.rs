@@ -73,6 +73,21 @@ fn each_replacement_is_served_reported_or_held() {
             HELD,
         ),
         (
+            whole(first.leaf(NAMES).valid(now - 9_999_999, now + 999)),
+            Some(Flaw::Outdated),
+            HELD,
+        ),
+        (
+            whole(first.leaf(NAMES).valid(now - 9, now + 999)),
+            None,
+            [false; 2],
+        ),
+        (
+            whole(first.leaf(NAMES).valid(now - 9_999_999, now + 999_999)),
+            None,
+            [false; 2],
+        ),
+        (
             whole(first.leaf(NAMES).valid(now + 999, now + 9999)),
             Some(Flaw::NotYetValid),
             HELD,
@@ -108,11 +123,7 @@ fn each_replacement_is_served_reported_or_held() {
             Some(Flaw::IntermediateMissing),
             HELD,
         ),
-        (
-            bare(second.leaf(NAMES)),
-            Some(Flaw::UnknownIssuer),
-            IF_STRICT,
-        ),
+        (bare(second.leaf(NAMES)), Some(Flaw::UnknownIssuer), HELD),
         (
             Authority::new("root").intermediate("first").pair(NAMES),
             Some(Flaw::OtherRoot),
@@ -121,7 +132,7 @@ fn each_replacement_is_served_reported_or_held() {
         (
             KeyPair::generate_default().unwrap(),
             Some(Flaw::SelfSigned),
-            IF_STRICT,
+            HELD,
         ),
         (
             whole(first.leaf(NAMES).algorithm(KeyPairAlgorithm::Ed25519)),

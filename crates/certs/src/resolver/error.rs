@@ -66,7 +66,7 @@ impl Error {
             }
             ErrorCause::Cidr(_) => ErrorKind::InvalidSetting,
             ErrorCause::NameMissing(_) => ErrorKind::NameMissing,
-            ErrorCause::Flaw(Flaw::Expired) => ErrorKind::Expired,
+            ErrorCause::Flaw(Flaw::Expired | Flaw::Outdated) => ErrorKind::Expired,
             ErrorCause::Flaw(Flaw::NotYetValid) => ErrorKind::NotYetValid,
             ErrorCause::Flaw(Flaw::Revoked) => ErrorKind::Revoked,
             ErrorCause::Flaw(Flaw::NotForServers | Flaw::NotForClients | Flaw::Precertificate) => {

@@ -10,6 +10,7 @@ use crate::keys::CaCertificate;
 /// | the renewal | [`Gate::new`] | [`Gate::strict`] |
 /// |---|---|---|
 /// | is expired, not yet valid or not for servers, or lacks a name | refused | refused |
+/// | is older than the old one, and expires within a day | refused | refused |
 /// | is from a staging CA, or a temporary one of cert-manager | refused | refused |
 /// | lacks an intermediate that the old chain has | completed | completed |
 /// | is a lone leaf from a public CA, or from a new issuer after a chain with an intermediate | refused | refused |

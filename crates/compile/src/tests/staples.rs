@@ -436,7 +436,7 @@ fn rotations_do_not_wait_without_a_reason() {
         }
     ));
     assert!(!waits(
-        Some(&old),
+        Some(&Arc::new(Authority::new("root").pair(&["a.test"]))),
         &Arc::new(without_issuer.parse()),
         Settings::default()
     ));

@@ -410,7 +410,9 @@ fn secret_review_hides_other_namespaces_and_stores_nothing() {
         // The first review did not supply it.
         (
             issue(&second).without_chain(),
-            Some("is served, but it lacks its intermediate"),
+            Some(
+                "lacks its intermediate certificate, or has another root than its predecessor: the previous",
+            ),
         ),
         (broken, Some("The last good certificate stays in use")),
     ] {

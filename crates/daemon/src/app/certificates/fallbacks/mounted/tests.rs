@@ -77,6 +77,8 @@ fn rejected_file_is_a_regression_until_accepted() {
         ),
         ("serverAuth", issuer.leaf(NAMES).only_for_clients().issue()),
         ("intermediate", issuer.leaf(NAMES).issue().without_chain()),
+        ("self-signed", issuer.leaf(NAMES).self_signed()),
+        ("intermediate", Authority::new("new").leaf(NAMES).issue()),
         ("covers www.shop.example", issuer.leaf(&NAMES[..1]).issue()),
     ] {
         expect_worse(&own(&[(FILE, &pair)]), &before, cause);
@@ -101,7 +103,10 @@ fn file_that_passes_the_gate_is_no_regression() {
         .valid(now() - 9 * DAY, now() - DAY)
         .issue();
     let wildcard = issuer.leaf(&["shop.example", "*.shop.example"]).issue();
-    let other_root = Authority::new("other").leaf(NAMES).issue();
+    let other_root = Authority::new("other")
+        .intermediate("new")
+        .leaf(NAMES)
+        .issue();
     let [first, second] = [0, 1].map(|index| issuer.leaf(&[NAMES[index]]).issue());
     let other = "/certs/shop/other.crt";
     for files in [
