@@ -7,6 +7,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::IssuerKind;
 use portcullis_certs::map::{CertificateBinding, Hold, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
@@ -31,6 +32,9 @@ pub struct Requester {
     pub covered: Vec<Range<Timestamp>>,
     /// Whether such a certificate is from another tool, or is the spare for one.
     pub has_foreign_certificate: bool,
+    /// A Secret that may be meant for the host, but has no certificate now. Only set with
+    /// `acme-spare`.
+    pub missing_secret: Option<ObjectName>,
 }
 
 /// Whether a requester's namespace owns the host.
@@ -53,6 +57,7 @@ impl Requester {
             field,
             covered: covering.iter().map(|it| period(it, role)).collect(),
             has_foreign_certificate: covering.iter().any(is_foreign),
+            missing_secret: None,
         }
     }
 
@@ -135,7 +140,39 @@ impl Compiled {
                 RequesterRole::Owner,
             ));
         }
+
+        if self.snapshot.settings.acme_spare {
+            for requester in &mut requesters {
+                requester.missing_secret =
+                    self.missing_secret(store, host, &requester.object.namespace);
+            }
+        }
         requesters
+    }
+
+    /// Returns the default certificate's Secret, or one that `namespace` lists for `host` or its
+    /// wildcard, if it has no certificate.
+    fn missing_secret(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        namespace: &str,
+    ) -> Option<ObjectName> {
+        let settings = &self.snapshot.settings;
+        let classes = Classes::new(store, settings);
+
+        let mut secrets: Vec<_> = settings.default_ssl_certificate.iter().collect();
+        for name in host.wildcard().iter().chain([host]) {
+            for set in store.routes_for(name) {
+                if *set.name().namespace == *namespace && classes.serves_as_main(set) {
+                    secrets.extend(set.tls.naming(name).filter_map(|it| it.secret.name()));
+                }
+            }
+        }
+        secrets
+            .into_iter()
+            .find(|it| lacks_certificate(store, it))
+            .cloned()
     }
 
     /// Returns all routed hosts that can have requesters, possibly with duplicates.
@@ -263,13 +300,11 @@ impl Compiled {
 
         // A hold keeps a previous certificate in service instead of its replacement. Another
         // namespace's hold does not count, because it must not decide what the owner gets.
-        let is_held = |binding: &CertificateBinding| {
-            binding.hold.is_some()
-                && binding
-                    .ingress
-                    .as_ref()
-                    .is_none_or(|it| Some(&*it.namespace) == owner)
+        let is_owners = |binding: &CertificateBinding| {
+            let mut ingress = binding.ingress.iter();
+            ingress.all(|it| Some(&*it.namespace) == owner)
         };
+        let is_held = |binding: &CertificateBinding| binding.hold.is_some() && is_owners(binding);
 
         // During a hold, the host keeps its previous certificate. Fallbacks and files then do not
         // count, because the renewal gate has rejected them.
@@ -286,7 +321,7 @@ impl Compiled {
             }
         }
 
-        let gate = RenewalGate::new(store, settings, RenewalWarnings::new(), self.time);
+        let gate = RenewalGate::new(store, settings, RenewalWarnings::new(), self.time).after(self);
         let covers = |binding: &CertificateBinding| {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
             let may_use = |secret| {
@@ -295,13 +330,14 @@ impl Compiled {
             // ACME can replace a name that a renewal has lost. The local CA must not, because the
             // held certificate's clients do not trust it.
             let stays_held = binding.hold == Some(Hold::NameLost) && settings.local_ca;
+            let stays_private = is_owners(binding) && stays_private(&gate, binding);
 
             // A lasting certificate is neither deleted nor a leftover, and is not another
             // namespace's Secret, with which any tenant could displace an issued one. It must also
             // be allowed for this namespace (`may_use`), which excludes the generated one, and be
             // accepted by clients. The host's own issued certificate cannot make itself
             // unnecessary.
-            (stays_held || is_lasting(binding, owner))
+            (stays_held || stays_private || is_lasting(binding, owner))
                 && pair.covers(host)
                 && secret.as_ref().is_some_and(may_use)
                 && !is_own(binding)
@@ -310,6 +346,23 @@ impl Compiled {
         bindings.retain(covers);
         bindings
     }
+}
+
+/// Returns whether `binding` is a private certificate that only an accident may be taking from its
+/// host. An order would publish the name for good, so it waits while the certificate is served.
+fn stays_private(gate: &RenewalGate<'_>, binding: &CertificateBinding) -> bool {
+    let may_return = match binding.hold {
+        Some(Hold::Moving) => false,
+        Some(Hold::NameLost) => gate.settings.acme_spare,
+        _ => binding.missing_since.is_some() && gate.settings.has_acme(),
+    };
+    may_return && !is_issued(binding) && gate.is_private(binding)
+}
+
+/// Returns whether `secret` is missing or invalid, or has only cert-manager's placeholder.
+pub(super) fn lacks_certificate(store: &Store, secret: &ObjectName) -> bool {
+    let pair = store.secret(secret).and_then(|secret| secret.key_pair());
+    pair.is_none_or(|pair| pair.lineage.origin == IssuerKind::Temporary)
 }
 
 /// Returns the period in which `binding` makes an issued certificate unnecessary.

@@ -202,6 +202,7 @@ impl<'a> TlsUser<'a> {
                 covered,
                 // A foreign certificate is one that another tool manages, or the spare for one.
                 has_foreign_certificate: !served.is_empty(),
+                missing_secret: None,
             },
             state,
             // If the host is covered only by a wildcard, the spare is ordered for that wildcard

@@ -46,12 +46,22 @@ impl GatewayState {
         requesters
     }
 
-    /// Returns the certificates for `host` on the listeners that request one for it.
+    /// Returns the certificates for `host` on the listeners that request one for it, or whose
+    /// routes do.
     pub fn requested_certificates<'a>(
         &'a self,
         host: &'a HostPattern,
     ) -> impl Iterator<Item = &'a Arc<HostCertificates>> {
+        let attachments = self
+            .hosts
+            .get(host)
+            .into_iter()
+            .flat_map(|it| &it.attachments);
+        let of_routes = attachments
+            .filter_map(|attachment| state::find(&self.parents, &attachment.listener))
+            .filter(|(_, listener)| listener.requests_certificates());
         self.requesting_listeners(host)
+            .chain(of_routes)
             .filter_map(|(_, listener)| listener.certificates.served.covering(host))
     }
 
@@ -231,15 +241,10 @@ impl GatewayState {
                 .chain(new)
                 .flat_map(|parent| &parent.listeners)
             {
-                // Such a listener has no `certificateRefs`, and relies on the gateway to get a
-                // certificate for its hostname.
-                if listener.requests_certificates() {
-                    hosts.push(listener.spec.host.clone());
-                }
-
-                // Spares, which back up the usual certificates, are also requested for listeners
-                // that have their own.
-                if settings.acme_spare && listener.serves_tls() {
+                // A listener with `certificateRefs` only requests spares.
+                if listener.requests_certificates()
+                    || (settings.acme_spare && listener.serves_tls())
+                {
                     hosts.push(listener.spec.host.clone());
                     hosts.extend(listener.certified_names().cloned());
                 }

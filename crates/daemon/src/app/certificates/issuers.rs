@@ -209,6 +209,13 @@ impl AutomaticIssuers {
             .any(|host| !matches!(host, HostPattern::Exact(_)))
         {
             hosts.extend(self.listed.names().cloned());
+
+            // The rule's Ingress may also have named the Secret that hosts wait for.
+            let waiting = self
+                .requests
+                .iter()
+                .filter(|(_, it)| it.origin.missing_secret().is_some());
+            hosts.extend(waiting.map(|(host, _)| host.clone()));
         }
 
         // A wildcard or default certificate can cover hosts that did not change themselves, so it
@@ -373,7 +380,7 @@ impl AutomaticIssuers {
             {
                 issued
             }
-            _ => self.source_for(&host, &terms),
+            _ => self.source_for(&host, &origin, &terms),
         };
 
         // Another certificate covers the host, so the local CA has nothing to issue yet.
@@ -441,15 +448,30 @@ impl AutomaticIssuers {
         }
     }
 
-    fn source_for(&self, host: &HostPattern, terms: &acme::AcmeCertificateRequest) -> IssuerChoice {
+    fn source_for(
+        &self,
+        host: &HostPattern,
+        origin: &IssuanceOrigin,
+        terms: &acme::AcmeCertificateRequest,
+    ) -> IssuerChoice {
         if self.is_local(host) && !terms.is_spare {
             return IssuerChoice::LocalCa(None);
         }
 
-        match &self.acme {
-            Some(acme) => acme.source_for(host, terms),
-            None if !self.problems.is_empty() => IssuerChoice::Rejected(self.problems.join("; ")),
-            None => IssuerChoice::Rejected(format!(
+        match (&self.acme, origin.missing_secret()) {
+            (Some(acme), Some(secret)) if !acme.is_published(host) => {
+                IssuerChoice::Rejected(format!(
+                    "{} has no certificate, so the host may be private, and an order would publish \
+                 its name: restore it, remove the reference to it, or run portcullis certs renew \
+                 for the host",
+                    secret.as_source()
+                ))
+            }
+            (Some(acme), _) => acme.source_for(host, terms),
+            (None, _) if !self.problems.is_empty() => {
+                IssuerChoice::Rejected(self.problems.join("; "))
+            }
+            (None, _) => IssuerChoice::Rejected(format!(
                 "the local CA only covers names in {}: set acme-email or provide a certificate",
                 local_ca::DOMAINS.join(", ")
             )),
@@ -627,6 +649,7 @@ mod tests {
             field: "spec.tls".into(),
             covered: Vec::new(),
             has_foreign_certificate: false,
+            missing_secret: None,
         })
     }
 

@@ -44,6 +44,13 @@ impl Acme {
         }
     }
 
+    /// Returns whether the CA has certified `host`, or the operator has requested that.
+    pub fn is_published(&self, host: &HostPattern) -> bool {
+        let issued = self.issued.borrow();
+        AcmeSubject::of(host)
+            .is_some_and(|it| issued.pairs.contains_key(&it) || issued.forced.contains(&it))
+    }
+
     /// Returns why the first order for `subject` is not even attempted: its stored failure would
     /// delay the namespaces that may order it. An existing certificate stays in use.
     fn skip_reason(

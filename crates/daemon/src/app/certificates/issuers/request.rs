@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::Requester;
@@ -31,6 +32,13 @@ pub(super) enum IssuanceOrigin {
 }
 
 impl IssuanceOrigin {
+    pub fn missing_secret(&self) -> Option<&ObjectName> {
+        match self {
+            Self::Object(requester) => requester.missing_secret.as_ref(),
+            Self::Address | Self::Customer | Self::Spare(_) => None,
+        }
+    }
+
     pub fn terms(
         &self,
         host: &HostPattern,
