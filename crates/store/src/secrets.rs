@@ -27,8 +27,8 @@ impl Store {
         self.secret(self.spares_by_host.get(host).next()?)
     }
 
-    pub fn has_spares(&self) -> bool {
-        self.spares_by_host.keys().next().is_some()
+    pub fn spare_hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.spares_by_host.keys()
     }
 
     /// Stores a new version of a Secret, with any known intermediates that its chain lacks.

@@ -85,6 +85,14 @@ impl AcmeSubject {
         }
     }
 
+    pub fn pattern(&self) -> HostPattern {
+        match self {
+            Self::Name(name) => HostPattern::Exact(name.clone()),
+            Self::Wildcard(parent) => HostPattern::Wildcard(parent.clone()),
+            Self::Address(address) => HostPattern::Exact((*address).into()),
+        }
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         text.parse()
             .ok()

@@ -149,11 +149,15 @@ impl GatewayState {
             };
             for attachment in &state.attachments {
                 // A wildcard route counts for `host` only if its listener has a certificate for
-                // that name. No route counts if an Ingress or another namespace keeps the host from
-                // it (`is_served`).
+                // that name, or may have had one in a reference that is now unusable. No route counts
+                // if an Ingress or another namespace keeps the host from it (`is_served`).
                 let is_named = attachment.host == *host
-                    || state::find(&self.parents, &attachment.listener)
-                        .is_some_and(|(_, listener)| listener.certificates.served.contains(host));
+                    || state::find(&self.parents, &attachment.listener).is_some_and(
+                        |(_, listener)| {
+                            listener.certificates.served.contains(host)
+                                || listener.certificates.resolved.is_err()
+                        },
+                    );
                 if is_named && self.is_served(state, attachment) {
                     let annotated = attachment.route.annotated.as_ref();
                     let declines = annotated.is_some_and(|set| set.host_effects.declines_spare);

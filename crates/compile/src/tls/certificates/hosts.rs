@@ -24,7 +24,7 @@ use super::decision::{CertificateDecision, decide};
 use super::entries::TlsEntries;
 use super::gate::RenewalGate;
 use super::history::{CertificateHistory, known_certificates};
-use super::spare::is_spare;
+use super::spare::{has_candidates, is_spare};
 use super::validity::validity_at;
 use crate::rechecks::earliest;
 use crate::tls::mounted::FileAccess;
@@ -34,7 +34,8 @@ use crate::tls::mounted::FileAccess;
 pub(crate) struct SniOutcome {
     /// `None` if the name needs no entry: clients get its fallback.
     pub certificates: Option<Arc<HostCertificates>>,
-    /// Whether clients get a certificate that covers the name and is not just a leftover.
+    /// Whether clients get a certificate that covers the name and is not just a leftover, or
+    /// a spare that stands alone.
     pub is_covered: bool,
     /// Whether the result can change with the wildcard or the default certificate.
     pub follows_fallback: bool,
@@ -106,7 +107,10 @@ impl<'a> SniHost<'a> {
             fallbacks.clone(),
         );
         self.allow_handover(&mut sources);
-        gate.add_spare(&mut sources, name, &history, self.previous.map(Arc::as_ref));
+        let has_candidates = sources.iter().any(has_candidates);
+        if has_candidates || self.relies_on_spare() {
+            gate.add_spare(&mut sources, name, &history, self.previous.map(Arc::as_ref));
+        }
 
         let decision = decide(gate, name, &history, &sources, |old| self.still_needed(old));
         let certificates = decision.entry(fallbacks.clone().next(), self.previous);
@@ -124,7 +128,7 @@ impl<'a> SniHost<'a> {
             && self.sets.iter().any(|it| wants_issued(it, name));
         let mut outcome = SniOutcome {
             certificates,
-            is_covered: decision.source.is_some(),
+            is_covered: decision.source.is_some() && has_candidates,
             follows_fallback: !is_own
                 || serves_spare
                 || may_hand_over
@@ -137,6 +141,16 @@ impl<'a> SniHost<'a> {
         outcome.diagnostics.extend(missed_renewal);
         self.report_conflicts(&sources, &shadowed, &decision, &mut outcome.diagnostics);
         outcome
+    }
+
+    /// Returns whether the name serves its spare even without another candidate. One that requests
+    /// an issued certificate gets that instead.
+    fn relies_on_spare(&self) -> bool {
+        let Self { gate, name, .. } = *self;
+        let is_requested = self.sets.iter().any(|set| set.requests_certificate(name));
+        gate.store.spare_of(name).is_some()
+            && gate.ingress_for(name).is_some()
+            && (!is_requested || gate.lacks_default())
     }
 
     fn sets_in(&self, namespace: &str) -> impl Iterator<Item = &'a Arc<RouteSet>> {

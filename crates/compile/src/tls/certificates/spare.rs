@@ -2,12 +2,15 @@
 //!
 //! `tls::spare_requests` selects the names that get one. Here it is just one more candidate.
 
+use std::sync::Arc;
+
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::IssuerKind;
 use portcullis_certs::map::{CertificateBinding, HostCertificates};
+use portcullis_store::routes::RouteSet;
 
 use super::configured::{CandidateKind, CandidateSource, ConfiguredCertificate};
 use super::decision::{CertificateDecision, SkipReason};
@@ -15,13 +18,25 @@ use super::gate::RenewalGate;
 use super::history::{CertificateHistory, known_certificates};
 use super::skipped::describe;
 use super::validity::date;
+use crate::tls::issuance::lacks_certificate;
 
 pub(crate) fn is_spare(binding: &CertificateBinding) -> bool {
     let secret = binding.certificate.secret.as_ref();
     secret.is_some_and(ObjectName::is_spare)
 }
 
+pub(crate) fn has_candidates(source: &CandidateSource<'_>) -> bool {
+    !source.candidates.is_empty()
+}
+
 impl RenewalGate<'_> {
+    /// Returns whether `default-ssl-certificate` names a Secret without a certificate. The hosts
+    /// that relied on it then keep their spare, instead of getting an issued certificate.
+    pub(crate) fn lacks_default(&self) -> bool {
+        let mut default = self.settings.default_ssl_certificate.iter();
+        default.any(|secret| lacks_certificate(self.store, secret))
+    }
+
     /// Returns whether a certificate shows that its name must stay out of Certificate Transparency
     /// logs, and that its clients may trust no public CA. A staging or temporary certificate shows
     /// neither.
@@ -63,17 +78,14 @@ impl RenewalGate<'_> {
 
         // The spare follows the name's own sources but precedes its fallbacks, which would
         // otherwise hide the missed renewal until they expire too.
-        let has_candidates = |source: &CandidateSource<'_>| !source.candidates.is_empty();
         let is_own = |source: &CandidateSource<'_>| {
             has_candidates(source) && !matches!(source.kind, CandidateKind::Fallback)
         };
         let last_own = sources.iter().rposition(is_own);
 
-        // A name that has only fallbacks gets the spare after them. Without any candidate, there is
-        // no renewal to bridge.
-        let Some(last) = last_own.or(sources.iter().rposition(has_candidates)) else {
-            return;
-        };
+        // A name that has only fallbacks gets the spare after them.
+        let last = last_own.or(sources.iter().rposition(has_candidates));
+        let position = last.map_or(0, |last| last + 1);
 
         let known = previous.into_iter().flat_map(known_certificates);
         let candidate = self.read_candidate(Some(&spare.metadata.name), known);
@@ -85,11 +97,11 @@ impl RenewalGate<'_> {
         {
             return;
         }
-        for source in &mut sources[..=last] {
+        for source in &mut sources[..position] {
             source.has_spare = true;
         }
         sources.insert(
-            last + 1,
+            position,
             CandidateSource::new(CandidateKind::Files, vec![candidate]),
         );
     }
@@ -105,30 +117,55 @@ impl RenewalGate<'_> {
     ) -> Option<Diagnostic> {
         let spare = decision.served.iter().find(|binding| is_spare(binding))?;
         let mut replaced = sources.iter().filter(|source| source.has_spare);
-        let (source, candidate) =
-            replaced.find_map(|source| Some((source, source.candidates.first()?)))?;
-        // The replaced candidate is itself a spare, which this name gets from its wildcard. That is
-        // reported under the wildcard's name.
-        if candidate.secret.iter().any(ObjectName::is_spare) {
+        let replaced = replaced.find_map(|source| Some((source.kind, source.candidates.first()?)));
+
+        // A spare that the name gets as a fallback is reported under the wider name.
+        if matches!(decision.source?.kind, CandidateKind::Fallback) {
             return None;
         }
-
-        let (cause, repair) = self.why_replaced(name, candidate, decision);
+        let (cause, repair) = match replaced {
+            Some((_, candidate)) if candidate.secret.iter().any(ObjectName::is_spare) => {
+                return None;
+            }
+            Some((_, candidate)) => self.why_replaced(name, candidate, decision),
+            None => (
+                "no Secret or file covers the host: provide one, or exempt the host with \
+                 portcullis.dev/acme-spare: \"false\""
+                    .to_owned(),
+                Repair::Correct,
+            ),
+        };
         let message = format!(
             "the renewal was missed, so clients get a spare certificate that is valid until {}: \
              {cause}",
             date(spare.certificate.pair.accepted_until)
         );
         let finding = Finding::warning(Reason::RenewalMissed, message).with_repair(repair);
-        let diagnostic = match (listener, source.kind) {
+        let diagnostic = match (listener, replaced) {
             (Some(parent), _) => finding.at(parent, "spec.listeners"),
-            (None, CandidateKind::Ingress(set)) => {
+            (None, Some((CandidateKind::Ingress(set), candidate))) => {
                 let field = format!("spec.tls[{}].secretName", candidate.position);
                 finding.at(set.object(), field)
             }
-            (None, _) => finding.at(ObjectRef::new(Kind::Secret, candidate.secret.as_ref()?), ""),
+            (None, Some((_, candidate))) => {
+                finding.at(ObjectRef::new(Kind::Secret, candidate.secret.as_ref()?), "")
+            }
+            (None, None) => finding.at(self.ingress_for(name)?.object(), "spec.tls"),
         };
         Some(diagnostic.with_hosts([name]))
+    }
+
+    /// Returns the oldest Ingress that routes `name`: by a rule, an alias, a redirect or a wildcard.
+    pub(super) fn ingress_for(&self, name: &HostPattern) -> Option<&Arc<RouteSet>> {
+        let mut sets = self.store.routes_for(name);
+        sets.extend(self.store.routes_with_alias(name));
+        sets.extend(self.store.routes_redirecting(name));
+        sets.extend(
+            name.wildcard()
+                .iter()
+                .flat_map(|it| self.store.routes_for(it)),
+        );
+        sets.first().copied()
     }
 
     /// Returns what is wrong with the candidate that a spare replaces, and how to fix it.

@@ -147,8 +147,7 @@ impl AutomaticIssuers {
         // `certs renew` takes over a host that had only a spare.
         if let Some(acme) = &self.acme {
             let issued = acme.issued.borrow();
-            let forced = issued.forced.iter().map(AcmeSubject::to_string);
-            hosts.extend(forced.filter_map(|name| HostPattern::parse(&name).ok()));
+            hosts.extend(issued.forced.iter().map(AcmeSubject::pattern));
         }
         self.update(hosts, &config.compiled, &config.store);
         self.dirty.extend(self.requests.keys().cloned());
@@ -255,6 +254,9 @@ impl AutomaticIssuers {
                 let addresses = acme.addresses.iter().copied().map(HostName::from);
                 hosts.extend(addresses.map(HostPattern::Exact));
                 hosts.extend(acme.customers.iter().cloned().map(HostPattern::Exact));
+
+                // A stored spare may be all that is left of a name below a wildcard route.
+                hosts.extend(acme.issued.borrow().pairs.keys().map(AcmeSubject::pattern));
             }
         }
 

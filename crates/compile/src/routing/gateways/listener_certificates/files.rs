@@ -11,6 +11,7 @@ use crate::rechecks::earliest;
 use crate::tls::certificates::configured::ConfiguredCertificate;
 use crate::tls::certificates::decision::{CertificateDecision, decide};
 use crate::tls::certificates::history::{CertificateHistory, known_certificates};
+use crate::tls::certificates::spare::has_candidates;
 use crate::tls::certificates::withdrawals::mounted_folder;
 use crate::tls::mounted;
 
@@ -45,7 +46,13 @@ impl<'a> ListenerNames<'a> {
 
         let mut sources = Vec::new();
         gate.add_common_sources(&mut sources, name, None, &history, files.clone(), fallbacks);
-        self.add_spare(&mut sources, name, &history);
+
+        // Without a candidate, the name gets an issued certificate instead of a spare, unless the
+        // listener requests only its wildcard.
+        let is_requested = name.wildcard().as_ref() != Some(&self.spec.host);
+        if sources.iter().any(has_candidates) || !is_requested || gate.lacks_default() {
+            self.add_spare(&mut sources, name, &history);
+        }
         let decision = decide(gate, name, &history, &sources, |old| self.still_needed(old));
         self.report_spare(name, &sources, &decision);
 

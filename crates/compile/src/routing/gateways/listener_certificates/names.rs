@@ -9,6 +9,7 @@ use portcullis_certs::map::CertificateBinding;
 
 use super::ListenerNames;
 use crate::routing::gateways::hostnames::intersection;
+use crate::tls::certificates::spare::is_spare;
 use crate::tls::mounted;
 
 impl ListenerNames<'_> {
@@ -120,10 +121,20 @@ impl ListenerNames<'_> {
     fn names_with_spare(&self) -> BTreeSet<HostPattern> {
         let store = self.gate.store;
         let mut names = match &self.spec.host {
-            _ if !store.has_spares() => BTreeSet::new(),
+            _ if store.spare_hosts().next().is_none() => return BTreeSet::new(),
             host @ HostPattern::Exact(_) => BTreeSet::from([host.clone()]),
             _ => self.routed_names(),
         };
+
+        // A name that only a wider route matches keeps the spare that it serves. While a reference
+        // is unusable, any name with a spare may be one of its names.
+        let entries = self.previous_entries().iter();
+        let serving = entries.filter(|(_, entry)| is_spare(entry.first()));
+        names.extend(serving.filter_map(|(name, _)| self.within(name)));
+        if self.references.iter().any(|it| it.problem().is_some()) {
+            names.extend(store.spare_hosts().filter_map(|name| self.within(name)));
+        }
+
         names.retain(|name| {
             store.spare_of(name).is_some()
                 && self

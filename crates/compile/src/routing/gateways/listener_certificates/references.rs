@@ -102,11 +102,12 @@ impl<'a> ListenerNames<'a> {
             candidates.extend(successor.map(|candidate| candidate.for_name(name)));
         }
 
-        // A new process cannot know the names of an unusable reference. But a spare, which is
-        // issued in advance as a backup, shows that this name had a certificate.
+        // A new process cannot know which names a reference had. But a spare shows that this name
+        // had a certificate.
         if candidates.is_empty() && self.gate.store.spare_of(name).is_some() {
             let unusable = self.references.iter().find(|it| it.problem().is_some());
-            candidates.extend(unusable.cloned());
+            let former = unusable.or(self.references.first());
+            candidates.extend(former.map(|it| it.clone().for_name(name)));
         }
         candidates
     }
