@@ -13,7 +13,7 @@ use portcullis_store::Store;
 use super::certificates::renewal_warnings::RenewalWarnings;
 use super::certificates::spare::is_spare;
 use super::certificates::{RenewalGate, date};
-use super::issuance::Requester;
+use super::issuance::{Requester, lacks_certificate};
 use super::issued::spare_time;
 use crate::Compiled;
 use crate::routing::classes::Classes;
@@ -33,9 +33,10 @@ pub struct SpareRequest {
 /// The kind of certificate that a host serves now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SpareState {
-    /// A public certificate. `missed_renewal` describes its expiry, in case the spare cannot be
-    /// issued.
+    /// A public certificate from `secret`. `missed_renewal` describes its end, in case the spare
+    /// cannot be issued.
     Standby {
+        secret: ObjectName,
         missed_renewal: String,
         repair: Repair,
     },
@@ -52,7 +53,38 @@ pub(crate) struct TlsUser<'a> {
     pub declines_spare: bool,
 }
 
+impl SpareState {
+    fn standby(gate: &RenewalGate<'_>, secret: &ObjectName, end: &str) -> Self {
+        let source = gate.store.source_of(secret);
+        Self::Standby {
+            secret: secret.clone(),
+            missed_renewal: format!("the certificate of {source} {end}"),
+            repair: gate.replacement(secret, None),
+        }
+    }
+}
+
 impl SpareRequest {
+    /// Returns the request that continues this one after its certificate was deleted and has left
+    /// service, so that an order can outlast the grace period.
+    fn after_deletion(&self, gate: &RenewalGate<'_>) -> Option<Self> {
+        let SpareState::Standby { secret, .. } = &self.state else {
+            return None;
+        };
+
+        // If the spare did not become due in the grace period, the host no longer used the Secret.
+        let was_due = self.requester.covered_until(gate.now).is_none()
+            || gate.settings.secret_grace_period.is_zero();
+        if !was_due || !lacks_certificate(gate.store, secret) {
+            return None;
+        }
+
+        let mut request = self.clone();
+        request.requester.covered.clear();
+        request.state = SpareState::standby(gate, secret, "was deleted");
+        Some(request)
+    }
+
     /// Returns a sort key that puts the request first whose spare is due soonest.
     pub fn urgency(&self, now: Timestamp) -> impl Ord + use<> {
         let is_idle = self.state == SpareState::NoCertificate;
@@ -69,8 +101,13 @@ impl Compiled {
     }
 
     /// Returns the most urgent request among the Ingresses and listeners that serve `host`. If one
-    /// of them opts out, there is none.
-    pub fn spare_request(&self, store: &Store, host: &HostPattern) -> Option<SpareRequest> {
+    /// of them opts out, there is none. `previous` is the last result for this host.
+    pub fn spare_request(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        previous: Option<&SpareRequest>,
+    ) -> Option<SpareRequest> {
         let settings = &self.snapshot.settings;
         if !settings.acme_spare || *host == HostPattern::Any || host.address().is_some() {
             return None;
@@ -90,7 +127,15 @@ impl Compiled {
         // If the host also has a private certificate, only a public one with the exact name shows
         // that the name is already in Certificate Transparency logs.
         let allowed = requests.filter(|request| !(has_private && request.is_under_wildcard));
-        allowed.min_by_key(|request| request.urgency(self.time))
+        let request = allowed.min_by_key(|request| request.urgency(self.time))?;
+
+        if request.state == SpareState::NoCertificate
+            && !has_private
+            && let Some(continued) = previous.and_then(|it| it.after_deletion(&gate))
+        {
+            return Some(continued);
+        }
+        Some(request)
     }
 
     /// Returns the Ingresses that terminate TLS for `host`. A host without its own rules counts if
@@ -175,18 +220,19 @@ impl<'a> TlsUser<'a> {
             None => SpareState::NoCertificate,
             Some((_, first)) if is_spare(first) => SpareState::Serving,
             Some((secret, first)) => {
-                for (_, binding) in &served {
+                // A deleted certificate leaves service soon, so its spare is due at once.
+                for (_, binding) in served.iter().filter(|(_, it)| it.missing_since.is_none()) {
                     let pair = &binding.certificate.pair;
                     covered.push(pair.accepted_from..spare_time(pair));
                 }
-                SpareState::Standby {
-                    missed_renewal: format!(
-                        "the certificate of {} is valid only until {}",
-                        gate.store.source_of(secret),
-                        date(first.certificate.pair.accepted_until)
-                    ),
-                    repair: gate.replacement(secret, None),
-                }
+
+                let expiry = first.certificate.pair.accepted_until;
+                let end = match first.missing_since {
+                    Some(_) => "was deleted".to_owned(),
+                    None if expiry < gate.now => format!("expired on {}", date(expiry)),
+                    None => format!("is valid only until {}", date(expiry)),
+                };
+                SpareState::standby(gate, secret, &end)
             }
         };
 

@@ -23,7 +23,7 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::ListedNames;
-use portcullis_compile::tls::spare_requests::SpareRequest;
+use portcullis_compile::tls::spare_requests::{SpareRequest, SpareState};
 use portcullis_issuers::acme::{AcmeSubject, AcmeTask, Issued, Revocations, Storage};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
 use portcullis_issuers::revocation::RevocationUpdate;
@@ -266,7 +266,7 @@ impl AutomaticIssuers {
         if let Some(acme) = &self.acme {
             let mut orders = Vec::new();
             for host in &hosts {
-                let request = compiled.spare_request(store, host);
+                let request = compiled.spare_request(store, host, self.spares.get(host));
                 orders.extend(self.spares.set(host, request, acme));
             }
             hosts.extend(orders);
@@ -326,9 +326,13 @@ impl AutomaticIssuers {
 
         // With `acme-spare`, another tool's (foreign) certificate stays in charge of the host. The
         // objects that use it request only a spare, an ACME certificate in case that tool fails to
-        // renew, which is tracked separately.
+        // renew, which is tracked separately. That includes a public certificate whose Secret was
+        // deleted.
         if self.gets_only_spare(host, &compiled.snapshot.settings) {
+            let spare = self.spares.get(host);
+            let is_public = spare.is_some_and(|it| it.state != SpareState::NoCertificate);
             requesters.retain(|requester| !requester.has_foreign_certificate);
+            requesters.retain(|requester| requester.missing_secret.is_none() || !is_public);
         }
 
         let acme = self.acme.as_ref();

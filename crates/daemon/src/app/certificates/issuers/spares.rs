@@ -26,6 +26,10 @@ impl Spares {
         self.requests.keys().cloned()
     }
 
+    pub fn get(&self, host: &HostPattern) -> Option<&SpareRequest> {
+        self.requests.get(host)
+    }
+
     /// Replaces the request for `host`. Returns the names whose orders are affected.
     pub fn set(
         &mut self,

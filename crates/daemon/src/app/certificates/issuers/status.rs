@@ -284,6 +284,7 @@ fn report_failed_spare(
         SpareState::Standby {
             missed_renewal,
             repair,
+            ..
         } => (
             format!("{missed_renewal}, and the spare for {name} cannot be issued: {failure}"),
             repair.clone(),
