@@ -47,7 +47,7 @@ mod task;
 mod testing;
 mod yaml;
 
-pub use accounts::is_enabled;
+pub use accounts::{AcmeAccounts, is_enabled};
 pub use activity::{AcmeActivity, AskResult};
 pub use challenge::ChallengeSolver;
 pub use export::stored_certificate;

@@ -5,6 +5,15 @@ use portcullis_base::names::http_url::HttpUrl;
 
 use crate::Settings;
 
+/// Returns whether an ACME directory has a private name or an address.
+pub fn is_private_directory(url: &str) -> bool {
+    let Ok(directory) = HttpUrl::parse_trusted(url) else {
+        return false;
+    };
+    let host = directory.host();
+    is_private(&host) || is_address(&host) || !host.contains('.')
+}
+
 impl Settings {
     pub fn has_acme(&self) -> bool {
         self.acme_email.is_some() || self.acme_accounts.is_some()
@@ -13,12 +22,7 @@ impl Settings {
     /// Returns whether all orders go to a CA in a private network, which does not publish them in a
     /// public log.
     pub fn has_private_acme(&self) -> bool {
-        let Ok(directory) = HttpUrl::parse_trusted(&self.acme_directory) else {
-            return false;
-        };
-        let host = directory.host();
-        let is_internal = is_private(&host) || is_address(&host) || !host.contains('.');
-        is_internal && self.acme_accounts.is_none()
+        is_private_directory(&self.acme_directory) && self.acme_accounts.is_none()
     }
 
     /// Returns whether hosts that name no Secret get a certificate.

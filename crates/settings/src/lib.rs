@@ -21,7 +21,7 @@ mod http_snippet;
 mod ingress_nginx;
 mod installation;
 pub mod issuer_key;
-mod issuers;
+pub mod issuers;
 pub mod listeners;
 pub mod load;
 pub mod locations;

@@ -39,6 +39,12 @@ pub fn is_private(host: &str) -> bool {
     PRIVATE_DOMAINS.iter().any(|domain| is_within(host, domain))
 }
 
+/// Returns whether no public CA may certify `host`. Of the private domains, only the three for
+/// documentation are below a public top-level domain.
+pub fn is_internal(host: &str) -> bool {
+    is_private(host) && !["com", "net", "org"].iter().any(|it| is_within(host, it))
+}
+
 /// Returns whether `host` is reserved for the local machine or for tests (RFC 6761).
 #[inline]
 pub fn is_for_development(host: &str) -> bool {

@@ -12,6 +12,7 @@ use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::text;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::AcmeKeyType;
+use portcullis_settings::issuers::is_private_directory;
 use serde::{Deserialize, Deserializer, de};
 use zeroize::Zeroizing;
 
@@ -53,7 +54,7 @@ fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error
 }
 
 /// All configured accounts. The planner calls an account's index its `issuer`.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct AcmeAccounts(Vec<Rc<AccountConfig>>);
 
 impl AcmeAccounts {
@@ -117,6 +118,13 @@ impl AcmeAccounts {
             Some((fallback_length, fallback)) if fallback_length >= length => vec![first, fallback],
             _ => vec![first],
         }
+    }
+
+    /// Returns whether the CA for `subject` may certify internal names: it is private, or the
+    /// operator has chosen it for that domain.
+    pub fn has_private_ca(&self, subject: &AcmeSubject) -> bool {
+        let first = self.longest_match(subject, |account| !account.fallback);
+        first.is_some_and(|(length, it)| length > 0 || is_private_directory(&self.0[it].directory))
     }
 
     /// Returns the length of the longest domain that contains `subject`, and the position of its

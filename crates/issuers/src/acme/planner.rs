@@ -20,6 +20,7 @@ use issuer::{AccountQueues, JobKind, QueueTicket};
 pub use name::CustomerOrder;
 use name::{Deferral, NameState, NextJob};
 use portcullis_base::clock::Timestamp;
+use portcullis_base::names::domains::is_internal;
 
 use super::accounts::{AccountConfig, AcmeAccounts};
 use super::certificate::{StoredCertificate, StoredFingerprint};
@@ -434,6 +435,17 @@ impl AcmePlanner {
         self.names
             .iter()
             .filter_map(move |(subject, name)| is_forced(name).then_some(subject))
+    }
+
+    /// Returns the internal names for which a CA has answered an order, and whether it has
+    /// certified them.
+    pub fn internal_names(&self) -> impl Iterator<Item = (AcmeSubject, bool)> {
+        self.names
+            .iter()
+            .filter(|(subject, _)| subject.domain().is_some_and(|it| is_internal(it.as_str())))
+            .filter_map(|(subject, name)| {
+                Some((subject.clone(), name.is_certified(&self.issuers)?))
+            })
     }
 
     /// Returns the names that are ordered before the certificate that covers them runs out, and

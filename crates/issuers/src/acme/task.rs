@@ -55,6 +55,8 @@ pub struct Issued {
     pub limited: BTreeSet<AcmeSubject>,
     /// The names that are ordered and served even while another certificate covers them.
     pub forced: BTreeSet<AcmeSubject>,
+    /// Whether the CA has certified each name that no public CA may, once it has answered.
+    pub internal_names: BTreeMap<AcmeSubject, bool>,
     /// The names that are ordered before their cover ends, and from when.
     pub early_starts: BTreeMap<AcmeSubject, Timestamp>,
     /// The hosts whose order waits for their first handshake.
@@ -145,6 +147,10 @@ impl AcmeTask {
 
     pub fn solver(&self) -> Rc<ChallengeSolver> {
         self.client.solver.clone()
+    }
+
+    pub fn accounts(&self) -> AcmeAccounts {
+        self.planner.accounts().clone()
     }
 
     pub fn storage_error(&self) -> Option<String> {
@@ -365,6 +371,7 @@ impl AcmeTask {
         let mut new = Issued {
             pairs: self.served_pairs(now),
             forced: self.planner.forced().cloned().collect(),
+            internal_names: self.planner.internal_names().collect(),
             early_starts: self.planner.early_starts().collect(),
             on_demand: self.waiting.clone(),
             customer_orders: self.planner.customer_orders(now).collect(),
@@ -477,6 +484,7 @@ impl Issued {
         self.failures == other.failures
             && self.limited == other.limited
             && self.forced == other.forced
+            && self.internal_names == other.internal_names
             && self.early_starts == other.early_starts
             && self.on_demand == other.on_demand
             && self.customer_orders == other.customer_orders

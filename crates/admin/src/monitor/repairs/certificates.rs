@@ -249,15 +249,7 @@ impl Repairs<'_> {
         let settings = self.settings();
         let name = example_name(host);
         let certificates = self.0.snapshot.certificates.find(&name);
-        let secret = certificates.and_then(|all| all.iter().next()?.certificate.secret.as_ref());
-        // An issued certificate comes from ACME or the local CA, and has no real Secret.
-        let has_no_secret = secret.is_some_and(ObjectName::is_issued);
-
-        // With both issuers enabled, the local CA only handles development names, which are those
-        // under `test` and `localhost`.
-        let is_from_local_ca =
-            has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name));
-        if is_from_local_ca {
+        if certificates.is_some_and(|all| all.first().certificate.pair.local_root.is_some()) {
             let folder = settings
                 .state_dir
                 .iter()

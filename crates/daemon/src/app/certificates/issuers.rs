@@ -15,7 +15,7 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::one_pass;
-use portcullis_base::names::domains::is_for_development;
+use portcullis_base::names::domains::{is_for_development, is_internal};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::pod::PodIdentity;
@@ -114,6 +114,7 @@ impl AutomaticIssuers {
             revoked,
             issued: task.issued(),
             dns: settings.acme_dns.is_some().then(|| task.solver()),
+            accounts: task.accounts(),
             addresses: settings.acme_addresses.clone(),
             customers: BTreeSet::new(),
             waiting: Some(task),
@@ -144,10 +145,12 @@ impl AutomaticIssuers {
     pub fn follow_acme(&mut self, config: &ConfigState) {
         self.follow_customers(&config.compiled, &config.store);
         let mut hosts = std::mem::take(&mut self.awaiting_wildcard);
-        // `certs renew` takes over a host that had only a spare.
+        // `certs renew` takes over a host that had only a spare, and the result of an order decides
+        // whether an internal name uses the local CA.
         if let Some(acme) = &self.acme {
             let issued = acme.issued.borrow();
-            hosts.extend(issued.forced.iter().map(AcmeSubject::pattern));
+            let names = issued.forced.iter().chain(issued.internal_names.keys());
+            hosts.extend(names.map(AcmeSubject::pattern));
         }
         self.update(hosts, &config.compiled, &config.store);
         self.dirty.extend(self.requests.keys().cloned());
@@ -363,9 +366,8 @@ impl AutomaticIssuers {
         let (Some(acme), Some(subject)) = (&self.acme, AcmeSubject::of(host)) else {
             return false;
         };
-        settings.acme_spare
-            && !self.is_local(host)
-            && !acme.issued.borrow().forced.contains(&subject)
+        let is_development = self.local_ca.is_some() && is_for_development(&host.to_string());
+        settings.acme_spare && !is_development && !acme.issued.borrow().forced.contains(&subject)
     }
 
     /// Adds or replaces the request for `host`, and passes it to its issuer.
@@ -382,23 +384,21 @@ impl AutomaticIssuers {
         // tool's certificate), which only ACME issues.
         let source = match self.requests.remove(&host).map(|known| known.source) {
             Some(issued @ IssuerChoice::LocalCa(_))
-                if covered_until.is_none() && !terms.is_spare =>
+                if covered_until.is_none() && !terms.is_spare && self.is_local(&host) =>
             {
                 issued
             }
             _ => self.source_for(&host, &origin, &terms),
         };
 
-        // Another certificate covers the host, so the local CA has nothing to issue yet.
-        if covered_until.is_some() {
+        // While another certificate covers the host, the local CA has nothing to issue.
+        if matches!(source, IssuerChoice::LocalCa(None)) && covered_until.is_none() {
+            self.unissued.insert(host.clone());
+        } else {
             self.unissued.remove(&host);
         }
-        match (&source, &self.acme) {
-            // `None` means that the local CA has not issued the certificate yet.
-            (IssuerChoice::LocalCa(None), _) if covered_until.is_none() => {
-                self.unissued.insert(host.clone());
-            }
 
+        match (&source, &self.acme) {
             // The namespace's pending wildcard is about to cover the host, so a separate order
             // would be wasted. A host that is covered already is passed on, because ACME delays
             // that order itself.
@@ -408,6 +408,11 @@ impl AutomaticIssuers {
                 self.awaiting_wildcard.insert(host.clone());
             }
             (IssuerChoice::Acme(subject), Some(acme)) => acme.want(subject, &terms),
+            // The order at a private CA is retried while the local CA stands in.
+            (IssuerChoice::LocalCa(_), Some(acme)) => match acme.private_subject(&host) {
+                Some(subject) => acme.want(&subject, &terms),
+                None => acme.forget(&host),
+            },
             // ACME is not the issuer for this host, so an earlier order for it is withdrawn.
             (_, Some(acme)) => acme.forget(&host),
             (_, None) => {}
@@ -444,12 +449,14 @@ impl AutomaticIssuers {
         self.dirty.insert(host);
     }
 
-    /// Returns whether the local CA issues for `host`. Alongside ACME, it only gets development
-    /// names.
+    /// Returns whether the local CA issues for `host`. Alongside ACME, it only gets names that no
+    /// public CA may certify.
     fn is_local(&self, host: &HostPattern) -> bool {
+        let name = host.to_string();
         match (&self.local_ca, &self.acme) {
             (None, _) => false,
-            (Some(_), Some(_)) => is_for_development(&host.to_string()),
+            (Some(_), Some(_)) if is_for_development(&name) => true,
+            (Some(_), Some(acme)) => is_internal(&name) && !acme.precedes_local_ca(host),
             (Some(_), None) => local_ca::permits(host),
         }
     }

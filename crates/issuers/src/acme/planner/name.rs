@@ -675,6 +675,15 @@ impl NameState {
         best.map(|(_, certificate)| certificate)
     }
 
+    /// Returns whether a configured CA has certified the name, or `None` if none has answered yet.
+    pub fn is_certified(&self, issuers: &[AccountQueues]) -> Option<bool> {
+        if self.current(issuers).is_some() || self.vanished.is_some() {
+            return Some(true);
+        }
+        self.failure(&issuers[*self.issuers.first()?])
+            .map(|_| false)
+    }
+
     /// Returns when the last stored certificate expires.
     pub fn expiry(&self) -> Option<Timestamp> {
         self.record.as_ref()?.expiry()

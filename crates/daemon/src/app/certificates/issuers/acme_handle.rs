@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use portcullis_base::digests::Fingerprint;
+use portcullis_base::names::domains::is_for_development;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_compile::tls::issuance::Requester;
 use portcullis_issuers::acme::{
-    self, AcmeSubject, AcmeTask, ChallengeSolver, Issued, WantedCertificates,
+    self, AcmeAccounts, AcmeSubject, AcmeTask, ChallengeSolver, Issued, WantedCertificates,
 };
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -22,6 +23,7 @@ pub(super) struct Acme {
     pub issued: watch::Receiver<Issued>,
     /// The DNS-01 solver. `None` without the `acme-dns` setting.
     pub dns: Option<Rc<ChallengeSolver>>,
+    pub accounts: AcmeAccounts,
     pub addresses: Vec<IpAddr>,
     /// The customer domains in `issued` when the requests were last updated.
     pub customers: BTreeSet<HostName>,
@@ -49,6 +51,24 @@ impl Acme {
         let issued = self.issued.borrow();
         AcmeSubject::of(host)
             .is_some_and(|it| issued.pairs.contains_key(&it) || issued.forced.contains(&it))
+    }
+
+    /// Returns the subject to order for an internal `host`, if a private CA may certify it.
+    pub fn private_subject(&self, host: &HostPattern) -> Option<AcmeSubject> {
+        let subject = AcmeSubject::of(host)?;
+        let can_validate = self.dns.is_some() || !matches!(subject, AcmeSubject::Wildcard(_));
+        let is_private = self.accounts.has_private_ca(&subject);
+        (is_private && can_validate && !is_for_development(&host.to_string())).then_some(subject)
+    }
+
+    /// Returns whether ACME comes before the local CA for an internal `host`: its CA has certified
+    /// the host, or is private and has not failed to.
+    pub fn precedes_local_ca(&self, host: &HostPattern) -> bool {
+        let issued = self.issued.borrow();
+        match AcmeSubject::of(host).and_then(|it| issued.internal_names.get(&it)) {
+            Some(is_certified) => *is_certified,
+            None => self.private_subject(host).is_some(),
+        }
     }
 
     /// Returns why the first order for `subject` is not even attempted: its stored failure would

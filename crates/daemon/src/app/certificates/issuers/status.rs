@@ -230,11 +230,10 @@ impl AutomaticIssuers {
         let mut reported_customers = 0;
         for (host, request) in &self.requests {
             let failure = match &request.source {
-                // The local CA has no failures for single hosts. Its problem is reported above.
-                IssuerChoice::LocalCa(_) => None,
-                IssuerChoice::Acme(name) => {
-                    issued.as_ref().and_then(|issued| issued.failures.get(name))
-                }
+                // The local CA has no failures for single hosts, but may stand in for a failed order.
+                IssuerChoice::LocalCa(_) | IssuerChoice::Acme(_) => issued
+                    .as_ref()
+                    .and_then(|issued| issued.failures.get(&AcmeSubject::of(host)?)),
                 // A rejection is not an error while another certificate covers the host.
                 IssuerChoice::Rejected(why) => request.covered_until.is_none().then_some(why),
             };
@@ -243,6 +242,13 @@ impl AutomaticIssuers {
             let reason = Reason::CertificateNotIssued;
             let message = format!("no new certificate for {host}: {failure}");
             let diagnostic = match &request.origin {
+                IssuanceOrigin::Object(Requester { object, field, .. })
+                    if matches!(request.source, IssuerChoice::LocalCa(_)) =>
+                {
+                    let message =
+                        format!("{host} uses the local CA, because its order failed: {failure}");
+                    Diagnostic::new(Severity::Warning, object.clone(), field, reason, message)
+                }
                 IssuanceOrigin::Object(Requester { object, field, .. }) => {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
                         .with_effect(failure_effect(host, &compiled.snapshot))
