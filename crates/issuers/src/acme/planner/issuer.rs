@@ -129,7 +129,12 @@ impl JobQueue {
         } else {
             1
         };
-        let has_share = |(namespace, _): &(Arc<str>, Lane)| {
+        let has_share = |(namespace, lane): &(Arc<str>, Lane)| {
+            // A retry often runs into a timeout, so half of the slots stay free for first attempts.
+            let share = match lane {
+                Lane::Retry => share.div_ceil(2),
+                Lane::Renewal | Lane::Routine => share,
+            };
             self.running_by_namespace
                 .get(namespace)
                 .is_none_or(|count| *count < share)

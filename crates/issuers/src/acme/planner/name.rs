@@ -409,10 +409,12 @@ impl NameState {
             return;
         }
 
-        // Separate lanes keep failing and new names from delaying renewals.
+        // Separate lanes keep failing and new names from delaying renewals. A spare renews another
+        // tool's certificate, and often comes with many others, which must not delay a new name.
+        let is_spare = self.request.as_ref().is_some_and(|it| it.is_spare);
         let lane = match self.failure(&issuers[issuer]) {
             Some(_) => Lane::Retry,
-            None if self.renewal.is_some() => Lane::Renewal,
+            None if self.renewal.is_some() || is_spare => Lane::Renewal,
             None => Lane::Routine,
         };
         decision.step = Some(NextJob::Enqueue(QueueTicket {
