@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use portcullis_admin::monitor::problem::NO_SPARE;
 use portcullis_base::diagnostics::Reason;
 use portcullis_store::manifest::has_manifest_extension;
 use serde_json::Value;
@@ -16,8 +17,8 @@ use super::table::{Cell, Column, TableLayout, TextTable};
 
 /// List a running gateway's problems and how to fix them, most severe first
 ///
-/// Exits with 1 if a host or port fails, the configuration has an error or the gateway is not
-/// ready.
+/// Exits with 1 if a host or port fails, a spare certificate is due but cannot be issued, the
+/// configuration has an error or the gateway is not ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
     /// Also exit with 1 if a host or port is degraded (for example, while a renewal is held), or if
@@ -50,7 +51,7 @@ fn fails(answer: &Value) -> bool {
     answer["not_ready_because"].is_string()
         || list(answer, "problems")
             .iter()
-            .any(|problem| problem["state"] == "fails")
+            .any(|problem| problem["state"] == "fails" || problem["symptom"] == NO_SPARE)
         || list(answer, "diagnostics")
             .iter()
             .any(|diagnostic| diagnostic["severity"] == "error")

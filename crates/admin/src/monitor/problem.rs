@@ -6,6 +6,9 @@ use portcullis_base::diagnostics::{ObjectRef, Reason};
 use serde::{Deserialize, Serialize};
 use time::macros::format_description;
 
+/// The symptom of a host whose spare is due but cannot be issued.
+pub const NO_SPARE: &str = "Spare not issued";
+
 /// How well a host or port serves its clients, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -60,8 +63,15 @@ impl ServingProblem {
     }
 
     /// Returns a key that is equal for the hosts that one row can describe.
-    pub fn group(&self) -> (ServingState, Reason, &Option<ObjectRef>, &'static str) {
-        (self.state, self.reason, &self.object, self.symptom)
+    pub fn group(&self) -> (ServingState, Reason, &Option<ObjectRef>, &'static str, &str) {
+        // A Gateway or an Ingress can have several Secrets, each with its own missed renewal.
+        let is_about_secret = self.reason == Reason::RenewalMissed || self.symptom == NO_SPARE;
+        let repair = if is_about_secret {
+            &*self.repair.text
+        } else {
+            ""
+        };
+        (self.state, self.reason, &self.object, self.symptom, repair)
     }
 
     /// Returns a text that is equal for all hosts that the same fault affects.

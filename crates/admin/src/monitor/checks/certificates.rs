@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::{HostChecks, is_error};
 use crate::monitor::hosts::ServedHost;
-use crate::monitor::problem::{ServingProblem, ServingState, date, sentence};
+use crate::monitor::problem::{NO_SPARE, ServingProblem, ServingState, date, sentence};
 
 /// The result that a client gets when it connects to a host with TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -263,6 +263,10 @@ impl HostChecks<'_> {
 
         // While the current certificate is valid, clients do not notice the failed order yet.
         let (state, symptom) = match tls {
+            // Only the error of a first spare asks to renew another tool's certificate.
+            TlsState::Valid if diagnostic.repair != Repair::UnblockOrder => {
+                (ServingState::Degraded, NO_SPARE)
+            }
             TlsState::Valid => (ServingState::Degraded, "Certificate not renewed"),
             _ => (ServingState::Fails, tls.symptom()),
         };

@@ -72,10 +72,16 @@ impl HostChecks<'_> {
         let (state, message) = match (secret, tls.problem) {
             (Some(secret), _) if served => {
                 let until = date(tls.valid_until);
-                (
-                    "covered",
-                    format!("The certificate {secret} covers it until {until}."),
-                )
+                let mut message = format!("The certificate {secret} covers it until {until}.");
+                if snapshot.settings.acme_spare && !secret.is_issued() {
+                    if order.is_none() {
+                        message += " It gets no spare, because it has no public certificate of \
+                                    its own, or is exempt.";
+                    } else if snapshot.present_all(listener, &sni, self.now).len() > 1 {
+                        message += " It gets no spare while any of its key types is renewed.";
+                    }
+                }
+                ("covered", message)
             }
 
             // A certificate is configured for the name but has a problem, which says more than that

@@ -430,8 +430,13 @@ impl<'a, 'g> Decider<'a, 'g> {
             return false;
         };
 
-        if self.gate.now < at {
-            self.recheck(at);
+        // The report about a missed renewal changes at the expiry.
+        let expiries = certificates
+            .iter()
+            .map(|it| it.certificate.pair.accepted_until + 1);
+        let now = self.gate.now;
+        for time in expiries.chain([at]).filter(|time| now < *time) {
+            self.recheck(time);
         }
         at <= self.gate.now
     }

@@ -198,11 +198,16 @@ impl RenewalGate<'_> {
                 describe(flaw, &source, pair),
                 self.repair_for_flaw(secret, pair, flaw),
             ),
-            // The certificate has no flaw, so it is only about to expire.
+            // The certificate has no flaw, so only its expiry is the cause.
             _ => {
                 let expiry = date(pair.accepted_until);
+                let expires = if pair.accepted_until < self.now {
+                    "expired"
+                } else {
+                    "expires"
+                };
                 (
-                    format!("the certificate of {source} expires on {expiry}"),
+                    format!("the certificate of {source} {expires} on {expiry}"),
                     renewal,
                 )
             }
