@@ -68,6 +68,7 @@ struct CertificateRow {
     secret: Option<String>,
     serial: String,
     algorithm: String,
+    key_bits: Option<usize>,
     not_before: Option<String>,
     not_after: Option<String>,
     /// The earliest expiry date in the chain.
@@ -328,7 +329,10 @@ fn cells(certificate: &CertificateRow, now: Timestamp, layout: TableLayout) -> [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
         serial_cell(serial, layout),
-        algorithm.into(),
+        match certificate.key_bits {
+            Some(bits) => format!("{algorithm} {bits}").into(),
+            None => algorithm.into(),
+        },
         expiry(certificate, now),
         issuer.into(),
         state(&ocsp.state),
@@ -426,7 +430,7 @@ mod tests {
             { "names": ["ingress.local"], "secret": null, "serial": "01", "algorithm": "ECDSA P-256",
               "not_after": "2027-11-30T00:00:00Z", "hosts": [], "default": true, "ocsp": { "state": "no_responder" } },
             { "names": ["a.example", "b.example", "c.example"], "secret": "shop/tls", "serial": "0123456789abcdef",
-              "algorithm": "RSA", "not_after": "2026-12-03T12:00:00Z", "hosts": ["a.example"], "default": false,
+              "algorithm": "RSA", "key_bits": 3072, "not_after": "2026-12-03T12:00:00Z", "hosts": ["a.example"], "default": false,
               "ocsp": { "state": "good" } },
             { "not_after": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
             "no object"
@@ -439,7 +443,7 @@ mod tests {
         insta::assert_snapshot!(table, @r"
         NAMES                    SOURCE       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
-        a.example, b.example +1  shop/tls     0123456789ab…  RSA          2026-12-03 (3d)       good          a.example
+        a.example, b.example +1  shop/tls     0123456789ab…  RSA 3072     2026-12-03 (3d)       good          a.example
         old.example              (generated)                              2026-11-01 (expired)                \u{1b}[2J
                                  (generated)
         ");

@@ -8,7 +8,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::{KeyPair, KeyPairAlgorithm};
+use portcullis_certs::keys::{KeyPair, KeyPairAlgorithm, rsa_bits};
 use portcullis_certs::lifetime::ValiditySummary;
 use portcullis_certs::map::{CertificateMap, Hold, HostCertificates, ServedCertificate};
 use portcullis_certs::ocsp::{OcspReport, OcspState};
@@ -16,6 +16,7 @@ use portcullis_certs::revocation::RevocationVerdict;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::Listener;
 use serde::Serialize;
+use x509_parser::public_key::PublicKey;
 
 use crate::monitor::affected::listener_hosts;
 use crate::rfc3339::Rfc3339Time;
@@ -145,6 +146,14 @@ fn order(served: &CertificateInUse) -> (&Option<ObjectName>, KeyPairAlgorithm, &
     (secret, pair.algorithm, &pair.digest)
 }
 
+fn rsa_key_bits(leaf: &[u8]) -> Option<usize> {
+    let (_, leaf) = x509_parser::parse_x509_certificate(leaf).ok()?;
+    match leaf.public_key().parsed() {
+        Ok(PublicKey::RSA(key)) => Some(rsa_bits(key.modulus)),
+        _ => None,
+    }
+}
+
 /// A certificate's OCSP stapling state.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct OcspJson {
@@ -267,6 +276,9 @@ pub struct CertificateJson<'a> {
     file: Option<String>,
     serial: &'a str,
     algorithm: &'static str,
+    /// The size of an RSA key. The other algorithms have theirs in the name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_bits: Option<usize>,
     not_before: Rfc3339Time,
     not_after: Rfc3339Time,
     /// The earliest expiry in the chain.
@@ -318,6 +330,7 @@ impl<'a> CertificateJson<'a> {
                 .and_then(|secret| view.certificate_files.path_of(secret)),
             serial: &pair.serial,
             algorithm: pair.algorithm.name(),
+            key_bits: rsa_key_bits(pair.leaf()),
             not_before: Rfc3339Time(pair.not_before),
             not_after: Rfc3339Time(pair.not_after),
             expires: Rfc3339Time(pair.trusted_until()),
