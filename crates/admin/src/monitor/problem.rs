@@ -1,5 +1,7 @@
 //! A reason why a host does not work for its clients.
 
+use std::hash::Hash;
+
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 
@@ -36,7 +38,7 @@ pub struct ServingProblem {
 }
 
 /// A fix, in the words and commands that suit how the gateway was started.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Instructions {
     pub text: String,
     /// Commands or a manifest to copy.
@@ -63,14 +65,10 @@ impl ServingProblem {
     }
 
     /// Returns a key that is equal for the hosts that one row can describe.
-    pub fn group(&self) -> (ServingState, Reason, &Option<ObjectRef>, &'static str, &str) {
+    pub fn group(&self) -> impl Ord + Hash + Copy {
         // A Gateway or an Ingress can have several Secrets, each with its own missed renewal.
         let is_about_secret = self.reason == Reason::RenewalMissed || self.symptom == NO_SPARE;
-        let repair = if is_about_secret {
-            &*self.repair.text
-        } else {
-            ""
-        };
+        let repair = is_about_secret.then_some(&self.repair);
         (self.state, self.reason, &self.object, self.symptom, repair)
     }
 
