@@ -214,12 +214,19 @@ impl<'a> CertificateCompiler<'a> {
         let map = &snapshot.certificates;
         let previous = self.history(ingresses, snapshot);
         let providers = TlsIngresses::of(ingresses);
+
+        // A name without a rule of its own stays with the wildcard rule that has served it.
+        let ingress = ingresses.oldest.or_else(|| {
+            let wildcard = previous.as_ref().and(name.wildcard())?;
+            HostIngresses::of(gate.store, self.classes, gate.settings, &wildcard).oldest
+        });
         let mut compile = |sets| {
             let previous = previous.as_ref();
             let host = SniHost {
                 gate,
                 name,
                 sets,
+                ingress,
                 previous,
                 map,
             };

@@ -7,7 +7,6 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::IssuerKind;
 use portcullis_certs::map::{CertificateBinding, Hold, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::routes::TlsSecret;
@@ -15,7 +14,7 @@ use portcullis_store::routes::TlsSecret;
 use super::certificates::RenewalGate;
 use super::certificates::precedence::is_lasting;
 use super::certificates::renewal_warnings::RenewalWarnings;
-use super::certificates::spare::is_spare;
+use super::certificates::spare::{is_spare, lacks_certificate};
 use super::host_certificates::TlsIngresses;
 use super::issued::handover_time;
 use super::mounted;
@@ -357,12 +356,6 @@ fn stays_private(gate: &RenewalGate<'_>, binding: &CertificateBinding) -> bool {
         _ => binding.missing_since.is_some() && gate.settings.has_acme(),
     };
     may_return && !is_issued(binding) && gate.is_private(binding)
-}
-
-/// Returns whether `secret` is missing or invalid, or has only cert-manager's placeholder.
-pub(super) fn lacks_certificate(store: &Store, secret: &ObjectName) -> bool {
-    let pair = store.secret(secret).and_then(|secret| secret.key_pair());
-    pair.is_none_or(|pair| pair.lineage.origin == IssuerKind::Temporary)
 }
 
 /// Returns the period in which `binding` makes an issued certificate unnecessary.

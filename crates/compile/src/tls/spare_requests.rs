@@ -11,9 +11,9 @@ use portcullis_certs::map::{CertificateBinding, HostCertificates, ServedCertific
 use portcullis_store::Store;
 
 use super::certificates::renewal_warnings::RenewalWarnings;
-use super::certificates::spare::is_spare;
+use super::certificates::spare::{is_spare, lacks_certificate};
 use super::certificates::{RenewalGate, date};
-use super::issuance::{Requester, lacks_certificate};
+use super::issuance::Requester;
 use super::issued::spare_time;
 use crate::Compiled;
 use crate::routing::classes::Classes;
@@ -50,6 +50,8 @@ pub(crate) struct TlsUser<'a> {
     pub object: ObjectRef,
     pub field: &'static str,
     pub certificates: Option<&'a Arc<HostCertificates>>,
+    /// The Secrets that may be meant for the host.
+    pub secrets: Vec<&'a ObjectName>,
     pub declines_spare: bool,
 }
 
@@ -140,7 +142,7 @@ impl Compiled {
 
     /// Returns the Ingresses that terminate TLS for `host`. A host without its own rules counts if
     /// a wider rule serves it with its own certificate.
-    fn ingress_user(&self, store: &Store, host: &HostPattern) -> Option<TlsUser<'_>> {
+    fn ingress_user<'a>(&'a self, store: &'a Store, host: &HostPattern) -> Option<TlsUser<'a>> {
         let snapshot = &self.snapshot;
         let routed = match snapshot.ingresses.hosts.get(host) {
             Some(rules) if rules.passthrough.is_some() => return None,
@@ -156,8 +158,15 @@ impl Compiled {
             sets.extend(&ingresses.redirecting);
         }
 
+        let mut secrets = Vec::new();
+        for name in host.wildcard().iter().chain([host, &HostPattern::Any]) {
+            let entries = sets.iter().flat_map(|set| set.tls.naming(name));
+            secrets.extend(entries.filter_map(|entry| entry.secret.name()));
+        }
+
         Some(TlsUser {
             object: sets.first()?.object(),
+            secrets,
             field: "spec.tls",
             certificates: snapshot.certificates_for(&snapshot.ingresses, &host.to_string()),
             declines_spare: sets.iter().any(|set| set.host_effects.declines_spare),
@@ -170,13 +179,19 @@ impl<'a> TlsUser<'a> {
     /// says nothing about the host.
     fn own_certificates(
         &self,
+        store: &Store,
         host: &HostPattern,
     ) -> Vec<(&'a ObjectName, &'a CertificateBinding)> {
         let mut own = Vec::new();
         for binding in self.certificates.into_iter().flat_map(|entry| entry.iter()) {
             let ServedCertificate { pair, secret, .. } = &*binding.certificate;
-            let is_borrowed =
-                binding.is_stand_in && !is_spare(binding) && !pair.names.contains(host);
+
+            // A deleted certificate is not marked as a stand-in, but may still be one.
+            let is_other_missing =
+                |it: &&ObjectName| Some(*it) != secret.as_ref() && lacks_certificate(store, it);
+            let is_stand_in = binding.is_stand_in
+                || (binding.missing_since.is_some() && self.secrets.iter().any(is_other_missing));
+            let is_borrowed = is_stand_in && !is_spare(binding) && !pair.names.contains(host);
             if let Some(secret) = secret
                 && pair.covers(host)
                 && !is_borrowed
@@ -188,7 +203,7 @@ impl<'a> TlsUser<'a> {
     }
 
     fn is_private(&self, gate: &RenewalGate<'_>, host: &HostPattern) -> bool {
-        let own = self.own_certificates(host);
+        let own = self.own_certificates(gate.store, host);
         own.iter().any(|(_, binding)| gate.is_private(binding))
     }
 
@@ -196,7 +211,7 @@ impl<'a> TlsUser<'a> {
     /// renewal. Returns `None` if the user's certificates are private, because an order would
     /// publish the name, or if the gateway renews them anyway.
     fn request(self, gate: &RenewalGate<'_>, host: &HostPattern) -> Option<SpareRequest> {
-        let mut served = self.own_certificates(host);
+        let mut served = self.own_certificates(gate.store, host);
 
         // The gateway renews the certificates that it has issued, except for a spare and one that
         // only stays in service under a hold.

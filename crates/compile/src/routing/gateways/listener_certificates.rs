@@ -144,10 +144,14 @@ impl<'a> ListenerNames<'a> {
     }
 
     fn decide(&mut self, name: &HostPattern) {
-        let history = self.history(name);
+        let mut history = self.history(name);
         if self.spec.uses_default_certificate() {
             self.decide_among_files(name, history);
         } else {
+            // An exact listener serves even a certificate that lacks its name, but prefers a spare.
+            if self.gate.store.spare_of(name).is_some() {
+                history.retain(|old| old.certificate.pair.covers(name));
+            }
             let candidates = self.references_for(name, &history);
             self.decide_among_references(name, history, candidates);
         }

@@ -149,15 +149,11 @@ impl GatewayState {
             };
             for attachment in &state.attachments {
                 // A wildcard route counts for `host` only if its listener has a certificate for
-                // that name, or may have had one in a reference that is now unusable. No route counts
-                // if an Ingress or another namespace keeps the host from it (`is_served`).
+                // that name. No route counts if an Ingress or another namespace keeps the host from
+                // it (`is_served`).
                 let is_named = attachment.host == *host
-                    || state::find(&self.parents, &attachment.listener).is_some_and(
-                        |(_, listener)| {
-                            listener.certificates.served.contains(host)
-                                || listener.certificates.resolved.is_err()
-                        },
-                    );
+                    || state::find(&self.parents, &attachment.listener)
+                        .is_some_and(|(_, listener)| may_have_name(listener, host));
                 if is_named && self.is_served(state, attachment) {
                     let annotated = attachment.route.annotated.as_ref();
                     let declines = annotated.is_some_and(|set| set.host_effects.declines_spare);
@@ -190,6 +186,12 @@ impl GatewayState {
                 object: parent.object.object(),
                 field: "spec.listeners",
                 certificates,
+                secrets: listener
+                    .spec
+                    .certificates()
+                    .iter()
+                    .map(|it| &it.name)
+                    .collect(),
                 declines_spare: parent.declines_spare || route_declines,
             });
         }
@@ -258,4 +260,12 @@ impl GatewayState {
         hosts.extend(dirty.hosts.iter().cloned());
         hosts.into()
     }
+}
+
+/// Returns whether `listener` has a certificate for exactly `host`, or may have had one in a
+/// reference that is now unusable.
+fn may_have_name(listener: &CheckedListener, host: &HostPattern) -> bool {
+    let served = &listener.certificates.served;
+    served.contains(host)
+        || (listener.certificates.resolved.is_err() && served.covering(host).is_none())
 }

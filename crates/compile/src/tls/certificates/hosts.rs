@@ -50,6 +50,8 @@ pub(crate) struct SniHost<'a> {
     pub name: &'a HostPattern,
     /// The route sets with `spec.tls` that may provide its certificates, the oldest first.
     pub sets: &'a [&'a Arc<RouteSet>],
+    /// The oldest Ingress that routes the name, with or without `spec.tls`.
+    pub ingress: Option<&'a Arc<RouteSet>>,
     /// The certificates that the name served so far.
     pub previous: Option<&'a Arc<HostCertificates>>,
     /// The SNI map, in which wider names must already be up to date.
@@ -137,7 +139,11 @@ impl<'a> SniHost<'a> {
             recheck_at: decision.recheck_at,
         };
         outcome.report(gate, name, &decision);
-        let missed_renewal = gate.report_spare(name, &sources, &decision, None);
+        let ingress = self
+            .ingress
+            .filter(|_| serves_spare)
+            .map(|set| set.object());
+        let missed_renewal = gate.report_spare(name, &sources, &decision, ingress);
         outcome.diagnostics.extend(missed_renewal);
         self.report_conflicts(&sources, &shadowed, &decision, &mut outcome.diagnostics);
         outcome
@@ -148,9 +154,7 @@ impl<'a> SniHost<'a> {
     fn relies_on_spare(&self) -> bool {
         let Self { gate, name, .. } = *self;
         let is_requested = self.sets.iter().any(|set| set.requests_certificate(name));
-        gate.store.spare_of(name).is_some()
-            && gate.ingress_for(name).is_some()
-            && (!is_requested || gate.lacks_default())
+        self.ingress.is_some() && (!is_requested || gate.lacks_default())
     }
 
     fn sets_in(&self, namespace: &str) -> impl Iterator<Item = &'a Arc<RouteSet>> {

@@ -2,15 +2,13 @@
 //!
 //! `tls::spare_requests` selects the names that get one. Here it is just one more candidate.
 
-use std::sync::Arc;
-
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::IssuerKind;
 use portcullis_certs::map::{CertificateBinding, HostCertificates};
-use portcullis_store::routes::RouteSet;
+use portcullis_store::Store;
 
 use super::configured::{CandidateKind, CandidateSource, ConfiguredCertificate};
 use super::decision::{CertificateDecision, SkipReason};
@@ -18,11 +16,16 @@ use super::gate::RenewalGate;
 use super::history::{CertificateHistory, known_certificates};
 use super::skipped::describe;
 use super::validity::date;
-use crate::tls::issuance::lacks_certificate;
 
 pub(crate) fn is_spare(binding: &CertificateBinding) -> bool {
     let secret = binding.certificate.secret.as_ref();
     secret.is_some_and(ObjectName::is_spare)
+}
+
+/// Returns whether `secret` is missing or invalid, or has only cert-manager's placeholder.
+pub(crate) fn lacks_certificate(store: &Store, secret: &ObjectName) -> bool {
+    let pair = store.secret(secret).and_then(|secret| secret.key_pair());
+    pair.is_none_or(|pair| pair.lineage.origin == IssuerKind::Temporary)
 }
 
 pub(crate) fn has_candidates(source: &CandidateSource<'_>) -> bool {
@@ -107,26 +110,22 @@ impl RenewalGate<'_> {
     }
 
     /// Reports that `name` serves its spare, the certificate that the gateway has ordered to bridge
-    /// a missed renewal. `listener` is the Gateway or ListenerSet, if the name is on a listener.
+    /// a missed renewal. `user` is the Gateway, ListenerSet or Ingress that serves the name.
     pub(crate) fn report_spare(
         &self,
         name: &HostPattern,
         sources: &[CandidateSource<'_>],
         decision: &CertificateDecision<'_>,
-        listener: Option<ObjectRef>,
+        user: Option<ObjectRef>,
     ) -> Option<Diagnostic> {
         let spare = decision.served.iter().find(|binding| is_spare(binding))?;
         let mut replaced = sources.iter().filter(|source| source.has_spare);
         let replaced = replaced.find_map(|source| Some((source.kind, source.candidates.first()?)));
 
         // A spare that the name gets as a fallback is reported under the wider name.
-        if matches!(decision.source?.kind, CandidateKind::Fallback) {
-            return None;
-        }
         let (cause, repair) = match replaced {
-            Some((_, candidate)) if candidate.secret.iter().any(ObjectName::is_spare) => {
-                return None;
-            }
+            None if matches!(decision.source?.kind, CandidateKind::Fallback) => return None,
+            Some((_, it)) if it.secret.iter().any(ObjectName::is_spare) => return None,
             Some((_, candidate)) => self.why_replaced(name, candidate, decision),
             None => (
                 "no Secret or file covers the host: provide one, or exempt the host with \
@@ -141,31 +140,20 @@ impl RenewalGate<'_> {
             date(spare.certificate.pair.accepted_until)
         );
         let finding = Finding::warning(Reason::RenewalMissed, message).with_repair(repair);
-        let diagnostic = match (listener, replaced) {
-            (Some(parent), _) => finding.at(parent, "spec.listeners"),
-            (None, Some((CandidateKind::Ingress(set), candidate))) => {
+        let diagnostic = match (user, replaced) {
+            (Some(parent), _) if parent.kind != Kind::Ingress => {
+                finding.at(parent, "spec.listeners")
+            }
+            (_, Some((CandidateKind::Ingress(set), candidate))) => {
                 let field = format!("spec.tls[{}].secretName", candidate.position);
                 finding.at(set.object(), field)
             }
-            (None, Some((_, candidate))) => {
+            (_, Some((_, candidate))) => {
                 finding.at(ObjectRef::new(Kind::Secret, candidate.secret.as_ref()?), "")
             }
-            (None, None) => finding.at(self.ingress_for(name)?.object(), "spec.tls"),
+            (ingress, None) => finding.at(ingress?, "spec.tls"),
         };
         Some(diagnostic.with_hosts([name]))
-    }
-
-    /// Returns the oldest Ingress that routes `name`: by a rule, an alias, a redirect or a wildcard.
-    pub(super) fn ingress_for(&self, name: &HostPattern) -> Option<&Arc<RouteSet>> {
-        let mut sets = self.store.routes_for(name);
-        sets.extend(self.store.routes_with_alias(name));
-        sets.extend(self.store.routes_redirecting(name));
-        sets.extend(
-            name.wildcard()
-                .iter()
-                .flat_map(|it| self.store.routes_for(it)),
-        );
-        sets.first().copied()
     }
 
     /// Returns what is wrong with the candidate that a spare replaces, and how to fix it.

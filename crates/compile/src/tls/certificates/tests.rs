@@ -214,6 +214,7 @@ impl World {
             let mut all = self.store.routes_for(&self.host);
             all.retain(|set| !set.tls.is_empty());
             let host = SniHost {
+                ingress: None,
                 gate: &gate,
                 name: &self.host,
                 sets: &all,

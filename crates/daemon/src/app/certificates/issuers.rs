@@ -149,8 +149,10 @@ impl AutomaticIssuers {
         // whether an internal name uses the local CA.
         if let Some(acme) = &self.acme {
             let issued = acme.issued.borrow();
-            let names = issued.forced.iter().chain(issued.internal_names.keys());
-            hosts.extend(names.map(AcmeSubject::pattern));
+            hosts.extend(issued.forced.iter().map(AcmeSubject::pattern));
+            if self.local_ca.is_some() {
+                hosts.extend(issued.internal_names.keys().map(AcmeSubject::pattern));
+            }
         }
         self.update(hosts, &config.compiled, &config.store);
         self.dirty.extend(self.requests.keys().cloned());
@@ -475,8 +477,8 @@ impl AutomaticIssuers {
             (Some(acme), Some(secret)) if !acme.is_published(host) => {
                 IssuerChoice::Rejected(format!(
                     "{} has no certificate, so the host may be private, and an order would publish \
-                 its name: restore it, remove the reference to it, or run portcullis certs renew \
-                 for the host",
+                     its name: restore the certificate, remove the reference to it, or run \
+                     portcullis certs renew for the host",
                     secret.as_source()
                 ))
             }

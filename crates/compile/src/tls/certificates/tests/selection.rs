@@ -86,6 +86,7 @@ fn ingresses_of_other_classes_are_ignored() {
         NOW,
     );
     let host = SniHost {
+        ingress: None,
         gate: &gate,
         name: &world.host,
         sets: &[],

@@ -230,7 +230,7 @@ impl AutomaticIssuers {
         let mut reported_customers = 0;
         for (host, request) in &self.requests {
             let failure = match &request.source {
-                // The local CA has no failures for single hosts, but may stand in for a failed order.
+                // The local CA has no failures of its own, but may stand in for a failed order.
                 IssuerChoice::LocalCa(_) | IssuerChoice::Acme(_) => issued
                     .as_ref()
                     .and_then(|issued| issued.failures.get(&AcmeSubject::of(host)?)),
