@@ -6,6 +6,7 @@ mod clock;
 mod dns_hook;
 mod export;
 mod handover;
+mod internal_names;
 mod names;
 mod other_cas;
 pub mod scripted_ca;

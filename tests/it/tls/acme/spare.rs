@@ -1,5 +1,10 @@
 //! Spare certificates for hosts whose own certificate is not renewed.
 
+mod lost_certificates;
+mod private_hosts;
+mod reports;
+
+use std::collections::BTreeSet;
 use std::fs;
 
 use portcullis::testing::certificates::{Authority, PemPair};
@@ -11,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::answers::until_answer;
 use super::names::{knot, renew, with_dns};
+use super::scripted_ca::ScriptedCa;
 use super::{certificate, pebble, setup};
 use crate::fixtures::gateway::{Gateway, MACHINE_ROOT, Setup};
 use crate::fixtures::manifests::{Ingress, secret};
@@ -36,6 +42,19 @@ impl PublicCa {
     fn setup(&self, pebble: &Pebble) -> Setup {
         let setup = setup(pebble).setting("acme-spare: true\nsecret-grace-period: 0");
         setup.trusting(&self.root.pem()).service("web", &[])
+    }
+
+    fn scripted(&self, ca: &ScriptedCa) -> Setup {
+        // Renewal information would make every certificate due.
+        ca.state.lock().unwrap().script = Box::new(|_, _, (_, body)| {
+            *body = body.replace("renewalInfo", "unused");
+        });
+        let setup = Setup::new()
+            .setting(&ca.settings())
+            .setting("state-dir: state");
+        setup
+            .trusting(&(self.root.pem() + &ca.root_pem()))
+            .service("web", &[])
     }
 
     fn start(&self, pebble: &mut Pebble, gateway: &Gateway) {
@@ -85,6 +104,12 @@ fn listener(name: &str, hostname: &str) -> String {
     format!("{{name: {name}, protocol: HTTPS, port: 443, hostname: '{hostname}', tls: {tls}}}")
 }
 
+/// Returns a listener without a Secret. `more` are further fields.
+fn requesting_listener(name: &str, more: &str) -> String {
+    let tls = r#"{options: {portcullis.dev/default-certificate: "true"}}"#;
+    format!("{{name: {name}, protocol: HTTPS, port: 443, tls: {tls}{more}}}")
+}
+
 fn gateway_with(listeners: &[String]) -> String {
     let sets = "allowedListeners: {namespaces: {from: All}}";
     edge(&format!("{sets}, listeners: [{}]", listeners.join(", ")))
@@ -103,6 +128,34 @@ fn route(metadata: &str, hostname: &str) -> String {
 
 fn file(pair: &PemPair) -> String {
     pair.certificates_pem() + &pair.key_pem
+}
+
+/// Returns a Secret or a certificate file, depending on the extension of `path`.
+fn content(path: &str, pair: &PemPair) -> String {
+    match path.strip_suffix(".yaml") {
+        Some(name) => secret(name, pair),
+        None => file(pair),
+    }
+}
+
+fn remove(gateway: &Gateway, path: &str) {
+    fs::remove_file(gateway.path(&format!("manifests/{path}"))).unwrap();
+}
+
+/// Leaves only the ACME state, which is all that a new replica has.
+fn forget_holds(gateway: &Gateway) {
+    for entry in fs::read_dir(gateway.path("state")).unwrap().flatten() {
+        if entry.file_name() != "acme" {
+            let path = entry.path();
+            fs::remove_dir_all(&path)
+                .or_else(|_| fs::remove_file(&path))
+                .unwrap();
+        }
+    }
+}
+
+fn orders(ca: &ScriptedCa) -> usize {
+    ca.state.lock().unwrap().replaces.len()
 }
 
 fn until_presented(gateway: &Gateway, host: &str, pair: &PemPair) {
@@ -137,10 +190,6 @@ fn each_kind_of_host_gets_a_spare_until_its_renewal_arrives() {
         ("a.wide", "wide.yaml", "*.wide"),
         ("set", "set.yaml", "set"),
     ];
-    let content = |path: &str, pair: &PemPair| match path.strip_suffix(".yaml") {
-        Some(name) => secret(name, pair),
-        None => file(pair),
-    };
 
     let listeners = [
         listener("listener", "listener.example"),
@@ -380,17 +429,6 @@ fn a_spare_ends_a_hold_and_outlasts_its_secret() {
         assert!(problem.contains("staging"), "{problem}");
     }
 
-    // A new replica has only the ACME state.
-    let forget_holds = |gateway: &Gateway| {
-        for entry in fs::read_dir(gateway.path("state")).unwrap().flatten() {
-            if entry.file_name() != "acme" {
-                let path = entry.path();
-                fs::remove_dir_all(&path)
-                    .or_else(|_| fs::remove_file(&path))
-                    .unwrap();
-            }
-        }
-    };
     let gateway = gateway.stop_and_start_after(forget_holds);
     assert_eq!(
         labels.map(|label| served(gateway.https, &host(label))),

@@ -138,6 +138,63 @@ fn slow_orders_leave_a_slot_for_other_namespaces() {
 }
 
 #[test]
+fn retries_leave_slots_for_first_attempts() {
+    let mut planner = planner(&[("shops", MAX_ORDERS_PER_NAMESPACE)]);
+    for order in orders(&mut planner, NOW) {
+        fail(&mut planner, order, OrderFailureKind::Validation, None, NOW);
+    }
+    assert!(!orders(&mut planner, NOW + 5).is_empty());
+
+    planner.want(&wanted("shops", MAX_ORDERS_PER_NAMESPACE + 1));
+    assert!(sole(orders(&mut planner, NOW + 5)).seen.is_none());
+}
+
+#[test]
+fn a_new_name_does_not_wait_for_all_spares() {
+    let mut all = wanted("shops", 150);
+    for request in all.values_mut() {
+        request.is_spare = true;
+    }
+    let new = subject("z.shops.example");
+    all.insert(new.clone(), AcmeCertificateRequest::new("shops"));
+
+    let mut planner = planner(&[]);
+    planner.want(&all);
+    assert!(orders(&mut planner, NOW).iter().any(|it| it.subject == new));
+}
+
+#[test]
+fn only_a_configured_ca_counts_as_having_certified_an_internal_name() {
+    let (mut planner, _) = with_certificate("shops");
+    store(&mut planner, &subject("old.example"), NOW, |it| {
+        it.succeed("a", OTHER_CA, certificate(NOW, NOW + DAY), NOW)
+    });
+    let names: Vec<_> = planner.internal_names().collect();
+    assert_eq!(names, [(subject(SHOP), true)]);
+}
+
+#[test]
+fn a_ca_is_private_by_its_address_or_its_domains() {
+    let has_private_ca = |directory: &str, domains: &str| {
+        let settings = portcullis_settings::Settings {
+            acme_email: Some("a@example.com".into()),
+            acme_directory: directory.into(),
+            ..Default::default()
+        };
+        let accounts = match domains {
+            "" => AcmeAccounts::load(&settings).unwrap(),
+            _ => AcmeAccounts::from_yaml(&format!(
+                "- {{ domains: [{domains}], email: a@example.com, directory: '{directory}' }}"
+            )),
+        };
+        accounts.has_private_ca(&subject("nas.internal"))
+    };
+    assert!(!has_private_ca("https://ca.invalid/", ""));
+    assert!(has_private_ca("https://ca.internal/", ""));
+    assert!(has_private_ca("https://ca.invalid/", "internal"));
+}
+
+#[test]
 fn unusable_certificate_is_reordered_until_throttled() {
     let (mut planner, _) = with_certificate("shops");
     let mut now = NOW + 70 * DAY;

@@ -1,0 +1,171 @@
+//! Accidents that must not lead to an order for a host with a private certificate.
+
+use super::*;
+
+/// Adds a public host and waits for its certificate. An order for another host would come first.
+fn assert_no_other_order(ca: &ScriptedCa, gateway: &Gateway, label: &str) {
+    let before = orders(ca);
+    let ingress = without_tls(label).tls("null");
+    gateway.write(&format!("{label}.yaml"), &ingress.yaml());
+    until_answer(gateway, &host(label), "issued", "");
+    assert_eq!(orders(ca), before + 1);
+}
+
+/// Deletes a Secret or file, and waits until the gateway has noticed.
+fn start_grace_period(gateway: &Gateway, path: &str) {
+    remove(gateway, path);
+    let (name, _) = path.split_once('.').unwrap();
+    eventually(path, || {
+        let diagnostics = gateway.admin("/api/v1/diagnostics");
+        diagnostics.contains(&format!("{name} does not exist"))
+    });
+}
+
+fn private(company: &Authority, name: &str) -> PemPair {
+    company.leaf(&[&host(name)]).issue()
+}
+
+#[test]
+fn nothing_is_ordered_while_a_private_certificate_is_re_created() {
+    let hosts = [
+        ("site", "site.pem", "site"),
+        ("a.files", "files.pem", "*.files"),
+        ("a.secret", "secret.yaml", "*.secret"),
+        ("listener", "listener.pem", "listener"),
+        ("route", "route.pem", "route"),
+    ];
+    for spare in [true, false] {
+        let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+        let wildcard = Ingress::new("all", "*.secret.example").path("Prefix", "/", "web");
+        let listeners = [
+            requesting_listener("listener", ", hostname: listener.example"),
+            requesting_listener("any", ""),
+        ];
+        let mut setup = PublicCa::new()
+            .scripted(&ca)
+            .setting(&format!("acme-spare: {spare}\nsecret-grace-period: 1h"))
+            .manifest("kind: Sites\nsites: {site.example: 1, a.files.example: 1}")
+            .ingress(&wildcard.tls("secret"))
+            .ingress(&without_tls("a.secret").tls("null"))
+            .manifest(gateway_with(&listeners) + &route("route", "route.example"));
+        for (_, path, name) in hosts {
+            setup = setup.named(path, &content(path, &private(&company, name)));
+        }
+        let gateway = setup.start();
+
+        for (_, path, _) in hosts {
+            start_grace_period(&gateway, path);
+        }
+        assert_no_other_order(&ca, &gateway, "first");
+        gateway.restart();
+        assert_no_other_order(&ca, &gateway, "second");
+
+        for (label, path, name) in hosts {
+            let renewed = private(&company, name);
+            gateway.write(path, &content(path, &renewed));
+            until_presented(&gateway, &host(label), &renewed);
+        }
+        assert_eq!(orders(&ca), 2);
+    }
+}
+
+#[test]
+fn a_host_is_ordered_once_its_private_file_has_left_service() {
+    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+    let gateway = PublicCa::new()
+        .scripted(&ca)
+        .setting("acme-spare: true\nsecret-grace-period: 1s")
+        .manifest("kind: Sites\nsites: {site.example: 1}")
+        .named("site.pem", &file(&private(&company, "site")))
+        .start();
+    remove(&gateway, "site.pem");
+    until_answer(&gateway, "site.example", "issued", "issued:site.example");
+}
+
+#[test]
+fn a_name_that_a_private_renewal_has_lost_is_not_ordered() {
+    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+    let both = company.leaf(&["a.example", "b.example"]).issue();
+    let gateway = PublicCa::new()
+        .scripted(&ca)
+        .setting("acme-spare: true")
+        .manifest("kind: Sites\nsites: {a.example: 1, b.example: 1}")
+        .named("both.pem", &file(&both))
+        .start();
+
+    let renewed = private(&company, "a");
+    gateway.write("both.pem", &file(&renewed));
+    until_presented(&gateway, "a.example", &renewed);
+    assert_no_other_order(&ca, &gateway, "public");
+    until_presented(&gateway, "b.example", &both);
+    assert_eq!(orders(&ca), 1);
+}
+
+#[test]
+fn nothing_is_ordered_while_the_secret_that_may_cover_a_host_is_missing() {
+    let wildcard = Ingress::new("all", "*.corp.example").path("Prefix", "/", "web");
+    for (setting, manifest) in [
+        ("default-ssl-certificate: default/corp", String::new()),
+        ("", wildcard.tls("corp").yaml()),
+    ] {
+        let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+        let gateway = PublicCa::new()
+            .scripted(&ca)
+            .setting(&format!(
+                "acme-spare: true\nsecret-grace-period: 0\n{setting}"
+            ))
+            .manifest(manifest)
+            .ingress(&without_tls("a.corp").tls("null"))
+            .ingress(&without_tls("b.corp").tls("null"))
+            .named("corp.yaml", &secret("corp", &private(&company, "*.corp")))
+            .start();
+
+        remove(&gateway, "corp.yaml");
+        let reason = "Secret default/corp has no certificate, so the host may be private";
+        until_answer(&gateway, "a.corp.example", "impossible", reason);
+        let gateway = gateway.stop_and_start();
+        until_answer(&gateway, "a.corp.example", "impossible", reason);
+
+        // The operator knows that this host is public.
+        let output = renew(&gateway, "b.corp.example");
+        assert!(output.status.success(), "{output:?}");
+        ca.wait_until_served(&gateway, "b.corp.example", 0);
+
+        let renewed = private(&company, "*.corp");
+        gateway.write("corp.yaml", &secret("corp", &renewed));
+        until_presented(&gateway, "a.corp.example", &renewed);
+        assert_eq!(orders(&ca), 1);
+    }
+}
+
+#[test]
+fn a_deleted_stand_in_makes_no_spare_due() {
+    let (ca, public) = (ScriptedCa::start(), PublicCa::new());
+    let wildcard = Ingress::new("all", "*.secret.example").path("Prefix", "/", "web");
+    let references = "[{name: missing}, {name: wide}]";
+    let wide = listener("wide", "*.wide.example").replace("[{name: wide}]", references);
+    let mut setup = public
+        .scripted(&ca)
+        .setting("acme-spare: true\nsecret-grace-period: 1h")
+        .ingress(&wildcard.tls("secret"))
+        .ingress(&ingress("a.files"))
+        .ingress(&ingress("a.secret"))
+        .manifest(gateway_with(&[wide]) + &route("wide", "a.wide.example"));
+    let wildcards = [
+        ("files.pem", "*.files"),
+        ("secret.yaml", "*.secret"),
+        ("wide.yaml", "*.wide"),
+    ];
+    for (path, name) in wildcards {
+        setup = setup.named(path, &content(path, &public.renewed(&host(name))));
+    }
+    let gateway = setup.start();
+
+    for (path, _) in wildcards {
+        start_grace_period(&gateway, path);
+    }
+    assert_no_other_order(&ca, &gateway, "public");
+    gateway.restart();
+    assert_no_other_order(&ca, &gateway, "second");
+    assert_eq!(orders(&ca), 2);
+}
