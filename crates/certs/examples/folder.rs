@@ -1,9 +1,7 @@
 //! Serves HTTPS with the `*.pem` files of a folder. Each holds a certificate chain, then its
 //! private key.
 
-use std::{
-    collections::BTreeMap, env, error::Error, fs, path::PathBuf, sync::Arc, thread, time::Duration,
-};
+use std::{collections::BTreeMap, env, error::Error, fs, path::PathBuf, thread, time::Duration};
 
 use portcullis_certs::{KeyPair, OcspSettings, Resolver, ServerConfigs};
 use rustls::{ServerConfig, crypto::aws_lc_rs, server::Acceptor};
