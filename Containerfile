@@ -3,7 +3,7 @@
 # One static program, without a shell or libraries (docs/adr/0019-a-static-program-with-glibc.md). The roots of public
 # CAs are part of it. docs/containers.md describes the arguments, and e2e/image tests the result.
 # Docker requires BuildKit for this file.
-ARG RUST=1.90
+ARG RUST=1.100
 
 # Other architectures are cross-compiled, because an emulated compiler takes hours.
 FROM --platform=$BUILDPLATFORM docker.io/library/rust:${RUST}-bookworm AS build

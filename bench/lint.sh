@@ -9,6 +9,7 @@ tools=$target/tmp/clients/lint
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check \
   -r ../tests/clients/python/requirements.txt -r ../tests/clients/python/lint-requirements.txt
+# The harness also trains the image, with the Python of its Debian base.
 "$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --exclude scale.py .
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --exclude scale.py --check .
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" --exclude ^scale/ .

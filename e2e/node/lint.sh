@@ -11,7 +11,7 @@ unformatted=$(gofmt -l ../tools/node/shop)
 
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r ../../tests/clients/python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 --config 'src = [".", "../multinode"]' \
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py315 --config 'src = [".", "../multinode"]' \
   . ../image ../multinode
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --check . ../image ../multinode
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy-node" . ../image/backend.py ../multinode

@@ -11,6 +11,6 @@ unformatted=$(gofmt -l e2e/release)
 
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r tests/clients/python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 "${folders[@]}"
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py315 "${folders[@]}"
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --check "${folders[@]}"
 "$tools/python/bin/mypy" --strict --ignore-missing-imports --cache-dir "$tools/mypy-release" "${folders[@]}"

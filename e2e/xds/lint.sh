@@ -6,6 +6,6 @@ tools=${CARGO_TARGET_DIR:-$PWD/../../target}/tmp/clients/lint
 
 [ -d "$tools/python" ] || python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r ../../tests/clients/python/lint-requirements.txt
-"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py311 .
+"$tools/python/bin/ruff" check --no-cache --line-length 120 --target-version py315 .
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --check .
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy-xds" .

@@ -19,7 +19,7 @@ python3 -m venv "$tools/python"
 "$tools/python/bin/ruff" format --no-cache --line-length 120 --check python ../../e2e/gatewayapi
 "$tools/python/bin/mypy" --strict --cache-dir "$tools/mypy" python/*.py ../../e2e/gatewayapi/*.py
 
-npm install --prefix "$tools" --no-save --silent --no-audit --no-fund typescript@7.1.2 @types/node@20.19.43
+npm install --prefix "$tools" --no-save --silent --no-audit --no-fund typescript@7.1.2 @types/node@26.6.13
 "$tools/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --target es2022 --module nodenext \
   --lib es2022,dom,dom.iterable,dom.asynciterable --typeRoots "$tools/node_modules/@types" --types node js/*.js js/node.mjs
 

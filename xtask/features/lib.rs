@@ -4,3 +4,5 @@
 //!
 //! Builds for users select only the `portcullis` package, as `cargo install` does, and have none of
 //! these features.
+
+use portcullis as _;

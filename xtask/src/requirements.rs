@@ -31,7 +31,7 @@ pub const GDB: SystemRequirement = SystemRequirement::Debian("gdb", "gdb");
 pub const GIT: SystemRequirement = SystemRequirement::Debian("git", "git");
 pub const GO: SystemRequirement = SystemRequirement::Other(
     "go",
-    "install Go 1.26 (Debian package golang, or https://go.dev/dl)",
+    "install Go 1.27 (Debian package golang, or https://go.dev/dl)",
 );
 pub const IP: SystemRequirement = SystemRequirement::Debian("ip", "iproute2");
 pub const IPTABLES: SystemRequirement = SystemRequirement::Debian("iptables", "iptables");

@@ -44,8 +44,7 @@ pub fn ocsp_response(bytes: &[u8]) {
     let _ = response::unverified_window(bytes);
 
     for mut edited in good.responses.clone() {
-        for edit in bytes.chunks_exact(3) {
-            let &[high, low, byte] = edit else { continue };
+        for &[high, low, byte] in bytes.as_chunks().0 {
             let place = usize::from(u16::from_be_bytes([high, low])) % edited.len();
             edited[place] = byte;
         }
@@ -95,8 +94,7 @@ pub fn revocation_list(bytes: &[u8]) {
         "invalid signature accepted"
     );
     let mut edited = message.clone();
-    for edit in bytes.chunks_exact(2) {
-        let &[place, byte] = edit else { continue };
+    for &[place, byte] in bytes.as_chunks().0 {
         edited[usize::from(place) % message.len()] = byte;
     }
     for excerpt in [bytes, &edited]

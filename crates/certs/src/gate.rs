@@ -191,12 +191,9 @@ fn rejected_by_all_clients(
 fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw> {
     let mut first_change = None;
     for old in serving {
-        match Flaw::between(&old.lineage, &candidate.lineage) {
-            Some(change) => first_change = first_change.or(Some(change)),
-            // If any predecessor is equivalent to the candidate, clients will accept the candidate
-            // too.
-            None => return None,
-        }
+        // If any predecessor is equivalent to the candidate, clients will accept the candidate too.
+        let change = Flaw::between(&old.lineage, &candidate.lineage)?;
+        first_change = first_change.or(Some(change));
     }
     first_change
 }

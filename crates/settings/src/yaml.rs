@@ -10,6 +10,8 @@ use serde_saphyr::options::DuplicateKeyPolicy;
 pub fn options() -> Options {
     let mut options = Options::default();
     options.emit_comments = false;
+    // Templates often quote numbers and booleans.
+    options.coerce_quoted_scalars = true;
     if let Some(budget) = &mut options.budget {
         budget.enforce_alias_anchor_ratio = false;
     }

@@ -150,9 +150,11 @@ impl Tickets {
     pub fn import_keys(&self, keys: &str) {
         let bytes = Zeroizing::new(BASE64.decode(keys).unwrap_or_default());
         let keys = bytes
-            .chunks_exact(NAME_LEN + KEY_LEN)
+            .as_chunks::<{ NAME_LEN + KEY_LEN }>()
+            .0
+            .iter()
             .take(KEPT)
-            .filter_map(TicketKey::read);
+            .filter_map(|key| TicketKey::read(key));
         let keys: Vec<_> = keys.map(Arc::new).collect();
         if !keys.is_empty() {
             self.keys.store(Arc::new(keys));

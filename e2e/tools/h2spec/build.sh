@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the HTTP/2 conformance suite h2spec in target/h2spec. Requires Go 1.26.
+# Builds the HTTP/2 conformance suite h2spec in target/h2spec. Requires Go 1.27.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds Helm in target/helm, for tests of the chart. Requires Go 1.26.
+# Builds Helm in target/helm, for tests of the chart. Requires Go 1.27.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh

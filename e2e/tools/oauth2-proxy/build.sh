@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds oauth2-proxy in target/oauth2-proxy, for the test of external authentication. Requires Go 1.26.
+# Builds oauth2-proxy in target/oauth2-proxy, for the test of external authentication. Requires Go 1.27.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the ACME test server Pebble and its DNS server in target/pebble. Requires Go 1.26.
+# Builds the ACME test server Pebble and its DNS server in target/pebble. Requires Go 1.27.
 set -euo pipefail
 cd "$(dirname "$0")"
 # shellcheck source=e2e/tools/cache.sh

@@ -118,7 +118,7 @@ fn before_a_release() -> Menu {
         )
         .choice(
             "build",
-            "the release, compiled with the oldest supported Rust",
+            "the release, with its images",
             super::release::with_images(),
         )
         .choice(

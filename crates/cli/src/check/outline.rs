@@ -156,7 +156,7 @@ impl<'a> OutlineBuilder<'a> {
     fn next_event(&mut self) -> Result<(Event<'a>, Range<usize>), ParseFailure> {
         loop {
             match self.events.next() {
-                Some(Ok((Event::StreamStart | Event::DocumentStart(..), _))) => {}
+                Some(Ok((Event::StreamStart { .. } | Event::DocumentStart { .. }, _))) => {}
                 Some(Ok((event, span))) => return Ok((event, self.range_of(&span))),
                 Some(Err(error)) => {
                     return Err(ParseFailure {
@@ -182,15 +182,29 @@ impl<'a> OutlineBuilder<'a> {
         range: Range<usize>,
     ) -> Result<OutlineNode, ParseFailure> {
         let (anchor, node) = match event {
-            Event::Scalar(value, _, anchor, _) => {
+            Event::Scalar {
+                value,
+                anchor_id: anchor,
+                ..
+            } => {
                 if secrets::is_sensitive_text(value) {
                     self.sensitive.push(range.clone());
                 }
                 (anchor, OutlineNode::leaf(range))
             }
-            Event::SequenceStart(style, anchor, _) => (anchor, self.sequence(*style, range)?),
-            Event::MappingStart(style, anchor, _) => (anchor, self.mapping(*style, range)?),
-            Event::Alias(anchor) => {
+            Event::SequenceStart {
+                style,
+                anchor_id: anchor,
+                ..
+            } => (anchor, self.sequence(*style, range)?),
+            Event::MappingStart {
+                style,
+                anchor_id: anchor,
+                ..
+            } => (anchor, self.mapping(*style, range)?),
+            Event::Alias {
+                anchor_id: anchor, ..
+            } => {
                 self.has_aliases = true;
                 let children = self
                     .anchors
@@ -216,7 +230,7 @@ impl<'a> OutlineBuilder<'a> {
         collection: &mut Range<usize>,
     ) -> Result<Option<(Event<'a>, OutlineNode)>, ParseFailure> {
         let (event, range) = self.next_event()?;
-        if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
+        if matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. }) {
             // Only a flow collection has a closing bracket. The parser reports the end of a block
             // collection where the next one starts.
             if style == StructureStyle::Flow {
@@ -263,7 +277,7 @@ impl<'a> OutlineBuilder<'a> {
             extend(&mut field.range, &value.range);
 
             // An alias can stand for any key, including a sensitive one.
-            let Event::Scalar(name, ..) = event else {
+            let Event::Scalar { value: name, .. } = event else {
                 self.sensitive.push(field.range);
                 continue;
             };

@@ -46,7 +46,7 @@ impl SharedProgress {
         } = entry.changes;
         let numbers = [entry.revision, dynamic, restart, rejected];
         let mut bytes = [0; SIZE];
-        for (place, number) in bytes.chunks_exact_mut(8).zip(numbers) {
+        for (place, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(numbers) {
             place.copy_from_slice(&number.to_ne_bytes());
         }
         self.0.write_all_at(&bytes, 0)

@@ -62,7 +62,7 @@ impl Peer {
             let increment = frame::stream_id(payload).unwrap_or(0);
             *self.credit.entry(head.stream).or_default() += i64::from(increment);
         } else if head.kind == frame::SETTINGS {
-            for entry in payload.chunks_exact(6) {
+            for entry in payload.as_chunks::<6>().0 {
                 if let Some(size) = entry.strip_prefix(&INITIAL_WINDOW_SIZE.to_be_bytes()) {
                     self.initial_window = frame::number(size).map(i64::from);
                 }

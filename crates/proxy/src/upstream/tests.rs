@@ -81,7 +81,7 @@ pub async fn backend<F: Future<Output = ()> + 'static>(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     spawn_local(async move {
-        for number in 1.. {
+        for number in 1..=usize::MAX {
             let (stream, _) = listener.accept().await.unwrap();
             spawn_local(handle(number, stream));
         }

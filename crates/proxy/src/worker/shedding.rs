@@ -49,7 +49,7 @@ pub async fn follow(worker: &Worker, mut measurements: watch::Receiver<MemoryUsa
         let usage = *measurements.borrow_and_update();
         shedder.apply(usage);
         if measurements.changed().await.is_err() {
-            return pending().await;
+            pending().await
         }
     }
 }

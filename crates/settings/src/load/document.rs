@@ -83,7 +83,7 @@ fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
     options.strict_booleans = true;
     options.with_snippet = false;
     options.leading_zero_numbers_as_strings = true;
-    options.underscored_numbers_as_strings = true;
+    options.allow_numeric_underscores = false;
 
     // A key may be repeated if it has the same value each time.
     if let Ok(Some(_)) = yaml::parse_with_repeats(text, options.clone()) {

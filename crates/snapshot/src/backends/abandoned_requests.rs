@@ -16,7 +16,7 @@ pub struct AbandonedRequests(AtomicU32);
 
 impl AbandonedRequests {
     pub fn abandoned(&self) {
-        _ = self.0.fetch_update(Relaxed, Relaxed, |count| {
+        _ = self.0.try_update(Relaxed, Relaxed, |count| {
             (count < REPORT_THRESHOLD).then_some(count + 1)
         });
     }

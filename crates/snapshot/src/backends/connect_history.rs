@@ -49,7 +49,7 @@ impl ConnectHistory {
     fn failed(&self, how: u8) {
         _ = self
             .0
-            .fetch_update(Relaxed, Relaxed, |bits| Some((bits & HAS_CONNECTED) | how));
+            .try_update(Relaxed, Relaxed, |bits| Some((bits & HAS_CONNECTED) | how));
     }
 
     /// Returns `None` unless the last attempt failed.

@@ -37,7 +37,7 @@ impl RelayOutcomes {
         self.drops_until.store(now.after(RECENT).millis(), Relaxed);
         _ = self
             .drops
-            .fetch_update(Relaxed, Relaxed, |count| count.checked_add(1));
+            .try_update(Relaxed, Relaxed, |count| count.checked_add(1));
     }
 
     pub fn drops_all(&self, now: Moment) -> bool {

@@ -60,7 +60,7 @@ pub(super) async fn follow(
     let name = ObjectName::new("", "keys");
     let mut known = None;
     let mut failure = None;
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         // The issuer's name rarely changes without the keys, so it is only read in some rounds and
         // after a failure. `fetch` skips it if the keys equal `recent`.
         let is_issuer_due = failure.is_some() || round.is_multiple_of(ROUNDS_PER_ISSUER);

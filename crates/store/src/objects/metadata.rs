@@ -135,7 +135,7 @@ fn decode_secret_annotations(
             };
 
             // An invalid number is kept, but names no certificate: the gate parses it again.
-            if serials.split(',').any(|it| Serial::parse(it).is_none()) {
+            if Serial::parse_each(serials).any(|serial| serial.is_none()) {
                 let message = format!("expected {}", Serial::EXPECTED);
                 diagnostics.ignored(&field, Reason::InvalidValue, message);
             }

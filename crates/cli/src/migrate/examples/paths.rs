@@ -186,5 +186,5 @@ fn member(class: &Class, variant: usize) -> Option<u8> {
     }
 
     let preferred = (b'a'..=b'z').rev().chain(b'0'..=b'9').chain(b'!'..=b'~');
-    preferred.chain([b' ']).find(has)
+    preferred.chain(*b" ").find(has)
 }

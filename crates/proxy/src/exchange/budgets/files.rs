@@ -32,7 +32,7 @@ impl FilePool {
     fn take(&self, wanted: usize) -> usize {
         // An empty pool is not written to, because overloaded workers come here for every request.
         let reduce = |free: usize| (free > 0).then_some(free.saturating_sub(wanted));
-        match self.free.fetch_update(Relaxed, Relaxed, reduce) {
+        match self.free.try_update(Relaxed, Relaxed, reduce) {
             Ok(free) => free.min(wanted),
             Err(_) => 0,
         }
