@@ -253,6 +253,25 @@ fn a_file_that_is_cut_off_keeps_its_certificate() {
     eventually("the keys are deleted", || !has_keys(&gateway));
 }
 
+/// No invalid manifest is around here, which could contain any Secret.
+#[test]
+fn a_single_file_that_is_no_longer_recognized_keeps_its_certificate() {
+    let pki = Pki::new();
+    let old = SOURCES.map(|source| pki.first.leaf(&[&source.host()]).issue());
+    let pair = &old[3];
+    for damaged in ["", "junk", &pair.certificates_pem()] {
+        let gateway = sites::start(&old, "secret-grace-period: 0s");
+        gateway.write("file.pem", damaged);
+        let gateway = through_interruptions(gateway, |gateway, when| {
+            eventually(when, || has_keys(gateway));
+            assert_serves(gateway, &pki, &old, when);
+        });
+
+        Source::File.write(&gateway.folder, pair);
+        eventually("the key is deleted", || !has_keys(&gateway));
+    }
+}
+
 #[test]
 fn new_private_ca_is_served_with_a_warning_until_accepted() {
     let (pki, other) = (Pki::new(), Authority::new("other"));

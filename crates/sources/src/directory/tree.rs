@@ -141,8 +141,8 @@ pub struct Tree {
     unknown: OwnerTable<Unknown, RankedFileGroup>,
     /// The versions that are refused after a crash, for the file groups that have any.
     refusals: AHashMap<Arc<RankedFileGroup>, Vec<RefusedVersion>>,
-    /// The invalid file groups, each with its Secrets that are now only kept from an earlier
-    /// version.
+    /// The invalid or unused file groups, each with the Secrets that it may have defined in an
+    /// earlier version.
     stale: AHashMap<Arc<RankedFileGroup>, Vec<ObjectName>>,
     /// The last reported summary of `stale`.
     unreadable: Unreadable,
@@ -524,12 +524,20 @@ impl Tree {
             Ok((GroupRead::Contents(contents), stamps)) => (contents, stamps),
             Ok((GroupRead::NoSecret(diagnostic), stamps)) => {
                 self.schedule.mark_present(place);
+                let is_unused = diagnostic.is_some();
                 let content = DecodedFiles {
                     diagnostics: diagnostic.into_iter().collect(),
                     ..DecodedFiles::default()
                 };
                 // There are no contents to compare with later, so the digest is a placeholder.
                 self.apply(place, content, stamps, 0, now);
+
+                // Only the previous process knew whether this is an unrelated file, or a damaged
+                // pair whose certificate it has passed on.
+                if is_unused {
+                    let secret = unit.secret_in(&self.namespace);
+                    self.stale.insert(place.clone(), vec![secret]);
+                }
                 return;
             }
             // A folder with the name of a manifest is read as a folder, so the manifest is gone.

@@ -1,11 +1,12 @@
 //! Builds batches from a tree's changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity, quoted};
 use portcullis_store::Unreadable;
+use portcullis_store::objects::Kind;
 
 use super::super::content::MIN_REFUSED_TEXT;
 use super::super::diagnostics::{Capped, file_error};
@@ -44,7 +45,17 @@ impl Tree {
     }
 
     fn take_unreadable(&mut self) -> Option<Unreadable> {
-        let secrets = self.stale.values().flatten().cloned().collect();
+        let mut secrets = BTreeSet::new();
+        for (place, names) in &self.stale {
+            for name in names {
+                // A Secret that another file provides does not depend on this one.
+                let winner = self.objects.winner(&(Kind::Secret, name.clone()));
+                if winner.is_none_or(|winner| winner == place) {
+                    secrets.insert(name.clone());
+                }
+            }
+        }
+
         let current = Unreadable {
             secrets,
             has_manifests: self.stale.keys().any(|place| place.unit.is_manifest()),
