@@ -25,6 +25,7 @@ use super::gateway_addresses::GatewayAddresses;
 use super::ingress_nginx::{self, KeyTreatment};
 use super::openssl;
 use super::schema::field;
+use super::serial::Serial;
 use super::snippet;
 use super::value::{InvalidSettingValue, Raw};
 pub use misspelled::resembles_restriction;
@@ -291,6 +292,15 @@ impl Merge<'_> {
             return;
         }
 
+        if field.key == "reject-certificates"
+            && origin.is_config_map()
+            && let Raw::Text(text) = value
+            && Serial::parse_each(text).any(|serial| serial.is_none())
+        {
+            self.apply_valid_rejections(origin, field.key, text);
+            return;
+        }
+
         let ignored = match self.store(field, value) {
             Ok(ignored) => ignored,
             Err(invalid) => {
@@ -347,6 +357,33 @@ impl Merge<'_> {
                 message,
             );
         }
+    }
+
+    /// Applies the valid entries of `reject-certificates`, so that a typo in another one does not
+    /// make a new pod serve a rejected certificate.
+    fn apply_valid_rejections(&mut self, origin: &SettingOrigin, key: &'static str, text: &str) {
+        let mut serials = self
+            .in_force
+            .map_or(Vec::new(), |it| it.reject_certificates.clone());
+        for serial in Serial::parse_each(text).flatten() {
+            if !serials.contains(&serial) {
+                serials.push(serial);
+            }
+        }
+        self.settings.reject_certificates = serials;
+        self.origins.insert(key, origin.clone());
+
+        let message = format!(
+            "each entry must be {}. The valid ones apply.",
+            Serial::EXPECTED
+        );
+        self.notice(
+            Severity::Error,
+            Reason::InvalidSetting,
+            origin,
+            key,
+            message,
+        );
     }
 
     /// Parses `value` into the settings. Returns a message if entries of a TLS list were ignored.

@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::Value as Json;
 
 use crate::field::SettingUnit;
-use crate::value::SettingScalar;
+use crate::value::{SettingScalar, split};
 
 /// The serial number of a certificate, in lower-case hex without leading zeros.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,8 +14,16 @@ pub struct Serial(Box<str>);
 impl Serial {
     pub const EXPECTED: &str = "a serial number in hexadecimal, such as 04a1f3c2 or 04:A1:F3:C2";
 
+    /// Parses each number of a list that is separated like a setting's. An invalid one is `None`.
+    pub fn parse_each(text: &str) -> impl Iterator<Item = Option<Self>> {
+        split(text, Self::SEPARATORS, SettingUnit::None).map(Self::parse)
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.trim().replace(':', "").to_ascii_lowercase();
+        let digits = digits
+            .trim_start_matches("serial=")
+            .trim_start_matches("0x");
         if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return None;
         }
@@ -56,6 +64,8 @@ mod tests {
         for (text, digits) in [
             (" 00:AB:01", Some("ab01")),
             ("00", Some("0")),
+            ("serial=0B", Some("b")),
+            ("0x1F", Some("1f")),
             ("", None),
             ("zz", None),
             ("0é", None),

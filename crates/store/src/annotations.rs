@@ -72,6 +72,7 @@ pub use stated::Stated;
 pub use tls::declines_spare;
 pub use without_effect::{NoEffectReason, WITHOUT_EFFECT};
 
+use crate::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE};
 use crate::routes::{Reference, RouteSet};
 
 /// Portcullis's own prefix. The ingress-nginx annotations are supported under it too.
@@ -456,6 +457,9 @@ impl<'a> WrittenAnnotation<'a> {
         let name = self.name;
         if let Some(row) = service_rows().find(|row| row.name == name) {
             return row.misplaced();
+        }
+        if [ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE].contains(&self.key) {
+            return format!("{name} is not read here: annotate the certificate's Secret.");
         }
         if portcullis_settings::schema::field(name).is_some() {
             return format!(

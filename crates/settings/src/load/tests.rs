@@ -664,3 +664,13 @@ fn a_bad_certificate_folder_does_not_affect_the_others() {
         );
     }
 }
+
+#[test]
+fn a_typo_in_one_rejected_serial_number_keeps_the_others() {
+    let loaded = load_config_map(&[("reject-certificates", "0b, 1g")]);
+    assert_eq!(
+        loaded.settings.reject_certificates,
+        [Serial::parse("0b").unwrap()]
+    );
+    assert!(notices(&loaded).contains("The valid ones apply"));
+}

@@ -128,6 +128,12 @@ fn rejecting_one_renewal_of_the_same_ca_holds_no_other() {
 
     write(&gateway, &second, &format!("{REJECT}: '02'"));
     until_serves(&gateway, &pki, &first, "the undo");
+    for edited in ["02 1f", "02,oops", "O2"] {
+        write(&gateway, &second, &format!("{REJECT}: '{edited}'"));
+        let served = verified(&gateway, &pki.root.pem(), HOST);
+        assert!(served == Ok(leaf_of(&first)), "{edited}");
+    }
+
     write(&gateway, &third, &format!("{REJECT}: '02'"));
     until_serves(&gateway, &pki, &third, "the next renewal");
     eventually("no problem", || gateway.reasons().is_empty());

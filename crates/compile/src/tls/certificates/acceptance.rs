@@ -50,12 +50,23 @@ impl RenewalGate<'_> {
             return Some(Flaw::Rejected);
         }
 
-        // The issuer keeps renewing from its new root, and clients would reject each result.
+        // A typo in the annotation does not end an undo.
         let rejection = previous.rejection.as_ref()?;
-        let is_repeated = self.rejects_serial(secret, &rejection.serial)
-            && rejection.is_repeated(&previous.certificate.pair, pair)
-            && !self.tolerates(Flaw::RejectedRoot, secret, pair);
-        is_repeated.then_some(Flaw::RejectedRoot)
+        let mut annotation = self.annotation(secret, REJECT_CERTIFICATE).into_iter();
+        let has_typo = annotation.any(|text| Serial::parse_each(text).any(|it| it.is_none()));
+        if !has_typo && !self.rejects_serial(secret, &rejection.serial) {
+            return None;
+        }
+
+        // The issuer keeps renewing from its new root, and clients would reject each result.
+        let flaw = if *rejection.serial == *pair.serial {
+            Flaw::Rejected
+        } else if rejection.is_repeated(&previous.certificate.pair, pair) {
+            Flaw::RejectedRoot
+        } else {
+            return None;
+        };
+        (!self.tolerates(flaw, secret, pair)).then_some(flaw)
     }
 
     fn rejects_serial(&self, secret: &ObjectName, serial: &str) -> bool {
@@ -95,9 +106,7 @@ impl RenewalGate<'_> {
 }
 
 fn is_listed(serial: &str, setting: &[Serial], annotation: Option<&str>) -> bool {
-    let annotated = annotation.into_iter().flat_map(|text| text.split(','));
-    let mut all = annotated
-        .filter_map(Serial::parse)
-        .chain(setting.iter().cloned());
+    let annotated = annotation.into_iter().flat_map(Serial::parse_each);
+    let mut all = annotated.flatten().chain(setting.iter().cloned());
     all.any(|listed| Serial::parse(serial) == Some(listed))
 }

@@ -60,7 +60,10 @@ impl RenewalGate<'_> {
         if let Some(warning) = warning
             && warning.flaw == flaw
         {
-            message += &format!(" (this warning ends on {})", date(warning.until));
+            message += &format!(
+                " (this warning ends on {}; if clients reject it, see reject-certificate)",
+                date(warning.until)
+            );
         }
         Some(Finding::warning(flaw.reason(), message).with_repair(repair))
     }
