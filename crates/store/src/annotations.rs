@@ -72,7 +72,6 @@ pub use stated::Stated;
 pub use tls::declines_spare;
 pub use without_effect::{NoEffectReason, WITHOUT_EFFECT};
 
-use crate::objects::{ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE};
 use crate::routes::{Reference, RouteSet};
 
 /// Portcullis's own prefix. The ingress-nginx annotations are supported under it too.
@@ -458,7 +457,7 @@ impl<'a> WrittenAnnotation<'a> {
         if let Some(row) = service_rows().find(|row| row.name == name) {
             return row.misplaced();
         }
-        if [ACCEPT_CERTIFICATE, ACCEPT_ISSUER, REJECT_CERTIFICATE].contains(&self.key) {
+        if ["accept-certificate", "accept-issuer", "reject-certificate"].contains(&name) {
             return format!("{name} is not read here: annotate the certificate's Secret.");
         }
         if portcullis_settings::schema::field(name).is_some() {

@@ -403,7 +403,7 @@ fn problems_names_the_rotation_that_clients_reject() {
             "Secret default/tls",
             host,
             "alert_unknown_ca",
-            "Restore the certificate with serial 11",
+            "Undo the renewal, so that clients get serial 11 again",
         ] {
             assert!(problems.contains(expected), "{expected}: {problems}");
         }

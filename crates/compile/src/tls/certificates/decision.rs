@@ -18,6 +18,7 @@ use self::stand_ins::PreviousCertificate;
 use super::configured::{CandidateKind, CandidateSource, ConfiguredCertificate, Unusable};
 use super::gate::{RECHECK, RenewalGate};
 use super::history::CertificateHistory;
+use super::spare::is_spare;
 use super::verdict::{CertificateChange, GateVerdict, KeyTypeChange, Usability};
 use crate::rechecks::earliest;
 use crate::tls::issued::{handover_time, spare_time};
@@ -302,6 +303,11 @@ impl<'a, 'g> Decider<'a, 'g> {
         let is_evident = !pair.is_accepted_at(self.gate.now) || self.gate.is_rejected(next);
         let mut displaced = self.displaced_by(source, candidate, next);
         displaced.retain(|old| !is_evident || !self.wins_anyway(old));
+
+        // An overdue certificate is no renewal of the spare that bridges it, and ranks below it.
+        if source.has_spare && spare_time(pair) <= self.gate.now {
+            displaced.retain(|old| !is_spare(old));
+        }
 
         for previous in displaced {
             // The previous key type is not lost if this source or a fallback still provides it.
