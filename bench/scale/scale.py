@@ -221,7 +221,8 @@ class Authority:
         self.folder = folder / "certificates"
         self.folder.mkdir()
         self.run("ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "ca.key")
-        self.run("req", "-x509", "-new", "-key", "ca.key", "-subj", "/CN=scale", "-days", "30", "-out", "ca.crt")
+        self.run("req", "-x509", "-new", "-key", "ca.key", "-subj", "/CN=scale", "-days", "30", "-out", "ca.crt",
+                 "-addext", "keyUsage=critical,keyCertSign")
 
     def run(self, *arguments, **options):
         return subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True, **options)

@@ -29,7 +29,7 @@ etcd=${ports[0]} peer=${ports[1]} secure=${ports[2]}
 cd "$dir"
 key() { openssl ecparam -name prime256v1 -genkey -noout -out "$1"; }
 key ca.key
-openssl req -x509 -new -key ca.key -subj /CN=test-ca -days 30 -out ca.crt
+openssl req -x509 -new -key ca.key -subj /CN=test-ca -days 30 -addext keyUsage=critical,keyCertSign -out ca.crt
 issue() { # name, subject, extensions
     key "$1.key"
     openssl req -new -key "$1.key" -subj "$2" |

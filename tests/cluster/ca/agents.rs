@@ -66,7 +66,9 @@ fn recorded_calls_of_old_and_new_agents_get_certificates() {
         fs::read_to_string(cluster.token("mesh", account, &bound)).unwrap()
     });
     let read = |namespace, map, key: &str| {
-        cluster.expect(namespace, "configmap", map, |_| true)["data"][key]
+        cluster.expect(namespace, "configmap", map, |it| {
+            it["data"][key].is_string()
+        })["data"][key]
             .as_str()
             .unwrap()
             .to_owned()
