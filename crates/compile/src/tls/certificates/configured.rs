@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -10,6 +11,7 @@ use portcullis_certs::map::{CertificateBinding, Hold, HostCertificates, ServedCe
 use portcullis_store::routes::RouteSet;
 
 use super::gate::RenewalGate;
+use crate::tls::issued::{handover_time, spare_time};
 
 /// Candidates that a name can serve together, one per key type. Earlier ones are preferred.
 pub(crate) struct CandidateSource<'a> {
@@ -71,6 +73,17 @@ impl<'a> CandidateSource<'a> {
             candidates,
             hands_over: false,
             has_spare: false,
+        }
+    }
+
+    /// Returns when an issued certificate or a spare takes over from `pair`, if there is one.
+    pub fn switch_time(&self, pair: &KeyPair) -> Option<Timestamp> {
+        if self.hands_over {
+            Some(handover_time(pair))
+        } else if self.has_spare {
+            Some(spare_time(pair))
+        } else {
+            None
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{IssuerKind, KeyPairAlgorithm};
 use portcullis_certs::map::{AwaitedCertificate, CertificateBinding, HostCertificates};
@@ -18,10 +19,8 @@ use self::stand_ins::PreviousCertificate;
 use super::configured::{CandidateKind, CandidateSource, ConfiguredCertificate, Unusable};
 use super::gate::{RECHECK, RenewalGate};
 use super::history::CertificateHistory;
-use super::spare::is_spare;
 use super::verdict::{CertificateChange, GateVerdict, KeyTypeChange, Usability};
 use crate::rechecks::earliest;
-use crate::tls::issued::{handover_time, spare_time};
 
 /// The certificates that a name serves, and why other candidates were skipped.
 #[derive(Default)]
@@ -304,9 +303,15 @@ impl<'a, 'g> Decider<'a, 'g> {
         let mut displaced = self.displaced_by(source, candidate, next);
         displaced.retain(|old| !is_evident || !self.wins_anyway(old));
 
-        // An overdue certificate is no renewal of the spare that bridges it, and ranks below it.
-        if source.has_spare && spare_time(pair) <= self.gate.now {
-            displaced.retain(|old| !is_spare(old));
+        // An overdue certificate is no renewal of the issued one that has taken over from it, and
+        // ranks below it.
+        if source
+            .switch_time(pair)
+            .is_some_and(|at| at <= self.gate.now)
+        {
+            let is_issued =
+                |old: &CertificateBinding| old.certificate.secret.iter().any(ObjectName::is_issued);
+            displaced.retain(|old| !is_issued(old) || !self.wins_anyway(old));
         }
 
         for previous in displaced {
@@ -422,16 +427,9 @@ impl<'a, 'g> Decider<'a, 'g> {
         source: &CandidateSource<'_>,
         certificates: &[CertificateBinding],
     ) -> bool {
-        let switch_time = if source.hands_over {
-            handover_time
-        } else if source.has_spare {
-            spare_time
-        } else {
-            return false;
-        };
         let times = certificates
             .iter()
-            .map(|it| switch_time(&it.certificate.pair));
+            .filter_map(|it| source.switch_time(&it.certificate.pair));
         let Some(at) = times.max() else {
             return false;
         };
