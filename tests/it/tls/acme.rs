@@ -173,7 +173,8 @@ fn failures_are_explained_and_affect_no_other_host() {
     let state = fs::read_to_string(gateway.path("state/acme/state")).unwrap();
     assert!(!state.contains("own.example") && !state.contains("secret.example"));
 
-    let file = Authority::new("own").leaf(&["z.example"]).issue();
+    let issuer = Authority::new("own").intermediate("issuing");
+    let file = issuer.leaf(&["z.example"]).issue();
     gateway.write("z.pem", &(file.certificates_pem() + &file.key_pem));
     eventually("the file", || {
         *gateway.tls_client("z.example").wire.certificate() == *file.parse().leaf()

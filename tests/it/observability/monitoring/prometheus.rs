@@ -341,7 +341,8 @@ fn bad_certificate_raises_an_alert_whether_held_or_served() {
         )
         .manifest(site("served", &bad("served")))
         .start();
-    let other = Authority::new("other").leaf(&["private.example"]).issue();
+    let other = Authority::new("other").intermediate("other issuing");
+    let other = other.leaf(&["private.example"]).issue();
     let renewals = [
         site("held", &bad("held")),
         site("completed", &good("completed").without_chain()),
