@@ -27,8 +27,8 @@ from harness.locked_writes import Tracer, Write
 
 # Parts of function names, with the reason why they may write shared memory.
 ALLOWED = {
-    "writers::Writers::add": "a route gets counters for each worker only after 65,536 requests",
-    "AccessLog::flush": "it runs once in 100 ms, which on a slow machine is once for each traced request",
+    "Writers>::add": "a route gets counters for each worker only after 65,536 requests",
+    "AccessLog>::flush": "it runs once in 100 ms, which on a slow machine is once for each traced request",
 }
 # The kernel distributes them at random. All reach the same worker in one of eight million runs.
 CONNECTIONS = 24
@@ -208,11 +208,10 @@ def shares_writes(tracer: Tracer, scheme: str, host: str, protocol: str) -> bool
 
     print(f"{scheme}://{host}, {protocol}: {len(writes) / CONNECTIONS:.0f} locked instructions per request")
     found = False
-    for symbol, count in shared.items():
+    for function, count in shared.items():
         # Rarer writes belong to timers, or to the first use of something.
         if count < CONNECTIONS / 2:
             continue
-        function = subprocess.check_output(["c++filt", "--no-verbose", symbol], text=True).strip()
         reason = next((reason for name, reason in ALLOWED.items() if name in function), None)
         print(f"  {count / CONNECTIONS:4.1f} shared in {function}" + (f" (allowed: {reason})" if reason else ""))
         found |= reason is None

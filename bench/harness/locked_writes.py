@@ -5,6 +5,7 @@ The result does not depend on the number of cores. Requires Linux on x86-64, ptr
 
 import bisect
 import ctypes
+import functools
 import os
 import re
 import signal
@@ -56,6 +57,11 @@ class Write:
     function: str
 
 
+@functools.cache
+def demangle(symbol: str) -> str:
+    return subprocess.check_output(["c++filt", "--no-verbose", symbol], text=True).strip()
+
+
 class Program:
     """The code and the memory of a running process."""
 
@@ -101,12 +107,12 @@ class Program:
     def responsible_function(self, address: int, stack: int) -> str:
         """The innermost function of the gateway on the stack, or else the last one that can be unwound."""
         name = "unknown"
-        while "portcullis" not in name:
+        while not name.lstrip("<").startswith("portcullis"):
             function = self.functions[bisect.bisect(self.functions, address, key=lambda known: known.start) - 1]
             prologue = PROLOGUE.match(self.read(function.start, 32))
             if not prologue or not function.start <= address < function.start + function.size:
                 break
-            name = function.name
+            name = demangle(function.name)
             pushes = len(prologue[1].replace(b"\x41", b""))
             stack += 8 * pushes + int.from_bytes(prologue[2] or prologue[3] or b"", "little")
             address = int.from_bytes(self.read(stack, 8), "little")
