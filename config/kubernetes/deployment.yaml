@@ -50,6 +50,7 @@ spec:
         - --publish-service=$(POD_NAMESPACE)/portcullis
         # For probes and Prometheus.
         - "--admin-bind-address=::"
+        - --admin-local-only
         - --state-dir=/var/lib/portcullis
         env:
         - name: POD_NAME

@@ -5,8 +5,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use zeroize::Zeroizing;
 
 /// Why PEM text cannot be used. Blocks are counted from 1.
@@ -57,6 +57,32 @@ pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Ve
     blocks
         .map(|(index, block)| block.map_err(|_| PemError::Malformed(index + 1)))
         .collect()
+}
+
+/// Returns whether the value under `key` in a Secret or ConfigMap is meant as a CRL.
+pub fn is_revocation_list(key: &str, value: &[u8]) -> bool {
+    let key = key.to_ascii_lowercase();
+    let is_binary = str::from_utf8(value).is_err();
+    key.rsplit('.').next() == Some("crl") && (key == "ca.crl" || !value.is_empty())
+        || key.contains("crl") && is_binary
+        || has_revocation_list(value)
+}
+
+/// Joins saved files with CRLs into one. Returns an unreadable file alone, so that its reader fails
+/// instead of missing a revocation.
+pub fn join_revocation_lists<'a>(files: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {
+    let mut joined = String::new();
+    for file in files {
+        match parse_saved_file::<CertificateRevocationListDer>(file) {
+            Ok(lists) if !lists.is_empty() => {
+                for list in lists {
+                    append(&mut joined, "X509 CRL", &list);
+                }
+            }
+            _ => return Some(file.to_vec()),
+        }
+    }
+    (!joined.is_empty()).then(|| joined.into_bytes())
 }
 
 /// Returns whether `text` contains a CRL block, valid or not.

@@ -8,30 +8,36 @@ mod locate;
 mod missing;
 mod outline;
 mod secrets;
+mod upgrade;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Args;
 use portcullis_base::causes::with_causes;
 use portcullis_base::diagnostics::{Diagnostic, Finding, Reason, Severity};
 use portcullis_base::text::printable;
 use portcullis_compile::is_served;
 use portcullis_daemon::app::GeoFiles;
+use portcullis_daemon::runtime;
 use portcullis_issuers::acme;
-use portcullis_settings::load::{LoadError, LoadedSettings, Notice, SettingsInputs};
+use portcullis_settings::load::{ConfigMapSettings, LoadedSettings, Notice, SettingsInputs};
 use portcullis_settings::value::Raw;
+use portcullis_sources::kubernetes::read_config_map;
 use portcullis_sources::mesh_files::{MeshFiles, MeshPaths};
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::Class;
 use serde::Serialize;
+use tokio::task::LocalSet;
 
 use self::lines::FileLocation;
 use self::locate::{LocatedDiagnostic, locate};
 use self::missing::MissingKind;
+use super::examine::cluster::list_once;
 use super::examine::routes::Routes;
 use super::examine::{OfflineGateway, examine_batch};
 use super::manifests::ManifestPaths;
@@ -42,8 +48,14 @@ use super::quoting::shell;
 #[derive(Debug, Args)]
 pub struct Check {
     /// Files or folders containing manifests and PEM key pairs; use - for standard input
-    #[arg(required = true, value_name = "PATH")]
+    #[arg(required_unless_present = "cluster", value_name = "PATH")]
     paths: Vec<PathBuf>,
+    /// Read the objects from kubectl's current cluster, and the settings from this ConfigMap
+    #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with_all = ["paths", "settings"])]
+    cluster: Option<String>,
+    /// Also list the routes that are closed, and those that behave differently than in version 0.6
+    #[arg(long)]
+    upgrade: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
@@ -75,6 +87,7 @@ pub struct Check {
 }
 
 struct CheckResult {
+    examined: OfflineGateway,
     objects: usize,
     diagnostics: Vec<Diagnostic>,
     manifests: ManifestPaths,
@@ -86,14 +99,23 @@ impl Check {
     /// # Errors
     /// The settings are invalid, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let loaded = self.settings()?;
         super::mistakes::warn_about_paths(&self.paths);
         super::mistakes::warn_about_root(&self.paths);
         let CheckResult {
+            examined,
             objects,
             mut diagnostics,
             manifests,
-        } = check(self.paths, loaded)?;
+        } = match self.cluster {
+            Some(_) => {
+                let runtime = runtime::current_thread()?;
+                LocalSet::new().block_on(&runtime, check_cluster(self.settings_inputs()))?
+            }
+            None => check(self.paths.clone(), self.settings_inputs().load()?)?,
+        };
+        if self.upgrade {
+            diagnostics.extend(upgrade::changes(&examined));
+        }
         missing::allow(&mut diagnostics, &self.allow_missing);
 
         let located = locate(&diagnostics, &manifests, self.settings.as_deref());
@@ -116,8 +138,11 @@ impl Check {
         ))
     }
 
-    fn settings(&self) -> Result<LoadedSettings, LoadError> {
+    fn settings_inputs(&self) -> SettingsInputs {
+        let source = self.cluster.as_ref().map(|_| "kubernetes".to_owned());
         let flags = [
+            ("source", &source),
+            ("configmap", &self.cluster),
             ("ingress-class", &self.ingress_class),
             ("controller-class", &self.controller_class),
             ("pem-namespace", &self.pem_namespace),
@@ -125,12 +150,11 @@ impl Check {
         let given =
             |(key, value): (&'static str, &Option<String>)| Some((key, Raw::Text(value.clone()?)));
         let flags = flags.into_iter().filter_map(given).collect();
-        let inputs = SettingsInputs {
+        SettingsInputs {
             flags,
             file: self.settings.clone(),
             ..SettingsInputs::default()
-        };
-        inputs.load()
+        }
     }
 }
 
@@ -171,28 +195,50 @@ fn check(paths: Vec<PathBuf>, loaded: LoadedSettings) -> anyhow::Result<CheckRes
     batch.events.extend(mesh_files.events);
     batch.diagnostics.extend(mesh_files.diagnostics);
 
-    let examined = examine_batch(batch, settings)?;
-    warn_about_class(&examined);
-    let of_rules = rules_without_backend(&examined);
-    let OfflineGateway {
-        objects,
-        diagnostics,
-        ..
-    } = examined;
-    let mut diagnostics: Vec<_> = notices
-        .iter()
-        .map(Notice::diagnostic)
-        .chain(of_files)
-        .chain(of_rules)
-        .chain(diagnostics)
-        .collect();
-    diagnostics.sort();
-    Ok(CheckResult {
-        // The mesh files come from the settings, so they do not count as objects in the manifests.
-        objects: objects.saturating_sub(mesh_file_count),
-        diagnostics,
-        manifests,
-    })
+    let mut result = CheckResult::new(examine_batch(batch, settings)?, &notices, manifests);
+    result.diagnostics.extend(of_files);
+    result.diagnostics.sort();
+    // The mesh files come from the settings, so they do not count as objects in the manifests.
+    result.objects = result.objects.saturating_sub(mesh_file_count);
+    Ok(result)
+}
+
+/// Collects the problems of a cluster's objects and settings. The files that the settings name only
+/// exist in the gateway's pods.
+async fn check_cluster(mut inputs: SettingsInputs) -> anyhow::Result<CheckResult> {
+    let api = portcullis_kube::connect(None).await?;
+    if let Some(name) = inputs.load()?.settings.configmap {
+        let found = read_config_map(&api, &name).await;
+        let found = found.with_context(|| format!("cannot read ConfigMap {name}"))?;
+        let found = found.with_context(|| {
+            format!("ConfigMap {name} does not exist: name the one with the gateway's settings")
+        })?;
+        inputs.config_map = Some(ConfigMapSettings {
+            name,
+            data: found.data,
+        });
+    }
+
+    let loaded = inputs.load()?;
+    let batch = list_once(api, &loaded.settings).await?;
+    let examined = examine_batch(batch, loaded.settings)?;
+    let no_files = ManifestPaths::open(Vec::new())?;
+    Ok(CheckResult::new(examined, &loaded.notices, no_files))
+}
+
+impl CheckResult {
+    fn new(examined: OfflineGateway, notices: &[Notice], manifests: ManifestPaths) -> Self {
+        warn_about_class(&examined);
+        let mut diagnostics: Vec<_> = notices.iter().map(Notice::diagnostic).collect();
+        diagnostics.extend(rules_without_backend(&examined));
+        diagnostics.extend_from_slice(&examined.diagnostics);
+        Self {
+            objects: examined.objects,
+            examined,
+            diagnostics,
+            manifests,
+        }
+    }
 }
 
 /// Returns an error for each rule that has no backend and no other diagnostic that explains why.
@@ -472,6 +518,8 @@ DIR/b.yaml
         let folder = tempfile::tempdir().unwrap();
         let check = || Check {
             paths: vec![folder.path().into()],
+            cluster: None,
+            upgrade: false,
             output: OutputFormat::Json,
             strict: false,
             allow_missing: Vec::new(),

@@ -1,6 +1,8 @@
 //! Reads manifests and compiles them as the gateway would.
 
+pub(crate) mod cluster;
 pub(crate) mod routes;
+pub(crate) mod stricter;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -42,6 +42,7 @@ use portcullis_tls::tickets::{SharedKeys, Tickets};
 use rustls_pki_types::CertificateDer;
 
 use self::access::limit_server;
+pub use self::backends::backend_tls::verifies as verifies_backend;
 pub use self::backends::clusters::not_ready::not_ready_endpoints;
 pub use self::backends::clusters::of_settings as backends_of_settings;
 use self::mesh::policies::CompiledPolicies;

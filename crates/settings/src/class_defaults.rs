@@ -31,6 +31,23 @@ impl Settings {
         self.controller_class == NGINX_CONTROLLER
     }
 
+    /// Returns whether a guard that nothing enforces closes what it covers.
+    pub fn has_strict_guards(&self) -> bool {
+        self.strict_guards.unwrap_or(true)
+    }
+
+    /// Like [`Self::has_strict_guards`], for another controller's annotation. Charts set those side
+    /// by side, and ingress-nginx ignores them.
+    pub fn has_strict_foreign_guards(&self) -> bool {
+        self.strict_guards.unwrap_or_else(|| !self.is_nginx())
+    }
+
+    /// Returns whether HSTS has `includeSubDomains`, which preload lists require.
+    pub fn hsts_covers_subdomains(&self) -> bool {
+        self.hsts_include_subdomains
+            .unwrap_or_else(|| self.hsts_preload || self.is_nginx())
+    }
+
     pub fn buffers_requests(&self) -> bool {
         self.proxy_request_buffering
             .map_or_else(|| self.is_nginx(), |stated| stated.0)

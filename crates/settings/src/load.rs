@@ -154,6 +154,8 @@ struct DeferredSnippet {
 enum ValueFallback {
     Default,
     LastValue,
+    /// The switch has no last value, and takes the one that allows less.
+    Restrictive,
     /// The setting restricts access and has no usable value, so all routes fail closed.
     Closed,
     /// Gateways get no address, because the shared one could expose an internal Gateway.
@@ -429,6 +431,11 @@ impl Merge<'_> {
                 (Severity::Error, Effect::Ignored, "No Gateway is served.")
             }
             ValueFallback::Default => (Severity::Warning, Effect::Ignored, "The default is used."),
+            ValueFallback::Restrictive => (
+                Severity::Error,
+                Effect::Unstated,
+                "The more restrictive value is used.",
+            ),
             ValueFallback::LastValue => (
                 Severity::Warning,
                 Effect::KeptPrevious,
@@ -446,6 +453,14 @@ impl Merge<'_> {
     fn fall_back(&mut self, field: &SettingField, restricts: bool) -> ValueFallback {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
+
+        let restrictive = RESTRICTIVE_VALUES.iter().find(|(key, _)| *key == field.key);
+        if self.in_force.is_none()
+            && let Some((_, value)) = restrictive
+            && (field.set)(&mut self.settings, &Raw::Text((*value).into())).is_ok()
+        {
+            return ValueFallback::Restrictive;
+        }
 
         let addresses = &mut self.settings.gateway_addresses;
 
@@ -670,6 +685,22 @@ const RESTRICTIONS: &[&str] = &[
     "server-snippet",
     "location-snippet",
     "annotations-risk-level",
+];
+
+/// Settings whose default allows more than another value, each with that value.
+const RESTRICTIVE_VALUES: &[(&str, &str)] = &[
+    ("admin-local-only", "true"),
+    ("allow-external-name", "false"),
+    ("allow-shared-hosts", "false"),
+    ("allow-snippet-annotations", "false"),
+    ("ca-enable-namespaces-by-default", "false"),
+    ("ca-ingress-certificates", "false"),
+    ("default-certificate-any-host", "false"),
+    ("disable-catch-all", "true"),
+    ("mesh-close-at-expiry", "true"),
+    ("ssl-reject-handshake", "true"),
+    ("strict-guards", "true"),
+    ("strict-renewals", "true"),
 ];
 
 /// Returns whether removing the setting would let more requests through.

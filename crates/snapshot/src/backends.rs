@@ -3,6 +3,7 @@
 pub mod abandoned_requests;
 pub mod address_rule;
 pub mod affinity;
+pub mod backend_tls;
 pub mod clusters;
 pub mod connect_history;
 pub mod endpoint_ejection;

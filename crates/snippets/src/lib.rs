@@ -180,6 +180,15 @@ impl Snippet {
             && self.pages.is_empty()
     }
 
+    /// Returns whether the snippet can refuse a request, as opposed to changing or redirecting it.
+    pub fn may_deny(&self) -> bool {
+        !self.access.is_empty()
+            || !self.method_rules.is_empty()
+            || !self.rates.rules.is_empty()
+            || self.statements.iter().any(ScriptStatement::may_deny)
+            || self.server.as_ref().is_some_and(|server| server.may_deny())
+    }
+
     /// Returns whether the snippet answers every request itself, so that no backend is needed.
     pub fn always_responds(&self) -> bool {
         let mut statements = self.statements.iter();

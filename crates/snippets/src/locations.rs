@@ -122,6 +122,14 @@ pub fn find<'a>(
 }
 
 impl LocationBlock {
+    /// Returns whether this is an exact or prefix location for `path`.
+    pub fn matches_literally(&self, path: &str) -> bool {
+        match &self.path {
+            LocationPath::Prefix { path: own, .. } => path.starts_with(&**own),
+            _ => self.is_exactly(path),
+        }
+    }
+
     #[inline]
     fn is_exactly(&self, path: &str) -> bool {
         matches!(&self.path, LocationPath::Exact(own) if **own == *path)

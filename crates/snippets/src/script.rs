@@ -35,6 +35,14 @@ pub enum ScriptStatement {
 }
 
 impl ScriptStatement {
+    pub(super) fn may_deny(&self) -> bool {
+        match self {
+            Self::Return(directive) => directive.status.as_u16() >= 400,
+            Self::If(_, branch) => branch.statements.iter().any(Self::may_deny),
+            _ => false,
+        }
+    }
+
     pub(super) fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
         match self {
             Self::If(condition, branch) => {

@@ -83,6 +83,9 @@ pub const REPLACED: &str = "portcullis.dev/replaced";
 /// Requests certificates from the workload CA. Supported only under [`OWN_PREFIX`].
 const ISSUE_CERTIFICATE: &str = "issue-certificate";
 
+/// The annotations that are read on a certificate's Secret.
+const FOR_SECRETS: [&str; 3] = ["accept-certificate", "accept-issuer", "reject-certificate"];
+
 /// The maximum number of unknown annotations per object that are compared with all known names.
 const MAX_SUGGESTIONS: usize = 20;
 
@@ -255,6 +258,7 @@ fn apply(
         let mut value = AnnotationValue {
             variables: &variables,
             allows_other_namespaces: options.allows_other_namespaces,
+            is_own: given.is_own,
             ..AnnotationValue::new(given.text, &annotated.object.id)
         };
 
@@ -325,7 +329,7 @@ impl<'a> WrittenAnnotation<'a> {
     fn new(key: &'a str, text: &'a str, prefix: &str) -> Option<Self> {
         let (given_prefix, name) = key.split_once('/')?;
         let is_own = given_prefix == OWN_PREFIX;
-        if !is_own && given_prefix != prefix {
+        if key == REPLACED || !is_own && given_prefix != prefix {
             return None;
         }
 
@@ -396,13 +400,15 @@ impl<'a> WrittenAnnotation<'a> {
                 )
             }
             None => {
-                // An unknown annotation is always ignored. If its name looks like a restriction,
-                // the warning says that the routes are unguarded. An invented name, such as
+                // `Unguarded` makes `compile` close the routes. An invented name, such as
                 // `ip-whitelist`, expects no protection if its value is off. `may_restrict` finds
                 // names that resemble a real access annotation.
                 let is_invented =
                     spelling::is_invented_guard(self.key) && !misplaced::is_off(self.text);
-                let effect = if is_invented || spelling::may_restrict(self.key) {
+                let may_restrict = is_invented
+                    || spelling::may_restrict(self.key)
+                    || self.is_own && !self.is_meant_as_option();
+                let effect = if may_restrict {
                     Effect::Unguarded
                 } else {
                     Effect::Ignored
@@ -443,6 +449,17 @@ impl<'a> WrittenAnnotation<'a> {
         Some(finding.with_repair(Repair::remove(value.ignored_parts.clone())))
     }
 
+    /// Returns whether an unknown name stands for an option that is no guard. Any other name under
+    /// [`OWN_PREFIX`] may be a guard of a later version.
+    fn is_meant_as_option(&self) -> bool {
+        let name = self.name;
+        let is_elsewhere = service_rows().any(|row| row.name == name)
+            || FOR_SECRETS.contains(&name)
+            || portcullis_settings::schema::field(name).is_some();
+        let meant = self.gets_suggestion.then(|| nearest_known(name)).flatten();
+        is_elsewhere || meant.is_some_and(|it| !row_named(it).is_some_and(Annotation::restricts))
+    }
+
     /// Returns the message for an unknown annotation, which names the likely mistake.
     fn describe_unknown(&self) -> String {
         // This name is unknown only under the wrong prefix.
@@ -457,7 +474,7 @@ impl<'a> WrittenAnnotation<'a> {
         if let Some(row) = service_rows().find(|row| row.name == name) {
             return row.misplaced();
         }
-        if ["accept-certificate", "accept-issuer", "reject-certificate"].contains(&name) {
+        if FOR_SECRETS.contains(&name) {
             return format!("{name} is not read here: annotate the certificate's Secret.");
         }
         if portcullis_settings::schema::field(name).is_some() {
@@ -483,7 +500,7 @@ impl<'a> WrittenAnnotation<'a> {
         {
             return format!("unknown annotation {}: did you mean {known}?", quoted(name));
         }
-        format!("unknown annotation {}: it has no effect.", quoted(name))
+        format!("unknown annotation {}: correct or remove it.", quoted(name))
     }
 }
 

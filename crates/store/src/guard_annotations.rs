@@ -25,6 +25,19 @@ impl RouteSet {
         wanted.is_some_and(|guard| guard.is_among(&self.guards))
     }
 
+    /// Returns whether the set's rules keep some clients from their backends. A guard for the whole
+    /// host does not count, because it covers any rule that takes their place.
+    pub fn guards_own_rules(&self) -> bool {
+        self.guards.iter().any(|guard| match guard.name {
+            "guard-path-variants" => false,
+            "configuration-snippet" => self.effects.snippet.iter().any(|it| it.may_deny()),
+            name => {
+                guard.class.hides_backend()
+                    && !covers_host(name, &self.host_effects.client_certificates)
+            }
+        })
+    }
+
     /// Returns the effect on clients if `winner` gets requests that this set also matches.
     pub fn effect_of_losing_to(&self, winner: &Self, host_wide: HostWideGuards) -> Effect {
         let is_lost = |guard: &NamedGuard| {

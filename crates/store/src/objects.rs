@@ -30,6 +30,7 @@ mod near_misses;
 mod peer_authentication;
 mod pod;
 pub mod policy_document;
+mod principal;
 pub mod raw;
 mod ready_policy;
 pub mod reference_grant;

@@ -10,6 +10,7 @@ mod allowed_names;
 mod authorities;
 mod details;
 mod handshake;
+mod subject_pattern;
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,6 @@ use std::sync::Arc;
 use data_encoding::BASE64;
 use http::HeaderValue;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -31,6 +31,7 @@ pub use details::SslClientVariables;
 pub(super) use handshake::{
     AnyClient, BoundTickets, ValidClient, continue_verification, with_verification,
 };
+pub use subject_pattern::SubjectPattern;
 
 pub use super::path::ChainError;
 use super::path::ChainRefusal;
@@ -73,7 +74,7 @@ pub struct PresentedCertificate {
     verified: ResultCache<ClientAuthorities, ChainVerification>,
     /// The value of `Client-Cert-Chain`.
     chain_fields: ResultCache<ClientAuthorities, Option<HeaderValue>>,
-    matching_subject: ResultCache<BoundedRegex, bool>,
+    matching_subject: ResultCache<SubjectPattern, bool>,
     matching_names: ResultCache<AllowedNames, bool>,
 }
 
@@ -156,7 +157,7 @@ impl PresentedCertificate {
     }
 
     /// Whether `pattern` matches the subject.
-    pub fn is_for(&self, pattern: &Arc<BoundedRegex>) -> bool {
+    pub fn is_for(&self, pattern: &Arc<SubjectPattern>) -> bool {
         let results = &self.matching_subject;
         if let Some(matches) = results.find(|known| Arc::ptr_eq(known, pattern)) {
             return matches;

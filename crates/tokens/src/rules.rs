@@ -40,8 +40,10 @@ pub fn is_affirmative(value: &Value) -> bool {
         Value::Null => false,
         Value::Bool(value) => *value,
         Value::Number(number) => number.as_f64() != Some(0.0),
-        // Some issuers write `email_verified` as a string.
-        Value::String(text) => !text.is_empty() && !text.eq_ignore_ascii_case("false"),
+        // Some issuers write `email_verified` as a string, and Entra ID writes `xms_edov` as a digit.
+        Value::String(text) => !["", "0", "false"]
+            .iter()
+            .any(|no| text.eq_ignore_ascii_case(no)),
         Value::Array(items) => items.iter().any(is_affirmative),
         Value::Object(members) => !members.is_empty(),
     }

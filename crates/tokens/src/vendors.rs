@@ -1,7 +1,7 @@
 //! Deviations of large providers from OpenID Connect. A provider is recognized by the issuer that a
 //! route names.
 
-const GOOGLE: &str = "https://accounts.google.com";
+pub const GOOGLE: &str = "https://accounts.google.com";
 /// The placeholder in Entra ID's multi-tenant issuer. In a token's `iss`, it is replaced with the
 /// `tid` claim.
 const TENANT: &str = "{tenantid}";
@@ -13,6 +13,20 @@ const USER_FLOW_PREFIX: &str = "b2c_1";
 
 pub fn is_google(issuer: &str) -> bool {
     issuer == GOOGLE
+}
+
+/// If `issuer` gives anyone a token for any audience, returns a rule that names one of its clients.
+pub fn example_rule_if_shared(issuer: &str) -> Option<&'static str> {
+    Some(match issuer.trim_end_matches('/') {
+        "https://token.actions.githubusercontent.com" => "repository = OWNER/NAME",
+        "https://gitlab.com" => "project_path = GROUP/NAME",
+        "https://agent.buildkite.com" => "organization_slug = NAME",
+        "https://app.terraform.io" => "terraform_organization_name = NAME",
+        "https://oidc.circleci.com" => "oidc.circleci.com/org-id = ID",
+        "https://oidc.vercel.com" => "owner_id = ID",
+        GOOGLE | "accounts.google.com" => "email = ACCOUNT@PROJECT.iam.gserviceaccount.com",
+        _ => return None,
+    })
 }
 
 pub fn is_keycloak(issuer: &str) -> bool {

@@ -50,7 +50,7 @@ controller:
   hostNetwork: false
   # With hostNetwork, lets a new pod start serving on the node's ports before the old one stops.
   sharePorts: false
-  # Serves the admin API to other hosts even with hostNetwork, or where metrics are exposed.
+  # Serves the admin API to other pods and hosts, which otherwise get only probes and metrics.
   remoteAdmin: false
   hostPort:
     enabled: false

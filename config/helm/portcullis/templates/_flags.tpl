@@ -12,8 +12,7 @@
 --https-port={{ $listen.https }}
 --admin-bind-address={{ include "portcullis.adminAddress" . }}
 --admin-port={{ $listen.admin }}
-{{- $isExposed := or $controller.hostNetwork (include "portcullis.hasOpenMetrics" .) (include "portcullis.hasExternalMetrics" .) }}
-{{- if and $isExposed (not $controller.remoteAdmin) }}
+{{- if not $controller.remoteAdmin }}
 --admin-local-only
 {{- end }}
 {{- if $controller.sharePorts }}

@@ -124,7 +124,7 @@ topics! {
     "Annotations" {
         ConfigMapNotFound: "An annotation or setting refers to a ConfigMap that doesn't exist.",
             "Create it, or fix the name.";
-        EmptyAnnotation: "An access control annotation is empty, so it isn't enforced.",
+        EmptyAnnotation: "An access control annotation is empty. With the `portcullis.dev` prefix, requests get 503.",
             "Give it a value, or remove it.";
         ForeignAnnotation: "An annotation has no effect because it belongs to another controller or has the wrong prefix.",
             "Use the equivalent from [annotations](annotations.md).";
@@ -176,6 +176,8 @@ topics! {
             "Remove either the rule or the annotation.";
         PassthroughWithoutRoot: "`ssl-passthrough` needs a rule with a host and the path `/`.", "Add that rule.";
         PathConflict: "An older object has the same host and path.", "Change the path or the host.";
+        PathGuardedElsewhere: "A newer object in the namespace has the same host and path, and gets it because only that object has a guard.",
+            "Change the path or the host, or delete one of the rules.";
         PathNormalised: "A path was converted to its canonical form.", "Write it in that form.";
         RewriteDropsPath: "`rewrite-target: /` replaces the whole path, not only the prefix.",
             "Follow the [recipe](recipes.md#rewrite); for a single path, end it with `$`.";
@@ -245,6 +247,8 @@ topics! {
             "Provide the [file](geoip.md), or raise the memory limit.";
         GuardOutranked: "Requests bypass this access rule through another route, a rewrite, a `location` or TLS passthrough.",
             "Add the same rule there, or change that path or host.";
+        GuardsNotChecked: "A host has too many paths to search them all for bypassed access rules.",
+            "Check its rewrites yourself, or spread the paths over several hosts.";
         DoubtfulClaimRule: "A claim rule probably allows either no users or too many.",
             "Rewrite it as the message suggests.";
         InvalidClientCa: "The CA for client certificates is invalid.", "Fix `ca.crt` and `ca.crl`.";
@@ -338,8 +342,8 @@ topics! {
         CrlUnused: "A CRL isn't signed by its CA, isn't valid yet, or is of an unsupported type.",
             "Replace or remove it.";
         IssuerCrlMissing: "No CRL covers an intermediate CA in a bundle.", "Add the CRL from that CA's issuer.";
-        MisplacedCrl: "A CRL is in a place where it has no effect.",
-            "Move it to `ca.crl` in the Secret that holds its CA.";
+        MisplacedCrl: "A CRL is in a file of its own, where it has no effect.",
+            "Append it to its CA's file, or put both into a Secret.";
         NoCipherSuite: "No TLS 1.2 cipher suite in `ssl-ciphers` works with a host's certificates.",
             "Add a suite for their key type.";
         PinnedCertificate: "A certificate in a bundle is not a CA, so it vouches only for itself.",
@@ -455,7 +459,7 @@ topics! {
         TargetNotFound: "A policy's target doesn't exist.", "Fix `targetRefs`.";
         UnenforcedGuard: "A guard isn't attached to anything that is served, so the requests it should protect go to other routes or listeners.",
             "Fix the class, parent or port; see [unenforced guards](unenforced-guards.md).";
-        UnenforcedPolicy: "A policy is not enforced, so requests are served without it.",
+        UnenforcedPolicy: "A policy is not enforced. If it restricts access, its requests get 503.",
             "Replace it as the message says; see [unenforced guards](unenforced-guards.md).";
         UnsupportedAddress: "The address type is not supported.", "Use `IPAddress`.";
         UnsupportedValue: "A field or value is not supported, so anything it might restrict fails closed.",
@@ -469,7 +473,9 @@ topics! {
         EmptyList: "A list in a policy is empty.", "Add an item, or remove the field.";
         EmptyMatch: "A source, operation or condition has no values.", "Add one, or remove it.";
         HboneCertificateMissing: "`hbone-port` is set without a certificate.", "Set `hbone-certificate`.";
-        IngressBypassesWaypoint: "Ingresses can't use a Service's waypoint, so their requests get 403.",
+        ImpossiblePrincipal: "A policy denies a principal that no client can have, so the gateway denies all that the rule could cover.",
+            "Write `TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`, with `*` only at its start or end.";
+        IngressBypassesWaypoint: "Ingresses can't use another implementation's waypoint, so their requests get 403.",
             "Restrict them with annotations, then change the label.";
         InvalidAction: "A policy's action is unknown.", "Use `ALLOW`, `DENY`, `AUDIT` or `CUSTOM`.";
         InvalidAuthorization: "A compiled policy is invalid.", "Regenerate it; see [policies](policy.md).";
@@ -492,7 +498,7 @@ topics! {
         NoRules: "A `DENY` policy has no rules, so it has no effect.", "Add a rule, or remove it.";
         NotSentToNodes: "Sidecars, ServiceEntries and WorkloadEntries have no effect without istiod.",
             "Remove them, or keep istiod.";
-        NotTransportPolicy: "The policy applies only at a waypoint.", "To cover direct connections, use a selector.";
+        NotTransportPolicy: "The policy applies only at a waypoint, and to its gateway's routes.", "To cover direct connections, use a selector.";
         Outranked: "An older PeerAuthentication applies to the same workloads.", "Merge them.";
         PodCertificatesUnavailable: "Pod certificates can't be signed.",
             "Fix the cause given in the message; see [pod certificates](pod-certificates.md).";
@@ -573,10 +579,12 @@ topics! {
         UntrustedProxy: "There seems to be a load balancer in front of the gateway, but it isn't trusted.",
             "Set `proxy-real-ip-cidr` and `use-forwarded-headers`.";
     }
-    "Only from `portcullis migrate` and `portcullis policy`" {
+    "Only from `portcullis check`, `portcullis migrate` and `portcullis policy`" {
         BackendNotTried: "None of a TLS backend's endpoints accepts a connection from this machine.",
             "Run the command in the cluster.";
         BackendTlsWorks: "The handshake with a backend works.", "Nothing.";
+        ChangedByUpgrade: "Version 0.6 handles some requests for these routes differently.",
+            "If you rely on that, make the change that the message names.";
         CipherGroups: "A group in `ssl-ciphers` includes unsupported cipher suites.",
             "Use `--access-log` to count the clients that use them.";
         ClientsSupported: "All clients in the access log use a supported TLS version and cipher suite.", "Nothing.";

@@ -112,6 +112,8 @@ names! {
     XForwardedPrefix = "x-forwarded-prefix",
     XForwardedProto = "x-forwarded-proto",
     XForwardedScheme = "x-forwarded-scheme",
+    XForwardedSsl = "x-forwarded-ssl",
+    XForwardedUri = "x-forwarded-uri",
     XFrameOptions = "x-frame-options",
     XOriginalForwardedFor = "x-original-forwarded-for",
     XOriginalForwardedHost = "x-original-forwarded-host",

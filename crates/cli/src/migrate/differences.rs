@@ -53,6 +53,29 @@ pub(super) const INGRESS_DIFFERENCES: &[KnownDifference] = &[
         request: access::password_without_type,
     },
     KnownDifference {
+        reason: "GuardedVariants",
+        subject: "a guarded path beside an open one of the same Service",
+        message: "The guard also covers this spelling of the path, which many backends serve \
+                  alike. ingress-nginx forwards it unguarded. If it is a different page, give it \
+                  a rule, or set portcullis.dev/guard-path-variants: \"false\".",
+        request: access::guarded_variants,
+    },
+    KnownDifference {
+        reason: "IdentityHeadersOfHost",
+        subject: "auth-response-headers beside a public path",
+        message: "These header fields are removed from the requests for all paths of the host. \
+                  ingress-nginx lets clients send them to a path without auth-url.",
+        request: access::identity_headers_of_host,
+    },
+    KnownDifference {
+        reason: "VerifiedAuthUrl",
+        subject: "an https auth-url outside the cluster",
+        message: "The server needs a certificate of a public CA, or requests get 500. \
+                  ingress-nginx accepts any certificate. For another CA, set \
+                  portcullis.dev/auth-ca-secret.",
+        request: access::verified_auth_url,
+    },
+    KnownDifference {
         reason: "CertificateOverHttp",
         subject: "client certificates and plain HTTP",
         message: "The host requires client certificates, so requests over plain HTTP are not \

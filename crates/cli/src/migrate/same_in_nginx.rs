@@ -20,11 +20,9 @@ const REASONS: &[Reason] = &[
     Reason::ClientAuthUsageMissing,
     Reason::ClientCaExpired,
     Reason::DuplicatePath,
-    Reason::EmptyAnnotation,
     Reason::EmptyRule,
     Reason::EncodedTwice,
     Reason::ForbiddenByOperator,
-    Reason::ForeignAnnotation,
     Reason::GuardOutranked,
     Reason::HostConflict,
     Reason::HostMismatch,
@@ -36,7 +34,6 @@ const REASONS: &[Reason] = &[
     Reason::KeyMissing,
     Reason::KeyPairMissing,
     Reason::LiteralPath,
-    Reason::MisplacedAnnotation,
     Reason::MissingGroup,
     Reason::NoEndpoints,
     Reason::ParentNotServed,
@@ -53,7 +50,6 @@ const REASONS: &[Reason] = &[
     Reason::SubrequestToApplication,
     Reason::TlsHostWithoutRule,
     Reason::TlsIgnored,
-    Reason::UnknownAnnotation,
     Reason::UnknownField,
     Reason::UnverifiedClients,
 ];
@@ -82,6 +78,11 @@ pub(super) fn is_same_in_nginx(diagnostic: &Diagnostic, ingress: Option<&Ingress
         _ if diagnostic.severity == Severity::Info => true,
         // As errors, these make a path or a host fail closed, unlike in ingress-nginx.
         Reason::ClientCaMissing | Reason::MissingField => diagnostic.severity == Severity::Warning,
+        // ingress-nginx serves the routes without the guard that was meant.
+        Reason::EmptyAnnotation
+        | Reason::ForeignAnnotation
+        | Reason::MisplacedAnnotation
+        | Reason::UnknownAnnotation => !diagnostic.effect.closes(),
         Reason::ConfigMapNotFound => name == "auth-proxy-set-headers",
         // ingress-nginx ignores a value that it cannot parse, but may accept one that the gateway
         // rejects.

@@ -18,18 +18,29 @@ const WELL_KNOWN: [&str; 7] = [
     "scope",
 ];
 
+/// An issuer whose tokens anyone can get, with a rule that would limit them.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "The issuer stands for all tenants, and anyone can create one: add a rule such as \"tid = ID \
-     or OTHER-ID\""
-)]
-pub(crate) struct AnyTenant;
+#[error("Anyone can get a token from this issuer: add a rule such as \"{0}\"")]
+pub(crate) struct SharedIssuer(&'static str);
 
-pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyTenant> {
+/// Anyone can create an Entra ID tenant, so an issuer for all tenants needs a rule for `tid`.
+pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), SharedIssuer> {
     if vendors::is_for_all_tenants(issuer) && !rules.has_rule_for("tid") {
-        Err(AnyTenant)
-    } else {
-        Ok(())
+        return Err(SharedIssuer("tid = ID or OTHER-ID"));
+    }
+    Ok(())
+}
+
+/// Checks that the rules limit an issuer that gives anyone a token for any audience.
+pub(crate) fn check_shared(issuer: &str, rules: &ClaimRules) -> Result<(), SharedIssuer> {
+    check_tenants(issuer, rules)?;
+
+    // A rule without a value, or on a claim that the client chooses, admits strangers too.
+    let names_clients =
+        |rule: &ClaimRule| !rule.any_of.is_empty() && !["aud", "iss"].contains(&rule.name.as_str());
+    match vendors::example_rule_if_shared(issuer) {
+        Some(example) if !rules.0.iter().any(names_clients) => Err(SharedIssuer(example)),
+        _ => Ok(()),
     }
 }
 
@@ -141,23 +152,6 @@ fn conflict_warning(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
 
 /// Returns a warning if a provider's email addresses do not mean what the login rules assume.
 pub(crate) fn provider_warning(issuer: &str, rules: &ClaimRules) -> Option<&'static str> {
-    // A rule for gmail.com is meant to admit private accounts.
-    let is_public = |rule: &ClaimRule| {
-        rule.any_of
-            .iter()
-            .all(|domain| domain.eq_ignore_ascii_case("gmail.com"))
-    };
-    let names_company = rules
-        .0
-        .iter()
-        .any(|rule| rule.name.as_str() == EMAIL_DOMAIN && !is_public(rule));
-    if vendors::is_google(issuer) && names_company && !rules.has_rule_for("hd") {
-        return Some(
-            "email_domain also admits a private Google account that was created with a company \
-             address: write \"hd = DOMAIN\" instead.",
-        );
-    }
-
     (vendors::is_entra(issuer) && (rules.has_rule_for(EMAIL) || rules.has_rule_for(EMAIL_DOMAIN)))
         .then_some(
             "Entra ID marks an address as verified only with the optional claims email and \

@@ -1,8 +1,10 @@
 //! Finds configured guards that nothing enforces (ADR 101).
 //!
-//! [`EnforcementCheck::unenforced_guards`] checks one object. Each [`UnenforcedGuard`] gets a warning. With `strict-guards` it
-//! gets an error instead, and its targets are added to the [`FailClosedIndex`], which the host builders
-//! make fail closed. A guard for something that this gateway does not serve is not reported,
+//! [`EnforcementCheck::unenforced_guards`] checks one object. Each [`UnenforcedGuard`] gets an
+//! error, and its targets are added to the [`FailClosedIndex`], which the host builders make fail
+//! closed. With `strict-guards: false`, it only gets a warning.
+//!
+//! A guard for something that this gateway does not serve is not reported,
 //! because another controller or a waypoint is responsible for it.
 //!
 //! The result never depends on what fails closed, so one more compile of the affected hosts is
@@ -128,7 +130,7 @@ impl Enforcement {
 
             // Without `strict-guards`, an unenforced guard only causes a warning.
             let gaps = match &account {
-                Some(account) if input.settings.strict_guards => &account.unenforced[..],
+                Some(account) if input.settings.has_strict_guards() => &account.unenforced[..],
                 _ => &[],
             };
             targets.extend(
@@ -164,7 +166,7 @@ impl Enforcement {
         // A Service can only have guards in annotations, which the annotation parser reports. So
         // Services only matter here if they can fail closed (`strict-guards`), or have dependents:
         // objects whose result was computed from another object.
-        if input.settings.strict_guards || !self.dependents.is_empty() {
+        if input.settings.has_strict_guards() || !self.dependents.is_empty() {
             let services = scope.clusters.iter().map(|cluster| &cluster.service);
             objects.extend(services.map(|name| (Kind::Service, name.clone())));
 
@@ -213,7 +215,8 @@ impl Enforcement {
         }
 
         // Mesh policies are compiled together, so they share one key.
-        if scope.policies {
+        // A namespace's labels decide whether its Services have a waypoint.
+        if scope.policies || !changes.namespaces.is_empty() || !changes.mesh_services.is_empty() {
             objects.insert(all_mesh_policies());
         }
         objects
@@ -316,7 +319,7 @@ impl UnenforcedGuard {
             Some(GuardTarget::Paths(..)) => {
                 return exposure::diagnose(warning, &self.targets, input.store, out.snapshot);
             }
-            Some(_) if input.settings.strict_guards => mark_fail_closed(&mut warning),
+            Some(_) if input.settings.has_strict_guards() => mark_fail_closed(&mut warning),
             _ => {}
         }
         Some(warning)

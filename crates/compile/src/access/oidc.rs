@@ -44,8 +44,6 @@ pub(crate) fn resolve(
         return Err(missing("oidc-allow", example));
     };
 
-    // Anyone can create an Entra ID tenant, so an issuer for all tenants needs a rule for the `tid`
-    // claim.
     claim_rules::check_tenants(&issuer, rules).map_err(|error| {
         AnnotationProblem::fail_closed("oidc-allow", Reason::InvalidAnnotation, error)
     })?;

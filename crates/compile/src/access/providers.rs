@@ -32,11 +32,11 @@ pub(crate) enum ProviderConfigError {
     CaName(SecretNameError),
     #[error("{0}")]
     CaNotFound(String, MissingSecretReason),
-    #[error("Secret {0} has no ca.crt to verify the issuer with")]
+    #[error("Secret {0} has no ca.crt to verify the server with")]
     CaMissing(ObjectName),
     #[error("{0}")]
     CaIsKeyPair(String),
-    #[error("Secret {0} cannot be used to verify the issuer with: {1}")]
+    #[error("Secret {0} cannot be used to verify the server with: {1}")]
     Ca(ObjectName, AuthoritiesError),
     #[error(transparent)]
     Tls(#[from] TlsPolicyError),
@@ -112,7 +112,7 @@ pub(crate) fn resolve(
 }
 
 /// Builds the TLS client that trusts only the CA in the Secret `name`.
-fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderConfigError> {
+pub(super) fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderConfigError> {
     let secret = store.ca_secret(name).ok_or_else(|| {
         ProviderConfigError::CaNotFound(
             store.absence_of_ca(name),
@@ -135,8 +135,13 @@ fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderConfigE
         .authorities()
         .map_err(|error| ProviderConfigError::Ca(name.clone(), error.clone()))?;
 
-    let accepted = BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES);
+    client_with(BackendTrust::IssuedBy(
+        authorities.clone(),
+        MAX_INTERMEDIATES,
+    ))
+}
 
+pub(super) fn client_with(accepted: BackendTrust) -> Result<ClientTls, ProviderConfigError> {
     // The gateway presents no client certificate, and the empty lists allow all versions and cipher
     // suites.
     let options = BackendTlsOptions {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
 use portcullis_snapshot::access::oidc::USER_FIELDS;
 use portcullis_snapshot::access::reserved_fields::{FieldNames, Reservation};
 use portcullis_snapshot::routing::host_tree::HostTree;
@@ -20,7 +21,15 @@ use super::api_keys;
 /// `credentials` headers carry its token or key.
 pub(crate) fn collect<'a>(
     objects: impl Iterator<Item = (&'a RouteOwner, &'a Effects)>,
+    settings: &Settings,
 ) -> Vec<Reservation> {
+    let global = settings
+        .global_auth_url
+        .as_ref()
+        .and(settings.global_auth_response_headers.as_ref());
+    let global = global.iter().flat_map(|names| names.split(','));
+    let global: Vec<HeaderName> = global.filter_map(|name| name.trim().parse().ok()).collect();
+
     let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
     for (owner, effects) in objects {
         // An invalid `oidc-*` annotation leaves no login in `effects.oidc`, but makes the route
@@ -29,11 +38,21 @@ pub(crate) fn collect<'a>(
             || effects
                 .refusal
                 .is_some_and(|cause| cause.name().starts_with("oidc-"));
-        if !has_login && effects.token.is_none() && effects.api_key.is_none() {
+        let from_service: &[HeaderName] = match &effects.login {
+            Some(login) => &login.response_fields,
+            None if effects.global_login == Some(false) => &[],
+            None => &global,
+        };
+        if !has_login
+            && effects.token.is_none()
+            && effects.api_key.is_none()
+            && from_service.is_empty()
+        {
             continue;
         }
 
         let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
+        identity.extend_from_slice(from_service);
         if has_login {
             identity.extend(USER_FIELDS.iter().cloned());
         }

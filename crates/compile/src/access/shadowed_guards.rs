@@ -17,7 +17,9 @@ use std::sync::Arc;
 use examples::ProbeExample;
 use guarded::{GuardedHost, SAME_RULES, guards, has_guards, warning};
 use imbl::OrdSet;
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{
+    Diagnostic, Effect, Finding, ObjectRef, Reason, Severity, quoted,
+};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work::{self, Allowance};
@@ -126,7 +128,8 @@ fn check_pattern(
     };
 
     // The work is bounded, so a very large host may only be checked in part.
-    Allowance::default().meter(|| {
+    let mut allowance = Allowance::default();
+    allowance.meter(|| {
         for guarded in of_ingresses.iter().chain(of_gateways) {
             for site in &guarded.sites {
                 check.check_site(*site, guarded);
@@ -143,6 +146,22 @@ fn check_pattern(
             check.check_fall_through(*site);
         }
     });
+
+    // Without a warning, the silence would mean that no guard is bypassed.
+    let mut routes = of_ingresses
+        .iter()
+        .chain(of_gateways)
+        .flat_map(|it| matches(&it.host));
+    if allowance.is_exhausted()
+        && let Some((_, route)) = routes.find(|(_, route)| route.restricts_access())
+    {
+        let message = format!(
+            "Host {pattern} has too many paths to search them all for bypassed guards: check its \
+             rewrites yourself, or spread the paths over several hosts."
+        );
+        let finding = Finding::warning(Reason::GuardsNotChecked, message);
+        check.found.insert(finding.at(object(route), "spec"));
+    }
 
     HostFindings {
         found: check.found.into_iter().collect(),

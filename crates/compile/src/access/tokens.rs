@@ -17,7 +17,7 @@ use portcullis_tokens::keys::{KeySet, KeySetError};
 use portcullis_tokens::token::Audiences;
 use portcullis_tokens::vendors;
 
-use super::claim_rules::{self, AnyTenant};
+use super::claim_rules::{self, SharedIssuer};
 use super::providers::{self, ProviderConfigError};
 use crate::problem::AnnotationProblem;
 
@@ -31,7 +31,7 @@ pub(crate) enum JwtIssuerError {
     #[error("jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")]
     NoAudiences,
     #[error(transparent)]
-    Tenants(#[from] AnyTenant),
+    Shared(#[from] SharedIssuer),
     #[error(
         "An issuer has one source of keys: keep one of jwks-url, jwks-secret, jwks-config-map and \
          the issuer cluster"
@@ -94,7 +94,7 @@ impl JwtIssuerError {
             (Self::Provider(error), ..) if error.is_about_ca() => "jwt-ca-secret",
             (Self::Provider(_), _, JwksSource::Url(_)) => "jwt-jwks-url",
             (Self::ClusterAudience, ..) => "jwt-audiences",
-            (Self::NoIssuer | Self::NoAudiences | Self::Tenants(_), ..) | (_, None, _) => {
+            (Self::NoIssuer | Self::NoAudiences | Self::Shared(_), ..) | (_, None, _) => {
                 "jwt-issuer"
             }
             (_, Some(StoredKeys::Secret(_)), _) => "jwt-jwks-secret",
@@ -166,9 +166,7 @@ fn resolve_one(
     }
     let audiences = audiences.ok_or(JwtIssuerError::NoAudiences)?;
 
-    // Anyone can create an Entra ID tenant, so an issuer for all tenants needs a rule for the `tid`
-    // claim.
-    claim_rules::check_tenants(&provider.issuer, &required)?;
+    claim_rules::check_shared(&provider.issuer, &required)?;
 
     // The keys must have exactly one source. In the order of the arms, that is the issuer's server,
     // the API server, or a Secret or ConfigMap (`stored_keys`). `Discovery` is the default, and so

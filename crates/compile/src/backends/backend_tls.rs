@@ -39,6 +39,17 @@ pub(crate) fn applies(backend: &BackendEffects) -> bool {
     matches!(backend.protocol(), Https | Grpcs | ClientScheme) && !backend.mtls
 }
 
+/// Returns whether backend certificates are verified with a CA.
+pub fn verifies(stated: &StatedTls, store: &Store) -> bool {
+    // A CA without a client certificate has no purpose but verification. ingress-nginx ignores it.
+    stated.verify.unwrap_or_else(|| {
+        let name = stated.secret.iter().flatten().next();
+        let secret = name.and_then(|name| store.ca_secret(name));
+        stated.has_own_prefix
+            && secret.is_some_and(|it| it.client_ca.is_some() && it.pair.is_none())
+    })
+}
+
 /// Returns whether the gateway's own requests to the passthrough backend of `set` need TLS. If
 /// passthrough is disabled, an explicit `backend-protocol` decides instead.
 pub(crate) fn has_tls_backend(set: &RouteSet, settings: &Settings) -> bool {
@@ -80,7 +91,7 @@ pub(crate) fn resolve(
         Some((name, Some(secret))) => Some((name, &**secret)),
         // The Secret is deleted, but its client certificate is held for a grace period. Trust in
         // its CA ends immediately, so this only works without verification.
-        Some((_, None)) if held.is_some() && !stated.verify => None,
+        Some((_, None)) if held.is_some() && stated.verify != Some(true) => None,
         Some((name, None)) => {
             let absence = store.missing_secret_reason(name);
             let problem = AnnotationProblem::fail_closed(
@@ -140,7 +151,8 @@ fn backend_trust(
     if !stated.pins.is_empty() {
         return Ok(BackendTrust::Pinned(stated.pins.clone()));
     }
-    if !stated.verify {
+
+    if !verifies(stated, store) {
         return Ok(BackendTrust::Any);
     }
     let Some((name, secret)) = secret else {

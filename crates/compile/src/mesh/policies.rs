@@ -7,6 +7,7 @@
 //! order of events. `docs/policy.md` describes the semantics. Start reading at
 //! [`compile_policies`].
 
+mod at_gateway;
 mod authorization;
 mod peer;
 mod selections;
@@ -18,6 +19,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use at_gateway::GatewayPolicies;
 pub use authorization::Acceptance;
 pub use peer::EffectiveMtls;
 use portcullis_base::crash_marks::{Blame, mark};
@@ -28,6 +30,7 @@ use portcullis_store::objects::{
     AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy,
 };
 use selections::SelectorIndex;
+pub(crate) use selections::selects;
 pub(crate) use targeted::unenforced;
 pub use targeted::{TargetedPolicy, WaypointTarget};
 
@@ -60,6 +63,7 @@ pub struct CompiledPolicies {
     /// Invalid AuthorizationPolicies, which deny until they are corrected.
     refused: BTreeSet<ObjectName>,
     set: PolicySet,
+    at_gateway: GatewayPolicies,
     targeted: BTreeMap<WaypointTarget, Vec<Arc<TargetedPolicy>>>,
     /// The matcher graphs that all policies with a target share.
     pub targeted_graphs: SharedGraphs,
@@ -76,6 +80,10 @@ pub struct PolicyReferences {
     /// The policy for its PeerAuthentications, followed by the policies in its annotation that do
     /// not already select it.
     keys: Vec<ObjectName>,
+    /// The policies that the gateway evaluates as a waypoint does.
+    pub(super) at_gateway: Vec<ObjectName>,
+    /// The RequestAuthentications whose tokens those policies can read.
+    pub(super) authentications: Vec<ObjectName>,
 }
 
 /// Converts Istio's objects to flat policies.
@@ -96,6 +104,7 @@ pub fn compile_policies(
         selections: SelectorIndex::default(),
         refused: BTreeSet::new(),
         set: PolicySet::default(),
+        at_gateway: GatewayPolicies::default(),
         targeted: BTreeMap::new(),
         targeted_graphs: SharedGraphs::default(),
         acceptances: BTreeMap::new(),
@@ -145,7 +154,7 @@ impl CompiledPolicies {
         policy: &AuthorizationPolicy,
         targets: &[Referent],
     ) {
-        let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
+        let compiled = Arc::new(TargetedPolicy::for_targets(mesh, policy));
         self.targeted_graphs.add(&compiled.http);
         self.targeted_graphs.add(&compiled.tcp);
 
@@ -161,8 +170,7 @@ impl CompiledPolicies {
         }
 
         let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
-        let message =
-            "the policy applies only at a waypoint, not to direct connections or Ingresses";
+        let message = "the policy applies at a waypoint, not to direct connections";
         let finding = Finding::info(Reason::NotTransportPolicy, message);
         self.diagnostics.push(finding.at(object, "spec.targetRefs"));
     }
@@ -175,6 +183,7 @@ impl CompiledPolicies {
             self.diagnostics.push(diagnostic);
         }
         self.acceptances.insert(name.clone(), acceptance);
+        self.at_gateway.add(mesh, policy);
 
         let Some(compiled) = authorization::compile(mesh, policy) else {
             return;
@@ -221,6 +230,7 @@ impl CompiledPolicies {
         let targeted = self.targeted.values().flatten();
         self.authorizations
             .keys()
+            .chain(self.at_gateway.names())
             .chain(targeted.map(|policy| &policy.http.name))
     }
 
@@ -291,7 +301,11 @@ impl CompiledPolicies {
                 }
             }
         }
-        PolicyReferences { selections, keys }
+        PolicyReferences {
+            selections,
+            keys,
+            ..PolicyReferences::default()
+        }
     }
 
     /// Returns the policies for a workload that lists none in its annotation.
@@ -306,8 +320,33 @@ impl CompiledPolicies {
             .iter()
             .filter_map(|first| self.selections.of(first));
         let groups: Vec<_> = selections.map(|selection| &selection.group).collect();
-        self.set
-            .selected_workload(namespace, &groups, &references.keys)
+        let workload = self
+            .set
+            .selected_workload(namespace, &groups, &references.keys);
+        if references.at_gateway.is_empty() {
+            return workload;
+        }
+
+        let names = references.at_gateway.iter();
+        let fuller: Vec<_> = names
+            .filter_map(|it| self.at_gateway.get(it, namespace))
+            .collect();
+        self.set.replacing(&workload, &fuller)
+    }
+
+    /// Returns the policies of a workload that the gateway evaluates as a waypoint does. `root` is
+    /// the mesh's root namespace.
+    pub(super) fn at_gateway(
+        &self,
+        root: &str,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Vec<ObjectName> {
+        self.at_gateway.selecting(root, namespace, labels)
+    }
+
+    pub(super) fn reads_requests(&self) -> bool {
+        self.at_gateway.names().next().is_some()
     }
 
     /// Returns the policies that have one of these targets, by name.
@@ -328,6 +367,7 @@ impl CompiledPolicies {
     pub fn namespaces(&self) -> impl Iterator<Item = &Arc<str>> {
         self.authorizations
             .keys()
+            .chain(self.at_gateway.names())
             .map(|name| &name.namespace)
             .chain(self.levels.namespaces())
     }

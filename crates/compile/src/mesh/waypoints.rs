@@ -13,26 +13,26 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SourceKind;
-use portcullis_snapshot::mesh::mesh_services::{Waypoint, WaypointRoutes};
+use portcullis_snapshot::mesh::mesh_services::{RouteWaypoint, Waypoint, WaypointRoutes};
 use portcullis_snapshot::mesh::policies::{SharedGraphs, WorkloadPolicies};
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
-use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
+use portcullis_store::objects::{Gateway, GatewayClass, Kind, ObjectName};
 use status::AllAssessments;
 use tokens::Authentications;
 use unenforced::TargetedObjects;
 
 use super::policies::{CompiledPolicies, TargetedPolicy, WaypointTarget};
+use super::waypoint_labels::{
+    INGRESS_USE_WAYPOINT, USE_WAYPOINT, ingress_uses_waypoint, named_waypoint,
+};
 use crate::access::service_annotations;
 use crate::phase::{PhaseInput, PhaseOutput};
 use crate::report::ReportSubject;
 use crate::routing::gateways::assessments::Assessments;
 
-const USE_WAYPOINT: &str = "istio.io/use-waypoint";
-const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
 const USE_CANARY: &str = "istio.io/use-waypoint-canary";
 const USE_CANARY_NAMESPACE: &str = "istio.io/use-waypoint-canary-namespace";
-const INGRESS_USE_WAYPOINT: &str = "istio.io/ingress-use-waypoint";
 const WAYPOINT_FOR: &str = "istio.io/waypoint-for";
 
 /// Istio sends tunnels to this port on a waypoint, whatever its listeners say.
@@ -181,6 +181,7 @@ impl WaypointState {
 
         for service in services {
             let mut found = Vec::new();
+            let mut denying = None;
             let waypoint = match self.waypoints.binding(input.store, input.settings, service) {
                 // No waypoint serves this Service, so the policies that target it are not enforced.
                 WaypointBinding::None => {
@@ -220,13 +221,20 @@ impl WaypointState {
                     ));
 
                     let names = (Vec::from_iter(applicable.keys().copied()), tokens.names());
-                    let waypoint = shared.entry(names).or_insert_with(|| {
+                    let (waypoint, for_routes) = shared.entry(names).or_insert_with(|| {
                         // `routes` is only set if requests need routes of their own, which validate
                         // the tokens of the RequestAuthentications.
                         let usual = out.snapshot.mesh_services.routes.as_ref();
                         let routes = usual.and_then(|usual| tokens.routes(usual));
-                        enforcing(&applicable, &policies.targeted_graphs, routes)
+                        let graphs = &policies.targeted_graphs;
+                        let all = applicable.values().copied();
+                        let for_routes = all.clone().filter_map(|it| it.for_routes.as_deref());
+                        (
+                            enforcing(all, graphs, routes),
+                            enforcing(for_routes, graphs, None),
+                        )
                     });
+                    denying = Some(for_routes.clone());
                     Some(waypoint.clone())
                 }
             };
@@ -236,9 +244,54 @@ impl WaypointState {
             if waypoint.is_some() {
                 found.extend(self.waypoints.diagnose_canary(input.store, service));
             }
+
+            let for_routes = match ingress_uses_waypoint(input.store, service) {
+                Some(true) => waypoint.clone(),
+                Some(false) => None,
+                None => denying,
+            };
+            found.extend(publish_for_routes(input.store, service, for_routes, out));
             publish_binding(input, service, waypoint, found, out);
         }
     }
+}
+
+/// Writes what Ingresses and routes to `service` must pass. Returns a warning if that is another
+/// implementation's waypoint, through which the gateway cannot send them.
+fn publish_for_routes(
+    store: &Store,
+    name: &ObjectName,
+    waypoint: Option<Arc<Waypoint>>,
+    out: &mut PhaseOutput<'_>,
+) -> Option<Diagnostic> {
+    let known = &mut out.snapshot.workloads.route_waypoints;
+    let (Some(waypoint), Some(service)) =
+        (waypoint.filter(|it| it.may_deny()), store.service(name))
+    else {
+        if known.get(name).is_some() {
+            known.remove(name);
+        }
+        return None;
+    };
+
+    let warning = matches!(*waypoint, Waypoint::Other).then(|| closed_to_routes(name));
+    let ports = service.ports.iter();
+    let new = RouteWaypoint {
+        waypoint,
+        address: service.addresses.first().copied(),
+        ports: ports
+            .map(|it| (it.name.as_deref().map(Box::from), it.port))
+            .collect(),
+    };
+
+    // Any write to the map makes the workers recheck all in-flight requests and open connections.
+    let is_unchanged = known.get(name).is_some_and(|old| {
+        old.waypoint.is_same(&new.waypoint) && old.address == new.address && old.ports == new.ports
+    });
+    if !is_unchanged {
+        known.insert(name.clone(), new.into());
+    }
+    warning
 }
 
 /// Writes one Service's waypoint to the snapshot, and its diagnostics to the report.
@@ -255,17 +308,6 @@ fn publish_binding(
         found.extend(super::mesh_services::diagnose(input.store, service));
     }
 
-    // Routes cannot pass through a waypoint. If a label requires that, they fail closed so that
-    // they do not bypass its policies. A waypoint that never denies a request has no policies to
-    // bypass.
-    let closed = &mut out.snapshot.workloads.waypoint_only;
-    let may_deny = waypoint.as_deref().is_some_and(Waypoint::may_deny);
-    if may_deny && ingress_uses_waypoint(input.store, service) {
-        closed.insert(service.clone(), ());
-        found.push(closed_to_routes(service));
-    } else if closed.get(service).is_some() {
-        closed.remove(service);
-    }
     out.report
         .set(ReportSubject::MeshService(service.clone()), found);
 
@@ -349,16 +391,12 @@ impl Waypoints {
         settings: &Settings,
         name: &ObjectName,
     ) -> WaypointBinding<'_> {
-        let Some(service) = store.service(name) else {
+        if store.service(name).is_none() {
             return WaypointBinding::None;
-        };
-        let namespace = store
-            .namespace(&name.namespace)
-            .map(|namespace| &namespace.metadata);
+        }
 
-        // The Service's label takes precedence over its namespace's.
-        let named = named_by(&service.metadata, name).or_else(|| named_by(namespace?, name));
-        let wanted = match named {
+        let namespace = store.namespace(&name.namespace);
+        let wanted = match named_waypoint(store, name) {
             // In Istio, the value `none` opts out of a waypoint, even one that the namespace names.
             Some(wanted) if &*wanted.name != "none" => wanted,
             // A namespace that cannot be read may have the label, so its policies must not be
@@ -390,23 +428,6 @@ impl Waypoints {
 
 pub(crate) fn has_mesh_port(settings: &Settings) -> bool {
     settings.mesh_port.or(settings.hbone_port).is_some()
-}
-
-/// Returns whether `istio.io/ingress-use-waypoint` is set. The Service's label takes precedence
-/// over its namespace's.
-fn ingress_uses_waypoint(store: &Store, service: &ObjectName) -> bool {
-    let namespace = store
-        .namespace(&service.namespace)
-        .map(|namespace| &namespace.metadata);
-    let labelled = [
-        store.service(service).map(|service| &service.metadata),
-        namespace,
-    ];
-    let value = labelled
-        .into_iter()
-        .flatten()
-        .find_map(|metadata| metadata.labels.get(INGRESS_USE_WAYPOINT));
-    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 fn classes<'a>(store: &'a Store, settings: &Settings) -> impl Iterator<Item = &'a GatewayClass> {
@@ -481,23 +502,13 @@ fn accept(
     }
 }
 
-/// Returns the waypoint in the labels of `labelled`, which is `service` or its namespace.
-fn named_by(labelled: &Metadata, service: &ObjectName) -> Option<ObjectName> {
-    let name = labelled.labels.get(USE_WAYPOINT)?;
-    let namespace = labelled
-        .labels
-        .get(USE_WAYPOINT_NAMESPACE)
-        .map_or(&*service.namespace, String::as_str);
-    Some(ObjectName::new(namespace, name.as_str()))
-}
-
-fn enforcing(
-    policies: &BTreeMap<&ObjectName, &TargetedPolicy>,
+fn enforcing<'a>(
+    policies: impl Iterator<Item = &'a TargetedPolicy> + Clone,
     graphs: &SharedGraphs,
     routes: Option<WaypointRoutes>,
 ) -> Arc<Waypoint> {
-    let http = policies.values().map(|policy| policy.http.clone());
-    let tcp = policies.values().map(|policy| policy.tcp.clone());
+    let http = policies.clone().map(|policy| policy.http.clone());
+    let tcp = policies.map(|policy| policy.tcp.clone());
     Arc::new(Waypoint::Own {
         http: WorkloadPolicies::sharing(http, graphs).into(),
         tcp: WorkloadPolicies::sharing(tcp, graphs).into(),
@@ -522,8 +533,8 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
 
 fn closed_to_routes(service: &ObjectName) -> Diagnostic {
     let message = format!(
-        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service fail \
-         closed instead of bypassing its waypoint: restrict them with annotations, then set the \
+        "{INGRESS_USE_WAYPOINT} is only supported for this gateway's waypoints, so Ingresses and \
+         routes to this Service fail closed instead of bypassing its waypoint: restrict them with annotations, then set the \
          label to false on the Service"
     );
     let object = ObjectRef::new(Kind::Service, service);

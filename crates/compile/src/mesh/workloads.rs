@@ -17,6 +17,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::{AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, Pod};
 use portcullis_tls::spiffe::SpiffeId;
 
+use super::pod_tokens::SelectingAuthentications;
 use super::policies::{CompiledPolicies, MeshSettings, PolicyReferences, compile_policies};
 
 /// The number of entries that `resolved` may always gain between two sweeps, however few are in
@@ -28,6 +29,7 @@ const SPARE_ENTRIES: usize = 64;
 pub(crate) struct WorkloadTable {
     mesh: Arc<MeshSettings>,
     policies: Arc<CompiledPolicies>,
+    authentications: SelectingAuthentications,
     /// The resolved policies. Workloads with the same namespace and references share an entry.
     resolved: SharedMap<(Arc<str>, PolicyReferences), Arc<WorkloadPolicies>>,
     /// The size of `resolved` when its unused entries were last removed.
@@ -41,6 +43,7 @@ impl WorkloadTable {
         Self {
             mesh: Arc::new(mesh),
             policies,
+            authentications: SelectingAuthentications::default(),
             resolved: SharedMap::default(),
             in_use: 0,
         }
@@ -88,6 +91,7 @@ impl WorkloadTable {
 
         self.mesh = Arc::new(mesh);
         self.policies = Arc::new(compiled);
+        self.authentications = SelectingAuthentications::new(store, settings);
         self.resolve_again();
         found
     }
@@ -102,7 +106,7 @@ impl WorkloadTable {
                 continue;
             }
 
-            let after = self.policies.resolve(namespace, references);
+            let after = self.compile(namespace, references);
             let after = if after.is_same(before) {
                 before.clone()
             } else {
@@ -159,6 +163,9 @@ impl WorkloadTable {
             .any(|workload| workload.policies.any())
             .then_some(elsewhere);
 
+        workloads.has_http_policies = self.policies.reads_requests();
+        workloads.has_pod_tokens = !self.authentications.is_empty();
+
         // A denial can also name a policy that a pod lists but that does not exist.
         let listed = store.listing_pods().flat_map(|pod| &pod.listed);
         workloads.policy_names = Arc::new(self.policies.names().chain(listed).cloned().collect());
@@ -182,6 +189,11 @@ impl WorkloadTable {
 
     fn workload(&mut self, pod: &Pod) -> DestinationWorkload {
         let name = &pod.metadata.name;
+        let mut references = references_of(&self.policies, pod);
+        if !pod.has_sidecar {
+            self.add_for_requests(&mut references, &name.namespace, &pod.metadata.labels);
+        }
+
         DestinationWorkload {
             pod: Some(name.clone()),
             principal: SpiffeId::new(
@@ -192,7 +204,7 @@ impl WorkloadTable {
             .ok(),
             host_network: pod.host_network,
             hbone: pod.hbone,
-            policies: self.resolve(&name.namespace, references_of(&self.policies, pod)),
+            policies: self.resolve(&name.namespace, references),
         }
     }
 
@@ -202,10 +214,11 @@ impl WorkloadTable {
         namespace: &str,
         before: Option<&Arc<[DestinationWorkload]>>,
     ) -> Arc<[DestinationWorkload]> {
-        let policies = self.resolve(
-            namespace,
-            self.policies.references(namespace, &BTreeMap::new(), &[]),
-        );
+        let labels = &BTreeMap::new();
+        let mut references = self.policies.references(namespace, labels, &[]);
+        self.add_for_requests(&mut references, namespace, labels);
+
+        let policies = self.resolve(namespace, references);
         let after = [DestinationWorkload {
             pod: None,
             principal: None,
@@ -224,9 +237,29 @@ impl WorkloadTable {
         if let Some(known) = self.resolved.get(&key) {
             return known.clone();
         }
-        let fresh = Arc::new(self.policies.resolve(namespace, &key.1));
+        let fresh = Arc::new(self.compile(namespace, &key.1));
         self.resolved.insert(key, fresh.clone());
         fresh
+    }
+
+    fn compile(&self, namespace: &str, references: &PolicyReferences) -> WorkloadPolicies {
+        let mut policies = self.policies.resolve(namespace, references);
+        policies.tokens = self.authentications.tokens(&references.authentications);
+        policies
+    }
+
+    /// Adds what the gateway enforces beyond ztunnel to the references of a workload.
+    fn add_for_requests(
+        &self,
+        references: &mut PolicyReferences,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+    ) {
+        let root = &self.mesh.root_namespace;
+        references.at_gateway = self.policies.at_gateway(root, namespace, labels);
+        if !references.at_gateway.is_empty() {
+            references.authentications = self.authentications.selecting(root, namespace, labels);
+        }
     }
 }
 
@@ -286,7 +319,9 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         elsewhere,
         services,
         waypoints,
-        waypoint_only: _,
+        route_waypoints,
+        has_http_policies: _,
+        has_pod_tokens: _,
         policy_names: _,
         change_count: _,
     } = &after.workloads;
@@ -300,6 +335,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         // Without pods and policies, all connections are allowed, whatever the Services are.
         && (services.ptr_eq(&before.workloads.services) || after.workloads.is_empty())
         && waypoints.ptr_eq(&before.workloads.waypoints)
+        && route_waypoints.ptr_eq(&before.workloads.route_waypoints)
         && after.trust.as_ref().map(Arc::as_ptr) == before.trust.as_ref().map(Arc::as_ptr)
         && after.settings.mesh_root_namespace == before.settings.mesh_root_namespace
         && identity(after) == identity(before)

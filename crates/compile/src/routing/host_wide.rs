@@ -2,8 +2,8 @@
 //! A guest's options apply to its namespace's paths, which fail closed if an option cannot be
 //! limited to paths.
 //!
-//! The exception is a guest's requirement for client certificates. It covers the whole host if it
-//! can be enforced, unless `auth-tls-scope` limits it to the guest's paths.
+//! The exception is a guest's requirement for client certificates. It covers the whole host with
+//! `auth-tls-scope: host`, which is the default under the ingress-nginx controller class.
 
 mod guest_snippets;
 mod guests;
@@ -43,8 +43,8 @@ const LIMITED: &str = "applies only to the paths of its own namespace. For the w
                        it to one of the owner's objects; otherwise use configuration-snippet";
 /// Like [`LIMITED`], for a snippet that forwards.
 const LIMITED_AND_OPEN: &str = "applies only to the paths of its own namespace and to free ones. A \
-                                location with proxy_pass has none of their annotations: to \
-                                protect it, replace it with an Ingress";
+                                location with proxy_pass has none of their passwords and \
+                                allowlists: to protect it, replace it with an Ingress";
 /// The diagnostic text for a guest's TLS options that exclude some of the host's cipher suites.
 const REFUSES_SUITES: &str = "cannot change the handshake, which precedes the path. A client that \
                               negotiates another version or suite gets 503 for the paths of its \

@@ -201,7 +201,7 @@ impl<'a> IngressHostCompiler<'a> {
         let objects = ingresses.sets.iter().map(|set| (&set.owner, &*set.effects));
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
-            reserved: reserved_fields::collect(objects),
+            reserved: reserved_fields::collect(objects, self.settings),
             found,
             recheck_at,
         }

@@ -26,7 +26,7 @@ fn decode(document: &Value) -> Object {
 fn settings(strict_guards: bool) -> Settings {
     Settings {
         source: SourceKind::Kubernetes,
-        strict_guards,
+        strict_guards: Some(strict_guards),
         ..Settings::default()
     }
 }

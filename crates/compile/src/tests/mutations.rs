@@ -555,6 +555,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "SliceEndpoint.pod",
         "only used with both families; tested with dual-stack backends",
     ),
+    (
+        "Pod.has_sidecar",
+        "only used with HTTP attributes; tested with workloads",
+    ),
     ("Pod.uid", "only used by the CA"),
     ("Pod.node", "only used by the CA"),
     ("Pod.awaits_ztunnel", "only used by the CA"),
@@ -599,7 +603,7 @@ fn fields() -> BTreeSet<&'static str> {
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }
         SliceEndpoint { addresses, ready, serving, terminating, zones, pod, targets_pod }
-        Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, awaits_ztunnel, listed }
+        Pod { metadata, addresses, service_account, uid, node, failed, terminating, host_network, hbone, awaits_ztunnel, has_sidecar, listed }
         ReadyPolicy { metadata, policy, refused }
         PeerAuthentication { metadata, selector, mode, ports, refused }
         AuthorizationPolicy { metadata, selector, action, rules, targets, dry_run, refused }

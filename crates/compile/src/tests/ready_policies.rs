@@ -63,7 +63,7 @@ fn decide(world: &World, address: &str, namespace: &str) -> [DecisionReason; 2] 
             .compiled
             .snapshot
             .workloads
-            .decide(namespace, &connection)
+            .decide(namespace, &connection, None)
             .reason
     })
 }

@@ -158,7 +158,8 @@ fn ingress_use_waypoint_closes_service_if_waypoint_may_deny() {
             .compiled
             .snapshot
             .workloads
-            .requires_waypoint(&ObjectName::new("a", "web"));
+            .route_waypoint(&ObjectName::new("a", "web"))
+            .is_some();
         let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
         assert_eq!(
             (is_closed, is_reported),
@@ -187,7 +188,8 @@ fn ingress_use_waypoint_closes_service_if_waypoint_may_deny() {
                 .compiled
                 .snapshot
                 .workloads
-                .requires_waypoint(&ObjectName::new("a", "web")),
+                .route_waypoint(&ObjectName::new("a", "web"))
+                .is_some_and(|it| it.waypoint.may_deny()),
             "{policy}"
         );
     }

@@ -129,11 +129,15 @@ fn addresses_without_a_pod_have_the_policies_of_the_namespace() {
         port: 80,
     };
     let workloads = &world.compiled.snapshot.workloads;
-    assert!(!workloads.decide("a", &plain("10.9.9.9")).allowed);
-    assert!(workloads.decide("b", &plain("10.9.9.9")).allowed);
-    assert!(workloads.decide("a", &plain("10.0.0.1")).allowed);
-    assert!(workloads.decide("a", &plain("::ffff:10.0.0.1")).allowed);
-    assert!(!workloads.decide("a", &plain("10.0.0.2")).allowed);
+    assert!(!workloads.decide("a", &plain("10.9.9.9"), None).allowed);
+    assert!(workloads.decide("b", &plain("10.9.9.9"), None).allowed);
+    assert!(workloads.decide("a", &plain("10.0.0.1"), None).allowed);
+    assert!(
+        workloads
+            .decide("a", &plain("::ffff:10.0.0.1"), None)
+            .allowed
+    );
+    assert!(!workloads.decide("a", &plain("10.0.0.2"), None).allowed);
 }
 
 #[test]
@@ -152,7 +156,7 @@ fn ports_of_node_proxies_are_denied() {
             .compiled
             .snapshot
             .workloads
-            .decide("a", &connection)
+            .decide("a", &connection, None)
             .reason
             .label()
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_certs::lifetime::ValiditySummary;
@@ -49,7 +49,11 @@ pub(crate) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<Client
     Some(match kind {
         Kind::Secret => store.ca_secret(name)?.client_ca.clone()?,
         Kind::ConfigMap => {
-            ClientCa::new(store.config_map(name)?.data.get("ca.crt")?.as_bytes(), None)
+            let data = &store.config_map(name)?.data;
+            let others = data.iter().filter(|(key, _)| *key != "ca.crt");
+            let lists = others.filter(|(key, text)| pem::is_revocation_list(key, text.as_bytes()));
+            let lists = pem::join_revocation_lists(lists.map(|(_, text)| text.as_bytes()));
+            ClientCa::new(data.get("ca.crt")?.as_bytes(), lists.as_deref())
         }
         _ => ClientCa::new(
             store.cluster_trust_bundle(name)?.certificates.as_bytes(),
@@ -116,11 +120,6 @@ fn examine_with_downloads(
         examined.diagnostics = diagnose_all(source, complete.trust().findings(purpose, now));
     }
 
-    // A CRL among the CA certificates revokes nothing, although its author expects that.
-    if bundle.is_some_and(|ca| pem::has_revocation_list(ca.certificates())) {
-        examined.diagnostics.push(misplaced_list(source));
-    }
-
     for key in &keys {
         examined
             .diagnostics
@@ -134,18 +133,6 @@ fn examine_with_downloads(
         }
     }
     examined
-}
-
-/// Reports a CRL among the CA certificates. It is only a warning, so that an upgrade does not make
-/// the hosts with such a bundle fail closed.
-fn misplaced_list(source: &ExpirySource) -> Diagnostic {
-    Diagnostic::new(
-        Severity::Warning,
-        source.object.clone(),
-        "",
-        Reason::MisplacedCrl,
-        "The revocation list among the certificates revokes nothing: move it to ca.crl of a Secret.",
-    ).with_effect(Effect::Unguarded)
 }
 
 /// Records the CRLs to download for a bundle. An unchanged entry keeps its `Arc`.

@@ -49,6 +49,8 @@ pub(crate) struct CompiledClientAuth {
 #[derive(Default)]
 pub(crate) struct RouteRules {
     by_object: BTreeMap<(Kind, ObjectName), Arc<ClientRules>>,
+    /// A guest's rule, for the routes in its namespace that have none of their own.
+    by_guest: BTreeMap<Arc<str>, Arc<ClientRules>>,
     /// The host's rule alone, for all other routes, if some object is exempt from it. A request for
     /// that object has not passed the rule, so it must be among the guards by which the readings of
     /// a path are compared.
@@ -59,10 +61,12 @@ pub(crate) struct RouteRules {
 }
 
 impl RouteRules {
-    /// Adds the rules to the policy of a route of `owner`, or of a route that has no annotations.
+    /// Adds the rules to the policy of a route of `owner`, or of a route in `namespace` that has no
+    /// annotations.
     pub fn apply(
         &self,
         owner: Option<&RouteOwner>,
+        namespace: &str,
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) {
@@ -70,6 +74,7 @@ impl RouteRules {
             return;
         }
         let own = owner.and_then(|owner| self.by_object.get(&(owner.kind, owner.name.clone())));
+        let own = own.or_else(|| self.by_guest.get(namespace));
         let Some(rules) = own.or(self.for_other_routes.as_ref()) else {
             return;
         };
@@ -217,8 +222,26 @@ impl ClientAuthBuilder<'_> {
         if let Some(rules) = self.own_rules(set, host) {
             let key = (set.owner.kind, set.name().clone());
             let rules = Arc::new(ClientRules(rules.into()));
+
+            // The guest's other objects may rely on a rule that was written for the whole host.
+            if host.is_none() && self.is_limited_to_guest(set) {
+                let by_guest = &mut self.outcome.by_route.by_guest;
+                let namespace = set.name().namespace.clone();
+                by_guest.entry(namespace).or_insert_with(|| rules.clone());
+            }
             self.outcome.by_route.by_object.insert(key, rules);
         }
+    }
+
+    /// Returns whether `set` is a guest with a CA and no `auth-tls-scope`, whose rule must not take
+    /// down the owner's site. In ingress-nginx, it does.
+    fn is_limited_to_guest(&self, set: &RouteSet) -> bool {
+        let required = client_cert_options(set);
+        required.secret.is_some()
+            && !required.is_for_host
+            && !required.is_for_own_paths
+            && self.ownership.is_guest(&set.owner)
+            && !self.context.settings.is_nginx()
     }
 
     fn finish(mut self, host_auth: Option<Arc<ClientAuth>>) -> CompiledClientAuth {

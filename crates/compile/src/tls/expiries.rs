@@ -197,7 +197,10 @@ fn referenced_sources(
     match kind {
         Kind::Ingress => {
             let set = store.routes_of(name)?;
-            input.classes.serves(set).then(|| annotation_sources(set))
+            input
+                .classes
+                .serves(set)
+                .then(|| annotation_sources(set, store))
         }
         Kind::Gateway if gateways.has_parent(user) => gateway_sources(store, user),
         Kind::Gateway => None,
@@ -209,7 +212,9 @@ fn referenced_sources(
         }
         _ => {
             let set = store.gateways().route(user)?.annotated.as_ref()?;
-            gateways.is_attached(user).then(|| annotation_sources(set))
+            gateways
+                .is_attached(user)
+                .then(|| annotation_sources(set, store))
         }
     }
 }
@@ -315,7 +320,7 @@ fn source(role: ExpiryRole, (kind, name): ObjectKey) -> ExpirySource {
     }
 }
 
-fn annotation_sources(set: &RouteSet) -> BTreeSet<ExpirySource> {
+fn annotation_sources(set: &RouteSet, store: &Store) -> BTreeSet<ExpirySource> {
     let mut sources = BTreeSet::new();
     if let Some(Ok(name)) = &set.host_effects.client_certificates.secret {
         sources.insert(source(ExpiryRole::ClientCa, (Kind::Secret, name.clone())));
@@ -327,7 +332,7 @@ fn annotation_sources(set: &RouteSet) -> BTreeSet<ExpirySource> {
         && let Some(Ok(name)) = &tls.secret
     {
         let secret = (Kind::Secret, name.clone());
-        if tls.verify {
+        if backend_tls::verifies(tls, store) {
             sources.insert(source(ExpiryRole::BackendCa, secret.clone()));
         }
         sources.insert(source(ExpiryRole::BackendCredential, secret));

@@ -35,7 +35,9 @@ pub(super) fn judge(review: &Review<'_>) -> AdmissionDecision {
 
     for problem in distinct(candidate.diagnostics.iter().collect()) {
         let is_error = problem.severity == Severity::Error;
-        if candidate.is_invalid && is_error && !stored.contains(problem) {
+        let closes =
+            candidate.is_invalid && is_error || problem.reason == Reason::ImpossiblePrincipal;
+        if closes && !stored.contains(problem) {
             decision.refusals.push(field_and_message(problem));
         } else {
             decision.warnings.push(field_and_message(problem));

@@ -243,7 +243,7 @@ impl<S: TunnelConnector> Hbone<S> {
 
     fn register_tcp(&self, tunnel: &Rc<ServiceTunnel>) -> ExchangeGuard {
         let guard = self.register();
-        guard.set_service(tunnel, None);
+        guard.set_service(tunnel);
         guard
     }
 

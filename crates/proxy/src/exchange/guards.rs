@@ -9,7 +9,7 @@ mod service;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -19,10 +19,12 @@ use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::{ClusterKey, Endpoint};
 use portcullis_snapshot::mesh::edge::{BackendLink, EdgeHop};
+use portcullis_snapshot::mesh::mesh_services::Waypoint;
 use portcullis_snapshot::mesh::policies::{
     ConnectionAttributes, DecisionReason, MeshDecision, MeshPolicy, RequestAttributes,
+    WorkloadPolicies,
 };
 use portcullis_snapshot::mesh::workloads::principal_in;
 use portcullis_telemetry::policy_stats::{DryRunResult, PolicyStats};
@@ -32,7 +34,6 @@ use slab::Slab;
 
 use self::grants::GrantCheckState;
 pub use self::grants::{CredentialGrant, OpenGrant, UserCredentials};
-use self::service::ServiceExchange;
 pub use self::service::ServiceTunnel;
 use super::budgets::{Budgets, Exhausted, InFlight};
 use super::handles::{Handle, Handles};
@@ -72,7 +73,11 @@ struct OpenExchange {
     peer: ExchangePeer,
     /// `None` for mesh connections, and for requests until an endpoint is selected.
     destination: Option<ExchangeDestination>,
-    service: Option<Box<ServiceExchange>>,
+    service: Option<Rc<ServiceTunnel>>,
+    /// The backend of a route, if its Service has a waypoint.
+    routed_to: Option<Arc<ClusterKey>>,
+    /// `None` for a connection without HTTP, and if no policy could read it.
+    request: Option<Box<RequestAttributes>>,
     /// `None` if it would only repeat the address of `destination`.
     authorization: Option<Box<AuthorizationRecord>>,
     /// The grant, with the snapshot revision at which it was last checked.
@@ -260,7 +265,11 @@ impl OpenExchange {
             return Err(MeshDenial::without_policy(DecisionReason::Undecidable));
         }
         let connection = self.connection(snapshot, destination);
-        let at_pod = outcome(workloads.decide(&destination.service_namespace, &connection))?;
+        let at_pod = outcome(workloads.decide(
+            &destination.service_namespace,
+            &connection,
+            self.request.as_deref(),
+        ))?;
 
         // Both have allowed it, but only one policy is reported.
         Ok(if at_waypoint.policy.is_some() {
@@ -271,17 +280,56 @@ impl OpenExchange {
     }
 
     fn authorize_at_waypoint(&self, snapshot: &Snapshot) -> Result<PolicyDecision, MeshDenial> {
-        let Some(service) = &self.service else {
-            return Ok(PolicyDecision::BY_DEFAULT);
-        };
-        let Some(policies) = service
-            .policies(snapshot)
+        match self
+            .at_waypoint(snapshot)
             .map_err(MeshDenial::without_policy)?
-        else {
-            return Ok(PolicyDecision::BY_DEFAULT);
+        {
+            Some((policies, connection)) => {
+                outcome(policies.decide_request(&connection, self.request.as_deref()))
+            }
+            None => Ok(PolicyDecision::BY_DEFAULT),
+        }
+    }
+
+    /// Returns the policies of the Service's waypoint that apply, and the connection as they see it.
+    fn at_waypoint<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+    ) -> Result<Option<(&'a WorkloadPolicies, ConnectionAttributes<'a>)>, DecisionReason> {
+        let (waypoint, connection, refusal) = if let Some(tunnel) = &self.service {
+            let Some(waypoint) = tunnel.waypoint(snapshot) else {
+                return Ok(None);
+            };
+            (waypoint, tunnel.to_service(), DecisionReason::OtherWaypoint)
+        } else if let Some(key) = &self.routed_to
+            && let Some(found) = snapshot.workloads.route_waypoint(&key.service)
+        {
+            // Without usable rules for tokens, the waypoint serves nothing.
+            if found.waypoint.routes().is_some() && found.waypoint.tokens().is_none() {
+                return Err(DecisionReason::Undecidable);
+            }
+            let is_edge = self.peer.origin == ExchangeOrigin::Public && !self.has_foreign_backend;
+            let edge = snapshot.edge.as_ref().filter(|_| is_edge);
+            let connection = ConnectionAttributes {
+                principal: self.peer.principal().or(edge.map(|edge| &edge.id)),
+                source: self.peer.source,
+                destination: found.address.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+                port: found.port(&key.port).ok_or(DecisionReason::Undecidable)?,
+            };
+            (
+                &*found.waypoint,
+                connection,
+                DecisionReason::WaypointRequired,
+            )
+        } else {
+            return Ok(None);
         };
 
-        outcome(policies.decide_request(&service.to_service(), service.request.as_ref()))
+        match waypoint {
+            Waypoint::Other => Err(refusal),
+            Waypoint::Own { http, .. } if self.request.is_some() => Ok(Some((http, connection))),
+            Waypoint::Own { tcp, .. } => Ok(Some((tcp, connection))),
+        }
     }
 
     /// Returns the connection as the destination pod's policies see it.
@@ -334,6 +382,8 @@ impl ExchangeRegistry {
             peer,
             destination: None,
             service: None,
+            routed_to: None,
+            request: None,
             authorization: None,
             grant: None,
             in_flight: None,
@@ -466,39 +516,28 @@ pub struct ExchangeGuard {
 }
 
 impl ExchangeGuard {
-    /// Makes later authorizations include the Service's waypoint. `request` is `None` without HTTP.
-    pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>, request: Option<RequestAttributes>) {
+    /// Makes later authorizations include the waypoint of the tunnel's Service.
+    pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
-            exchange.service = Some(Box::new(ServiceExchange {
-                tunnel: tunnel.clone(),
-                request,
-            }));
+            exchange.service = Some(tunnel.clone());
             // The certificate was checked when the tunnel was opened, and this exchange is part of
             // that tunnel.
             exchange.was_expired_at_open = false;
         }
     }
 
-    /// Denies an exchange with a Service that requires its waypoint, unless the exchange has come
-    /// through the waypoint.
-    #[inline]
-    pub fn check_waypoint(
-        &self,
-        snapshot: &Snapshot,
-        service: &ObjectName,
-    ) -> Result<(), MeshDenial> {
-        let is_in_tunnel = || {
-            let exchanges = self.registry.0.exchanges.borrow();
-            let exchange = exchanges.get(self.key);
-            exchange.is_some_and(|exchange| exchange.service.is_some())
-        };
-        if !snapshot.workloads.requires_waypoint(service) || is_in_tunnel() {
-            return Ok(());
+    /// Makes later authorizations include the waypoint of a route's backend.
+    #[cold]
+    pub fn set_routed_to(&self, backend: &Arc<ClusterKey>) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.routed_to = Some(backend.clone());
         }
+    }
 
-        let denial = MeshDenial::without_policy(DecisionReason::WaypointRequired);
-        self.registry.count(denial.clone().into_decision());
-        Err(denial)
+    pub fn set_request(&self, request: RequestAttributes) {
+        if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
+            exchange.request = Some(request.into());
+        }
     }
 
     /// Hides the edge identity from policies in later authorizations.
@@ -558,6 +597,7 @@ impl ExchangeGuard {
         // is not its waypoint, and no workloads are known.
         if exchange.peer.client.is_none()
             && exchange.service.is_none()
+            && exchange.routed_to.is_none()
             && snapshot.workloads.is_empty()
         {
             exchange.authorization = None;
@@ -577,14 +617,12 @@ impl ExchangeGuard {
             },
         }));
 
-        // The result is `None` if the exchange has no Service with this gateway as its waypoint.
         // Another waypoint is an error, which has already denied the exchange above.
-        let waypoint = exchange
-            .service
-            .as_ref()
-            .and_then(|service| Some((service, service.policies(snapshot).ok()??)));
+        let waypoint = exchange.at_waypoint(snapshot).ok().flatten();
         let has_policies = workloads.iter().any(|workload| workload.policies.any())
-            || waypoint.is_some_and(|(_, policies)| policies.any());
+            || waypoint
+                .as_ref()
+                .is_some_and(|(policies, _)| policies.any());
         // Where no policy applies, only denials are counted.
         if result.is_err() || has_policies {
             let decision = match &result {
@@ -595,17 +633,17 @@ impl ExchangeGuard {
         }
 
         // Policies in dry-run mode decide nothing, but their results are counted.
+        let request = exchange.request.as_deref();
         if has_policies && let Some(destination) = &exchange.destination {
             let connection = exchange.connection(snapshot, destination);
             let results = workloads
                 .iter()
-                .flat_map(|workload| workload.policies.dry_run(&connection));
+                .flat_map(|workload| workload.policies.dry_run_request(&connection, request));
             self.registry.count_dry_run(results);
         }
-        if let Some((service, policies)) = waypoint {
-            self.registry.count_dry_run(
-                policies.dry_run_request(&service.to_service(), service.request.as_ref()),
-            );
+        if let Some((policies, connection)) = waypoint {
+            self.registry
+                .count_dry_run(policies.dry_run_request(&connection, request));
         }
         result
     }

@@ -53,7 +53,7 @@ enum ClientFieldHandling {
 
 /// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are
 /// not allowed in trailers. The new name of a renamed field must be listed before the field.
-const MANAGED: [(Known, ClientFieldHandling); 20] = [
+const MANAGED: [(Known, ClientFieldHandling); 22] = [
     (Known::XOriginalForwardedFor, ClientFieldHandling::Dropped),
     (Known::XOriginalForwardedHost, ClientFieldHandling::Dropped),
     (
@@ -78,6 +78,8 @@ const MANAGED: [(Known, ClientFieldHandling); 20] = [
     (Known::SslClientVerify, ClientFieldHandling::Dropped),
     (Known::XForwardedClientCert, ClientFieldHandling::Decided),
     (Known::XForwardedPrefix, ClientFieldHandling::Decided),
+    (Known::XForwardedSsl, ClientFieldHandling::Decided),
+    (Known::XForwardedUri, ClientFieldHandling::Decided),
     (Known::XRequestId, ClientFieldHandling::Decided),
     (Known::Host, ClientFieldHandling::Decided),
 ];
@@ -96,6 +98,13 @@ const GATEWAY_ONLY: KnownSet = {
     }
     fields
 };
+
+/// Fields from which frameworks build their URLs, and that only a trusted proxy may send.
+pub const FROM_PROXIES: KnownSet = KnownSet::of(&[
+    Known::XForwardedPrefix,
+    Known::XForwardedSsl,
+    Known::XForwardedUri,
+]);
 
 /// The connection-specific fields (RFC 9110, section 7.6.1), except `TE`.
 const CONNECTION_FIELDS: KnownSet = KnownSet::of(&[
@@ -133,7 +142,9 @@ pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderVa
 
 /// Whether [`strip_request`] removes or renames a field that is not hop-by-hop, or may do so.
 pub fn has_reserved_names(headers: &Fields) -> bool {
-    headers.contains_any(GATEWAY_ONLY) || headers.may_have_odd_names()
+    headers.contains_any(GATEWAY_ONLY)
+        || headers.contains_any(FROM_PROXIES)
+        || headers.may_have_odd_names()
 }
 
 fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {

@@ -41,8 +41,7 @@ pub async fn serve_tcp(
     let settings = pipeline.settings();
     let stats = &pipeline.worker.journal.stats.tcp_services;
 
-    // `blocked` is the `block-cidrs` setting. A TCP service has no access rules of its own.
-    if settings.blocked.contains(source) {
+    if !settings.admits_to_services(source) {
         if is_debug() {
             debug_log::refused(pipeline, address, None, Reason::SourceDenied);
         }

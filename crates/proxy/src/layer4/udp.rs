@@ -152,8 +152,16 @@ fn admit_client(
     let stats = &worker.journal.stats.udp_services;
     let source = client.address.ip().to_canonical();
 
-    // `blocked` is the `block-cidrs` setting, which applies to all ports.
-    if pipeline.settings().blocked.contains(source) {
+    let local = client.socket.io.local_addr().ok();
+    let listener = worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned());
+
+    // `blocked` is the `block-cidrs` setting. A listener's route has the source ranges.
+    let settings = pipeline.settings();
+    let is_allowed = match listener {
+        Some(_) => !settings.blocked.contains(source),
+        None => settings.admits_to_services(source),
+    };
+    if !is_allowed {
         if is_debug() {
             debug_log::refused(pipeline, client.address, None, Reason::SourceDenied);
         }
@@ -161,8 +169,6 @@ fn admit_client(
         return None;
     }
 
-    let local = client.socket.io.local_addr().ok();
-    let listener = worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned());
     let Some(UdpListener {
         route, clusters, ..
     }) = listener

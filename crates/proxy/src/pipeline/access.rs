@@ -21,7 +21,7 @@ pub mod grants;
 pub mod identities;
 mod limits;
 pub mod listener;
-mod mesh_token;
+pub mod mesh_token;
 pub mod oidc;
 mod outcome;
 mod password;
@@ -112,6 +112,9 @@ pub async fn decide(
         Box::pin(identify(request, matched, context)).await
     } else {
         check_without_credentials(request, matched, context)?;
+        if matched.certificate.is_some() {
+            record_grant(request, matched, AcceptedCredentials::default(), context);
+        }
         Ok(AccessProof::new(IdentityFields::default()))
     }
 }
@@ -159,6 +162,8 @@ async fn identify(
     // authentication, none has admitted the request.
     if authenticates {
         record_grant(request, matched, accepted, context);
+    } else if matched.certificate.is_some() {
+        record_grant(request, matched, AcceptedCredentials::default(), context);
     }
 
     if let Some(services) = &policy.auth_filters {
@@ -227,8 +232,8 @@ fn conceal_credentials(
     key_challenge
 }
 
-/// Records the accepted API key or password, so that revoking it ends the exchange.
-#[inline(always)]
+/// Records the accepted API key, password or certificate, so that revoking it ends the exchange.
+#[inline(never)]
 fn record_grant(
     request: &ClientRequest<'_>,
     matched: &MatchedRoute,

@@ -1,5 +1,6 @@
 //! The `forward` stage: sends the request to its backend and waits for the response head.
 
+pub mod mesh_request;
 pub mod send;
 
 use std::pin::pin;

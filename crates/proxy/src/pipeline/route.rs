@@ -19,6 +19,7 @@ mod reserved;
 pub mod snippets;
 mod solvers;
 mod trace;
+mod variants;
 pub mod view;
 mod waiting;
 mod waypoint;
@@ -126,7 +127,7 @@ fn select_in(
 /// Runs the phases of routing. Any of them can end the request with a response, so their order
 /// decides what a client can learn or reach before a guard has seen it.
 fn find(
-    request: &ClientRequest<'_>,
+    request: &mut ClientRequest<'_>,
     snapshot: &Snapshot,
     context: &mut RequestContext<'_>,
 ) -> Result<RouteSelection, Box<Refusal>> {
@@ -152,8 +153,14 @@ fn find(
             readings: None,
         }));
     }
-    let (view, route) = matching::find(request, snapshot);
-    let view = &view;
+    let (mut view, mut route) = matching::find(request, snapshot);
+    if view.needs_readings
+        && let Some(variant) = variants::to_route_by(&view, route)
+    {
+        request.route_by(variant);
+        (view, route) = matching::find(request, snapshot);
+    }
+    let (view, request) = (&view, view.request);
 
     // 3. The gateway's own responses precede the host's guards, because load balancers and
     // ACME servers have no credentials. All other requests need a connection that fits the host.

@@ -1,11 +1,12 @@
 //! Settings in the form that requests need, for example as header values. A worker updates them
 //! when the settings change.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_settings::Settings;
-use portcullis_snapshot::access::client_addresses::Networks;
+use portcullis_snapshot::access::client_addresses::{Networks, SourceRanges};
 use portcullis_snippets::request_text::RequestText;
 
 use super::access::blocked::BlockedFields;
@@ -23,6 +24,8 @@ pub struct RequestSettings {
     pub via: Option<ViaEntry>,
     /// Client addresses that are denied.
     pub blocked: Networks,
+    /// The allowed and denied clients of TCP and UDP services.
+    service_sources: Option<Arc<SourceRanges>>,
     /// Header values that are denied.
     pub blocked_fields: Option<BlockedFields>,
     /// The header in which trusted proxies send the client address.
@@ -51,6 +54,10 @@ impl RequestSettings {
             alt_svc: AltSvc::new(settings),
             via: settings.via.as_deref().and_then(ViaEntry::new),
             blocked: Networks::new(&settings.block_cidrs),
+            service_sources: SourceRanges::new(
+                &settings.whitelist_source_range,
+                &settings.denylist_source_range,
+            ),
             blocked_fields: BlockedFields::new(settings),
             forwarded_for: settings
                 .forwarded_for_header
@@ -70,6 +77,15 @@ impl RequestSettings {
             settings: settings.clone(),
         }
     }
+
+    /// Whether `client` may use the ports of `tcp-services-configmap` and `udp-services-configmap`.
+    pub fn admits_to_services(&self, client: IpAddr) -> bool {
+        let is_allowed = self.settings.unenforced_restrictions.is_empty()
+            && self.service_sources.iter().all(|it| it.admit(client));
+
+        // ingress-nginx applies its source ranges only to HTTP.
+        !self.blocked.contains(client) && (is_allowed || self.settings.is_nginx())
+    }
 }
 
 /// Returns the value of `Strict-Transport-Security` (RFC 6797, section 6.1).
@@ -79,7 +95,7 @@ fn hsts(settings: &Settings) -> Option<HeaderValue> {
     }
 
     let mut value = format!("max-age={}", settings.hsts_max_age);
-    if settings.hsts_include_subdomains {
+    if settings.hsts_covers_subdomains() {
         value.push_str("; includeSubDomains");
     }
     if settings.hsts_preload {

@@ -36,6 +36,7 @@ use tokio::task::spawn_local;
 
 use super::connection::{ClientConnection, Subrequest};
 use super::fields::OutgoingFields;
+use super::forward::mesh_request::verify_and_describe;
 use super::receive::request::ClientRequest;
 use super::shared::Pipeline;
 use crate::client::body::RequestBody;
@@ -220,9 +221,14 @@ impl ReceiverLocation {
         };
 
         // The route provides the timeouts, but not its credentials.
-        let outside = |cluster| ExternalServer {
-            cluster,
-            policy: without_credentials(from, protocol),
+        let outside = |cluster| {
+            let mut policy = without_credentials(from, protocol);
+            if let (SubrequestPurpose::Login(_), Some(auth)) =
+                (purpose, from.policy.authentication.service())
+            {
+                Arc::make_mut(&mut policy).backend_tls = auth.tls.clone();
+            }
+            ExternalServer { cluster, policy }
         };
         let upstream = &connection.pipeline.upstream;
         let failing = if snapshot.settings.eject_endpoints {
@@ -303,7 +309,7 @@ impl ReceiverLocation {
 /// Sends a request for `peer` to an endpoint of `cluster`. The request counts as in flight until
 /// the returned guard is dropped.
 pub async fn send_to(
-    pipeline: &Pipeline,
+    pipeline: &Rc<Pipeline>,
     peer: ExchangePeer,
     cluster: &Cluster,
     policy: &RoutePolicy,
@@ -329,6 +335,19 @@ pub async fn send_to(
     };
 
     let request = &mut outgoing.into_request();
+    if pipeline
+        .worker
+        .with_snapshot(|it| it.workloads.reads_requests())
+    {
+        Box::pin(verify_and_describe(
+            pipeline,
+            &guard,
+            cluster,
+            request,
+            &about_client,
+        ))
+        .await?;
+    }
 
     // The two `None` arguments mean that a subrequest uses no connection that is bound to the
     // client, and forwards no interim responses.

@@ -32,9 +32,10 @@ pub fn admit(
     };
 
     worker.with_snapshot(|snapshot| {
-        guard
-            .check_waypoint(snapshot, &cluster.key.service)
-            .map_err(denied)?;
+        let waypoints = &snapshot.workloads.waypoints;
+        if !waypoints.is_empty() && waypoints.get(&cluster.key.service).is_some() {
+            guard.set_routed_to(&cluster.key);
+        }
 
         let namespace = &cluster.key.service.namespace;
         let edge = guard.edge_hop(snapshot, link, address.ip(), namespace);

@@ -36,7 +36,7 @@ impl Merge<'_> {
                 continue;
             }
 
-            if self.settings.strict_guards {
+            if self.settings.has_strict_guards() {
                 self.settings
                     .unenforced_restrictions
                     .push(notice.key.clone());

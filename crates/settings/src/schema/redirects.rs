@@ -28,9 +28,11 @@ super::generate::topic! {
     /// The `max-age` value in `Strict-Transport-Security`.
     hsts_max_age: u64 = 31_536_000,
         Dynamic + NotCompiled, Seconds, "63072000";
-    /// Adds `includeSubDomains` to `Strict-Transport-Security`.
-    hsts_include_subdomains: bool = true,
-        Dynamic + NotCompiled, None, "false";
+    /// Adds `includeSubDomains` to `Strict-Transport-Security`. Browsers then refuse plain HTTP on
+    /// every subdomain, even one that the gateway doesn't serve. Default: `true` with `hsts-preload`
+    /// or the ingress-nginx controller class.
+    hsts_include_subdomains: Option<bool> = None,
+        Dynamic + NotCompiled, None, "true";
     /// Adds `preload` to `Strict-Transport-Security`, for browser preload lists.
     hsts_preload: bool = false,
         Dynamic + NotCompiled, None, "true";

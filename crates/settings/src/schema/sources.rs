@@ -114,9 +114,10 @@ super::generate::topic! {
         Restart("Ingresses are translated when they are loaded"), None, "true";
     /// Fails closed (503) wherever an [unenforced guard](unenforced-guards.md) was meant to apply,
     /// such as on the target of another implementation's policy. If `false`, requests are served
-    /// without the guard, and you get a warning.
-    strict_guards: bool = false,
-        Dynamic, None, "true";
+    /// without the guard, and you get a warning. Default: `true`, except for other controllers'
+    /// annotations under the ingress-nginx controller class.
+    strict_guards: Option<bool> = None,
+        Dynamic, None, "false";
     /// How long a certificate stays in use after its Secret is deleted, so that you can re-create
     /// the Secret without downtime.
     secret_grace_period: Duration = seconds(60),

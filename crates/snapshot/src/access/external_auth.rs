@@ -7,6 +7,7 @@ use http::{HeaderName, Method, StatusCode};
 use portcullis_snippets::Snippet;
 use portcullis_snippets::request_text::RequestText;
 
+use crate::backends::backend_tls::BackendTls;
 use crate::routing::redirects::LocationTemplate;
 use crate::routing::subrequests::server::SubrequestHost;
 
@@ -16,6 +17,8 @@ pub struct ExternalAuth {
     /// The URL that is requested for each request. A 2xx response allows it.
     pub url: LocationTemplate,
     pub server: SubrequestHost,
+    /// `None` accepts any certificate.
+    pub tls: Option<Arc<BackendTls>>,
     pub method: Method,
     /// Login page for unauthenticated clients.
     pub sign_in: Option<RequestText>,

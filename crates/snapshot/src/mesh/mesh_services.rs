@@ -4,10 +4,11 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::shared_map::SharedMap;
 
 use super::policies::WorkloadPolicies;
+use crate::access::tokens::MeshTokens;
 use crate::backends::clusters::Cluster;
 use crate::routing::hosts::Route;
 
@@ -75,6 +76,28 @@ pub enum Waypoint {
     Other,
 }
 
+/// The part of a Service's waypoint that applies to Ingresses and routes.
+#[derive(Debug)]
+pub struct RouteWaypoint {
+    pub waypoint: Arc<Waypoint>,
+    /// The first ClusterIP.
+    pub address: Option<IpAddr>,
+    /// The names and numbers of the Service's ports, to which the policies refer.
+    pub ports: Box<[(Option<Box<str>>, u16)]>,
+}
+
+impl RouteWaypoint {
+    pub fn port(&self, wanted: &ServicePortRef) -> Option<u16> {
+        let mut ports = self.ports.iter();
+        let found = match wanted {
+            ServicePortRef::Number(number) => return Some(*number),
+            ServicePortRef::Name(name) => ports.find(|(own, _)| own.as_deref() == Some(name)),
+            ServicePortRef::First => ports.next(),
+        };
+        found.map(|(_, number)| *number)
+    }
+}
+
 impl MeshServices {
     pub fn port(&self, service: &ObjectName, number: u16) -> Option<&MeshPort> {
         self.by_name
@@ -99,6 +122,10 @@ impl Waypoint {
         } else {
             None
         }
+    }
+
+    pub fn tokens(&self) -> Option<&Arc<MeshTokens>> {
+        self.routes()?.http1.policy.authentication.mesh_tokens()
     }
 
     /// Returns whether a request could be denied. Another waypoint's policies are unknown, so they

@@ -132,7 +132,7 @@ pub enum AttributeValues {
     /// Matches the ServiceAccount in any trust domain.
     ServiceAccounts(Box<[PeerServiceAccount]>),
     TrustDomains(Box<[StringMatch]>),
-    /// Occurs only in a waypoint's policies.
+    /// Never sent to ztunnel.
     Request(Box<[RequestMatch]>),
 }
 

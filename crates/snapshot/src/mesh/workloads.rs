@@ -12,8 +12,10 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::shared_map::SharedMap;
 use portcullis_tls::spiffe::SpiffeId;
 
-use super::mesh_services::Waypoint;
-use super::policies::{ConnectionAttributes, DecisionReason, MeshDecision, WorkloadPolicies};
+use super::mesh_services::{RouteWaypoint, Waypoint};
+use super::policies::{
+    ConnectionAttributes, DecisionReason, MeshDecision, RequestAttributes, WorkloadPolicies,
+};
 
 /// The ports of sidecars and node proxies, which exist in every mesh pod. Requests to them could
 /// loop, or be mistaken for mesh traffic.
@@ -47,9 +49,12 @@ pub struct WorkloadMap {
     pub services: SharedMap<IpAddr, Arc<[Arc<str>]>>,
     /// Waypoints by Service.
     pub waypoints: SharedMap<ObjectName, Arc<Waypoint>>,
-    /// Services that routes must not reach, because their labels require the waypoint for that
-    /// traffic too.
-    pub waypoint_only: SharedMap<ObjectName, ()>,
+    /// What Ingresses and routes must pass on their way to a Service with a waypoint.
+    pub route_waypoints: SharedMap<ObjectName, Arc<RouteWaypoint>>,
+    /// Some workload's policies may match on HTTP attributes.
+    pub has_http_policies: bool,
+    /// Some workload's policies may read the claims of a token.
+    pub has_pod_tokens: bool,
     /// All policies that a decision can name. Only these have metric series.
     pub policy_names: Arc<BTreeSet<ObjectName>>,
     /// Increases with each change to the parts of the snapshot that authorization depends on.
@@ -63,10 +68,18 @@ impl WorkloadMap {
         self.by_address.is_empty() && self.by_namespace.is_empty() && self.elsewhere.is_none()
     }
 
-    /// Whether a route to `service` would bypass a waypoint that its labels require.
     #[inline]
-    pub fn requires_waypoint(&self, service: &ObjectName) -> bool {
-        !self.waypoint_only.is_empty() && self.waypoint_only.get(service).is_some()
+    pub fn route_waypoint(&self, service: &ObjectName) -> Option<&Arc<RouteWaypoint>> {
+        if self.route_waypoints.is_empty() {
+            return None;
+        }
+        self.route_waypoints.get(service)
+    }
+
+    /// Whether a policy may match on the HTTP attributes of a route's request.
+    #[inline]
+    pub fn reads_requests(&self) -> bool {
+        self.has_http_policies || !self.route_waypoints.is_empty()
     }
 
     /// Returns the workloads at `address`. If no pod has that address, the Service's `namespace`
@@ -123,12 +136,13 @@ impl WorkloadMap {
                 .any(|namespace| self.by_namespace.contains_key(namespace))
     }
 
-    /// Authorizes a connection. If several workloads share the address, all of them must allow it.
+    /// Authorizes a connection or a request. If several workloads share the address, all of them must allow it.
     /// Node proxy ports are always denied.
     pub fn decide(
         &self,
         namespace: &str,
         connection: &ConnectionAttributes<'_>,
+        request: Option<&RequestAttributes>,
     ) -> MeshDecision<'_> {
         let mut last = MeshDecision::allowed(DecisionReason::NoAllowPolicy, None);
         let is_proxy_port = NODE_PROXY_PORTS.contains(&connection.port);
@@ -137,7 +151,7 @@ impl WorkloadMap {
             if is_proxy_port && workload.pod.is_some() {
                 return MeshDecision::refused(DecisionReason::NodeProxy, None);
             }
-            last = workload.policies.decide(connection);
+            last = workload.policies.decide_request(connection, request);
             if !last.allowed {
                 return last;
             }

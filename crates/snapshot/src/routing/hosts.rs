@@ -28,9 +28,8 @@ use super::host_tree::HostTree;
 use super::paths::PathMap;
 use super::redirects::Redirect;
 use super::rewrites::Rewrite;
-pub use super::route_policy::{
-    BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy,
-};
+pub use super::route_policy::{BackendProtocol, HttpsRedirect, Persistence, RoutePolicy};
+pub use crate::backends::backend_tls::BackendTls;
 use crate::backends::clusters::ClusterKey;
 use crate::backends::split::Split;
 use crate::tls::client_auth::ClientAuth;

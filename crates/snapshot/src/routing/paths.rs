@@ -17,6 +17,7 @@ mod string_prefixes;
 #[cfg(test)]
 mod tests;
 mod tolerated;
+pub mod variants;
 
 use std::cmp::{Ordering, Reverse};
 use std::iter::successors;

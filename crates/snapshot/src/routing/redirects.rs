@@ -179,6 +179,11 @@ impl LocationTemplate {
         }
     }
 
+    pub fn is_plain_http(&self) -> bool {
+        let starts_so = |text: &str| text.to_ascii_lowercase().starts_with("http://");
+        matches!(self.0.first(), Some(LocationPiece::Text(text)) if starts_so(text))
+    }
+
     /// Returns a location with the same path and query on another host.
     pub fn of_host(host: &str) -> Self {
         let variables = [

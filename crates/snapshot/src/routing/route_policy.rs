@@ -10,7 +10,7 @@ use portcullis_settings::choices::LoadBalance;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
 use portcullis_snippets::header_rules::HeaderRules;
-use portcullis_tls::client::ClientTls;
+use portcullis_snippets::locations::LocationPath;
 
 use super::cors::Cors;
 use super::error_pages::ErrorPages;
@@ -21,6 +21,7 @@ use crate::access::authentication::{AuthRule, Authentication};
 use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::{DownloadRate, Limits};
 use crate::backends::affinity::{Affinity, Hashing};
+use crate::backends::backend_tls::BackendTls;
 use crate::backends::outage::BackendWait;
 use crate::backends::retries::RetryRules;
 use crate::tls::client_auth::ClientRules;
@@ -86,8 +87,7 @@ options! {
         /// request.
         completes_location: bool = false,
         satisfy: Satisfy = Satisfy::All,
-        /// The guards also cover the path in any case, and with or without a final slash.
-        guards_variants: bool = false,
+        variants: VariantScope = VariantScope::OwnService,
         /// Bytes of request body; `None` is unlimited.
         max_body: Option<u64> = settings.proxy_body_size,
         /// A request body is read completely before it is forwarded.
@@ -150,6 +150,8 @@ options! {
         /// Allowed and denied client addresses. `None` allows all.
         sources: Option<Arc<SourceRanges>> = None,
         authentication: Authentication = Authentication::default(),
+        /// Set on the route that serves the locations of a `server-snippet`.
+        location_guards: Option<Arc<[LocationGuards]>> = None,
         /// `ExternalAuth` filters of a rule, in order. They apply regardless of `satisfy`.
         auth_filters: Option<Arc<[AuthService<Self>]>> = None,
         /// Set if the annotations of a Gateway apply. Its listener enforces the guards for HTTP.
@@ -180,6 +182,11 @@ impl RoutePolicy {
         !self.authentication.is_empty() || self.auth_filters.is_some()
     }
 
+    pub fn guards_of_location(&self, path: &LocationPath) -> Option<&LocationGuards> {
+        let all = self.location_guards.as_ref()?;
+        all.iter().find(|guards| guards.path == *path)
+    }
+
     /// Returns the Gateway whose guards a client must pass first, and the policy that holds them.
     pub fn gateway_guards(&self) -> Option<(&ObjectName, &Self)> {
         let from = self.from_gateway.as_ref()?;
@@ -207,6 +214,23 @@ impl RoutePolicy {
     }
 }
 
+/// Which requests meet a route's guards if their path differs only in case or in the final slash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VariantScope {
+    None,
+    /// Those that would reach the route's Service.
+    OwnService,
+    AnyService,
+}
+
+/// The key, token and login that a `location` in a `server-snippet` keeps from its object.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LocationGuards {
+    pub path: LocationPath,
+    pub owner: ObjectName,
+    pub authentication: Authentication,
+}
+
 /// When plain HTTP is answered with a redirect to HTTPS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HttpsRedirect {
@@ -217,14 +241,6 @@ pub enum HttpsRedirect {
     IfTls,
     /// `force-ssl-redirect`.
     Always,
-}
-
-/// TLS to the backends of a route.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackendTls {
-    pub tls: ClientTls,
-    /// The name for SNI and verification. `None` means the request's host.
-    pub name: Option<Box<str>>,
 }
 
 /// The protocol in which a route talks to its backends.

@@ -4,8 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use portcullis_base::regex::{BoundedRegex, Bounds};
-use portcullis_tls::client_auth::{AllowedNames, ClientAuthorities};
+use portcullis_tls::client_auth::{AllowedNames, ClientAuthorities, SubjectPattern};
 use portcullis_tls::policy::TlsPolicy;
 
 use crate::routing::redirects::Redirect;
@@ -27,8 +26,8 @@ pub struct ClientCheck {
     pub verify: VerifyClient,
     /// The maximum number of intermediate certificates between a client certificate and its CA.
     pub depth: usize,
-    /// A pattern that the subject must match, with nginx semantics. `None` accepts all subjects.
-    pub subject: Option<Arc<BoundedRegex>>,
+    /// A pattern that the subject must match. `None` accepts all subjects.
+    pub subject: Option<Arc<SubjectPattern>>,
     /// The certificate must be valid, and have one of these alternative names.
     pub names: Option<Arc<AllowedNames>>,
     /// Sends the certificate to the backend in `ssl-client-cert`.
@@ -118,80 +117,6 @@ impl PartialEq for ClientAuth {
                     && a.policy.as_ref().map(Arc::as_ptr) == b.policy.as_ref().map(Arc::as_ptr)
             }
             _ => false,
-        }
-    }
-}
-
-/// Limits of `auth-tls-match-cn`. The text is limited by the size of the object.
-pub const SUBJECT_PATTERN: Bounds = Bounds {
-    text: 64 << 10,
-    automaton: 2 << 20,
-};
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn subject_patterns_match_anywhere_and_are_case_sensitive() {
-        let matches = |pattern: &str, subject: &str| {
-            BoundedRegex::new(pattern, SUBJECT_PATTERN)
-                .unwrap()
-                .is_match(subject.as_bytes())
-        };
-        for (pattern, subject, expected) in [
-            ("CN=hello-app", "CN=hello-app", true),
-            ("CN=hello-app", "CN=hello-app-2,O=x", true),
-            ("^CN=hello-app(,|$)", "CN=hello-app-2,O=x", false),
-            ("CN=(hello|world)", "O=x,CN=world", true),
-            ("CN=Hello", "CN=hello", false),
-            ("(?i)CN=Hello", "CN=hello", true),
-            (r"CN=\w+\d,O=Shop\\, Inc", r"CN=web1,O=Shop\, Inc.", true),
-            (".*", "", true),
-            ("CN=", "", false),
-        ] {
-            assert_eq!(
-                matches(pattern, subject),
-                expected,
-                "{pattern} on {subject}"
-            );
-        }
-        assert!(
-            BoundedRegex::new("", SUBJECT_PATTERN)
-                .unwrap()
-                .is_match(b"")
-        );
-        assert!(
-            !BoundedRegex::new("CN=a", SUBJECT_PATTERN)
-                .unwrap()
-                .is_match(b"")
-        );
-    }
-
-    #[test]
-    fn patterns_without_linear_time_matching_are_rejected() {
-        for text in [
-            "(",
-            "CN=(?!admin)",
-            r"(a)\1",
-            "a{1000}{1000}",
-            "[",
-            "*",
-            "(?P<a>",
-            r"\p{Greek}",
-        ] {
-            assert!(BoundedRegex::new(text, SUBJECT_PATTERN).is_err(), "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn no_text_panics(text in "(\\PC|[()|*+?{}\\[\\]^$\\\\.0-9]){0,40}", subject in "[ -~]{0,60}") {
-            if let Ok(pattern) = BoundedRegex::new(&text, SUBJECT_PATTERN) {
-                pattern.is_match(subject.as_bytes());
-            }
         }
     }
 }

@@ -72,7 +72,10 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "use the `custom-http-errors` annotation",
     ),
     ("grpc_ssl_*", "use the annotations `proxy-ssl-*`"),
-    ("proxy_ssl_*", "use the annotations `proxy-ssl-*`"),
+    (
+        "proxy_ssl_*",
+        "use the annotations `proxy-ssl-*`, or `auth-ca-secret` for the server of `auth-url`",
+    ),
     (
         "ssl_client_certificate",
         "use the `auth-tls-secret` annotation",

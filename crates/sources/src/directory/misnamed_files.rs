@@ -26,8 +26,8 @@ pub fn misnamed(file: &Path, is_mounted: bool) -> Option<Diagnostic> {
 
 /// Returns the warning for a file that has only a revocation list.
 pub fn revocation_list() -> Diagnostic {
-    let message = "a list in a file revokes no certificate: use a Secret with ca.crt \
-                   and ca.crl, and keep the file outside the folder";
+    let message = "a list in a file of its own revokes no certificate: append it to its CA's file, \
+                   or use a Secret with ca.crt and ca.crl";
     warning(Reason::MisplacedCrl, message.into()).with_effect(Effect::Unguarded)
 }
 

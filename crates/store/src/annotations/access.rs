@@ -1,5 +1,6 @@
 //! Access control: client addresses and passwords.
 
+use portcullis_snapshot::routing::route_policy::VariantScope;
 use portcullis_snippets::access_rules::Satisfy;
 
 use super::readers::{NETWORKS, NETWORKS_EXAMPLE, ROUTE_SECRET, SWITCH};
@@ -86,11 +87,13 @@ pub const ROWS: &[Annotation] = annotations! {
     /// token, password, `auth-url` and login. With `any`, passing one is enough.
     "satisfy": SATISFY => |stated, satisfy| stated.route.policy.satisfy = Some(satisfy),
         Ignored, "`all`", "any";
-    /// Protects backends that ignore case and trailing slashes, such as Express and ASP.NET. A
-    /// request for `/ADMIN` or `/admin/` gets **400** if it would [bypass the access
-    /// rules](rules/access.md#readings-of-a-path) for `/admin`. Set this on the object that has
-    /// those rules. At a [waypoint](rules/mesh.md#backends-that-ignore-case), that's the
+    /// Express and ASP.NET ignore case and a final slash, so a request for `/ADMIN` or `/admin/`
+    /// [meets the guards](rules/access.md#variants-of-a-path) of `/admin` if it would reach the same
+    /// Service. `true` extends that to any Service, and `false` turns it off. Set this on the object
+    /// that has the guards. At a [waypoint](rules/mesh.md#backends-that-ignore-case), that's the
     /// AuthorizationPolicy.
-    "guard-path-variants": SWITCH => |stated, on| stated.route.policy.guards_variants = Some(on),
-        Closes, "`false`", "true", Guard(ChecksRequest);
+    "guard-path-variants": SWITCH => |stated, on| {
+            stated.route.policy.variants = Some(if on { VariantScope::AnyService } else { VariantScope::None });
+        },
+        Closes, "variants that would reach the same Service", "false", Guard(ChecksRequest);
 };

@@ -25,7 +25,7 @@ const RISKS: [(Risk, &str); 3] = [
     ),
     (
         Risk::Medium,
-        "affinity-mode allowlist-source-range api-key-* app-root auth-cache-* \
+        "affinity-mode allowlist-source-range api-key-* app-root auth-ca-secret auth-cache-* \
          auth-proxy-set-headers auth-realm auth-request-redirect auth-response-headers \
          auth-secret auth-signin-redirect-param auth-tls-secret auth-tls-verify-client \
          blacklist-source-range canary-by-* cors-allow-headers cors-allow-methods \

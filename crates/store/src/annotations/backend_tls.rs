@@ -1,6 +1,7 @@
 //! TLS to backends (`proxy-ssl-*`).
 
 use portcullis_base::names::HostName;
+use portcullis_base::names::object::ObjectName;
 use portcullis_settings::choices::TlsVersion;
 use portcullis_settings::field::SettingUnit;
 use portcullis_settings::openssl;
@@ -12,6 +13,13 @@ use super::row::AccessRole::VerifiesBackend;
 use super::row::{
     Annotation, InvalidValue, OnInvalid::Closes, OnInvalid::Ignored, OnInvalid::Narrows,
     ValueReader, annotations,
+};
+use crate::routes::references::SecretNameError;
+
+/// Also reads whether the annotation has Portcullis's own prefix.
+const SECRET: ValueReader<(Result<ObjectName, SecretNameError>, bool)> = ValueReader {
+    expects: CA_SECRET.expects,
+    read: |value| Ok(((CA_SECRET.read)(value)?, value.is_own)),
 };
 
 const NAME: ValueReader<Box<str>> = ValueReader {
@@ -75,17 +83,20 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `proxy-ssl-verify`. Each part is optional. Changes apply to new connections. If the Secret
     /// is missing or invalid, requests get 503. In a folder of manifests, you can also name a CA
     /// file, such as `backends.crt`.
-    "proxy-ssl-secret": CA_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
+    "proxy-ssl-secret": SECRET => |stated, (secret, is_own)| {
+            let tls = stated.route.backend.tls();
+            (tls.secret, tls.has_own_prefix) = (Some(secret), is_own);
+        },
         Ignored, "no client certificate", "shop/backend-tls", VerifiesBackend;
     /// Verifies backend certificates. A certificate must contain the name in `proxy-ssl-name` and
     /// be issued by a CA in the `ca.crt` of `proxy-ssl-secret` or, if there is none, by a public or
     /// system CA. If the Secret also has a `ca.crl`, that must contain a valid revocation list for
     /// every CA in the chain. If verification fails, the client gets 502.
-    "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = on,
+    "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = Some(on),
         Narrows {
-            apply: |stated| stated.route.backend.tls().verify = true,
+            apply: |stated| stated.route.backend.tls().verify = Some(true),
             consequence: "Backends are verified until the value is corrected",
-        }, "`off`", "on", VerifiesBackend;
+        }, "`on` if `portcullis.dev/proxy-ssl-secret` has a `ca.crt` and no certificate, otherwise `off`", "on", VerifiesBackend;
     /// Pins backend certificates. The gateway accepts only these certificates, even if they have
     /// expired or don't contain the expected name. This replaces the `proxy-ssl-verify` checks. If
     /// a backend presents any other certificate, the client gets 502. Colons between the digits are

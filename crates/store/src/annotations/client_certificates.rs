@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use portcullis_base::regex::{BoundedRegex, RegexError};
+use portcullis_base::regex::RegexError;
 use portcullis_snapshot::routing::redirects::LocationTemplate;
-use portcullis_snapshot::tls::client_auth::{SUBJECT_PATTERN, StandardFields, VerifyClient};
-use portcullis_tls::client_auth::{AllowedName, AllowedNames};
+use portcullis_snapshot::tls::client_auth::{StandardFields, VerifyClient};
+use portcullis_tls::client_auth::{AllowedName, AllowedNames, SubjectPattern};
 
 use super::readers::{CA_SECRET, COUNT, SWITCH, list_of, location};
 use super::row::AccessRole::Guard;
@@ -25,9 +25,16 @@ const VERIFY: ValueReader<VerifyClient> = ValueReader {
 };
 
 /// An invalid pattern is passed on to `compile`, which reports it and makes the host fail closed.
-const SUBJECT: ValueReader<Result<Arc<BoundedRegex>, RegexError>> = ValueReader {
+const SUBJECT: ValueReader<Result<Arc<SubjectPattern>, RegexError>> = ValueReader {
     expects: "a regular expression",
-    read: |value| Ok(BoundedRegex::new(value.text, SUBJECT_PATTERN).map(Arc::new)),
+    read: |value| {
+        let pattern = if value.is_own {
+            SubjectPattern::of_attributes(value.text)
+        } else {
+            SubjectPattern::anywhere(value.text)
+        };
+        Ok(pattern.map(Arc::new))
+    },
 };
 
 /// Invalid names are passed on to `compile`, which reports them as it does for the subject.
@@ -84,8 +91,11 @@ pub const ROWS: &[Annotation] = annotations! {
     /// they replace the host's rule. Use it to require a certificate for `/admin` alone, or with
     /// `auth-tls-verify-client: "off"` to exempt `/health`. If you don't set `auth-tls-secret`, the
     /// host's CA is used. See [the rules](rules/client-certificates.md#which-annotations-apply).
-    "auth-tls-scope": SCOPE => |stated, is_for_paths| stated.host.client_certificates.is_for_own_paths = is_for_paths,
-        Ignored, "`host`", "paths";
+    "auth-tls-scope": SCOPE => |stated, is_for_paths| {
+            stated.host.client_certificates.is_for_own_paths = is_for_paths;
+            stated.host.client_certificates.is_for_host = !is_for_paths;
+        },
+        Ignored, "`host`; on another namespace's host, all paths of the object's namespace", "paths";
     /// `on` requires a valid certificate. `optional` also allows clients without one.
     /// `optional_no_ca` also allows certificates from unknown CAs, which prove only that the client
     /// has the private key. `off` doesn't request a certificate.
@@ -99,12 +109,13 @@ pub const ROWS: &[Annotation] = annotations! {
     "auth-tls-verify-depth": COUNT => |stated, depth| stated.host.client_certificates.depth = Some(depth),
         Ignored, "`1`", "2";
     /// Allows only clients whose subject matches this pattern. All others get 403. The pattern is
-    /// case-sensitive and can match anywhere in a subject such as `CN=web,O=Shop,C=DE`. For
-    /// example, `CN=web` also matches `CN=website` and `O=CN=web`, but `^CN=web(,|$)` doesn't.
+    /// case-sensitive, and must match whole attributes of a subject such as `CN=web,O=Shop,C=DE`, so
+    /// `CN=web` doesn't match `CN=website`. With the ingress-nginx prefix, it can match anywhere:
+    /// write `^CN=web(,|$)` there.
     /// Lookaround and backreferences aren't supported. If the pattern is invalid, every request it
     /// covers gets 403.
     "auth-tls-match-cn": SUBJECT => |stated, subject| stated.host.client_certificates.subject = Some(subject),
-        Ignored, "all subjects are allowed", "^CN=(web|app)(,|$)", Guard(ChecksRequest);
+        Ignored, "all subjects are allowed", "CN=(web|app)", Guard(ChecksRequest);
     /// Allows only clients with a valid certificate that has one of these subject alternative
     /// names. All others get 403. Names must match in full. You can use three kinds of wildcard:
     /// `DNS:*.example.com` for one label, `URI:spiffe://example.com/ns/shop/*` for the rest of a

@@ -11,7 +11,7 @@ use portcullis_snapshot::routing::redirects::LocationTemplate;
 use portcullis_snippets::places;
 use portcullis_snippets::request_text::RequestText;
 
-use super::readers::{CONFIG_MAP, SWITCH, TEXT, entries, location, token};
+use super::readers::{CA_SECRET, CONFIG_MAP, SWITCH, TEXT, entries, location, token};
 use super::row::AccessRole::Guard;
 use super::row::OnInvalid::{Closes, Ignored};
 use super::row::{AccessRole, Annotation, AnnotationValue, InvalidValue, ValueReader, annotations};
@@ -223,6 +223,11 @@ pub const ROWS: &[Annotation] = annotations! {
             stated.login.url = Some(url);
         },
         Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth", Guard(ChecksRequest);
+    /// Secret whose `ca.crt` verifies an `https` `auth-url`. Without it, a server outside the cluster
+    /// and this machine needs a certificate from a public or system CA. In a folder of manifests,
+    /// you can also name a CA file.
+    "auth-ca-secret": CA_SECRET => |stated, secret| stated.login.ca_secret = Some(secret),
+        Closes, "the public and system root certificates", "login-ca", AUTH_URL_OPTION;
     /// Redirects unauthenticated clients to this page (302) instead of responding with 401. The
     /// gateway adds the original request URL as the `rd` parameter, unless that parameter is
     /// already there.
@@ -234,8 +239,9 @@ pub const ROWS: &[Annotation] = annotations! {
     /// HTTP method for requests to `auth-url`.
     "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
         Ignored, "`GET`", "HEAD", AUTH_URL_OPTION;
-    /// Headers to copy from the `auth-url` response into the backend request, replacing any that
-    /// the client sent. You can't list `Host`, or framing or connection headers.
+    /// Headers to copy from the `auth-url` response into the backend request. A client's own
+    /// copies are [removed on all paths](rules/authentication.md#identity-headers) of the host,
+    /// except for `Authorization` and `Cookie`. You can't list `Host`, or framing or connection headers.
     "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
         Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email", AUTH_URL_OPTION;
     /// ConfigMap with headers for requests to `auth-url`. Values can contain

@@ -31,6 +31,11 @@ pub(super) fn wrong_prefix(
         prefix,
     } = annotated;
 
+    // With this annotation, the author declares that other controllers' guards are not needed.
+    let is_replaced = annotations.get(REPLACED).is_some_and(|it| it == "true");
+    let is_reported =
+        |key: &str| is_reported(key) || is_replaced && is_of_other_controller(key, prefix);
+
     // Charts often set annotations for several controllers, so the guard may also be set under the
     // right prefix.
     let is_unread = |key: &str| spelling::read_name(key, prefix).is_none() && !is_reported(key);
@@ -46,12 +51,21 @@ pub(super) fn wrong_prefix(
     // Other keys, such as Traefik's middlewares, may or may not restrict access. They are reported
     // only if the object has no guard at all.
     let is_open = |key: &&str| !is_reported(key) && !annotated.has_guard();
-    let advice = "if it restricts access, set annotations that do the same";
+    let advice = format!(
+        "if it restricts access, set annotations that do the same; otherwise set {REPLACED}: \"true\""
+    );
     let replaced = other_restrictions(annotations, prefix).filter(is_open);
 
     renamed
-        .chain(replaced.map(|key| warning(object, field_of_key(key), advice)))
+        .chain(replaced.map(|key| warning(object, field_of_key(key), &advice)))
         .collect()
+}
+
+/// Returns whether `key` has another controller's prefix, as opposed to one of the gateway's or a
+/// misspelling of it.
+pub fn is_of_other_controller(key: &str, prefix: &str) -> bool {
+    let (given, _) = spelling::split(key, prefix);
+    !spelling::is_meant_as_prefix(given, prefix)
 }
 
 /// Returns other controllers' keys that may restrict access and have no direct counterpart.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, quoted};
 
-use super::row::{AccessRole, Annotation, OnInvalid};
+use super::row::{AccessRole, Annotation};
 use super::spelling::{self, NearMiss};
 use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
 
@@ -100,16 +100,12 @@ impl<'a> ObjectAnnotations<'a> {
     /// Warns about empty access annotations, which a chart produces when one of its values is
     /// unset.
     pub fn empty(self) -> impl Iterator<Item = Diagnostic> {
-        let restricts = |row: &Annotation| {
-            row.is_guard() || row.access.is_some() && matches!(row.on_invalid, OnInvalid::Closes)
-        };
         let empty = self
             .rows()
-            .filter(move |(_, row, is_set)| !is_set && restricts(row) && !self.is_set(row.name));
+            .filter(move |(_, row, is_set)| !is_set && row.restricts() && !self.is_set(row.name));
         empty.map(move |(key, row, _)| {
             let message = format!(
-                "The value is empty, so the default applies ({}): set it, or remove the \
-                 annotation.",
+                "The value is empty: set it, or remove the annotation to get the default ({}).",
                 row.default
             );
             self.warning(key, Reason::EmptyAnnotation, message)

@@ -117,6 +117,8 @@ pub struct AnnotationValue<'a> {
     pub owner: &'a ObjectName,
     /// The value may name an object outside the namespace of `owner`.
     pub allows_other_namespaces: bool,
+    /// The annotation has Portcullis's own prefix, so no manifest for ingress-nginx depends on it.
+    pub is_own: bool,
     /// The objects that the value refers to.
     pub references: Vec<Reference>,
     /// Messages about parts of the value that have no effect.
@@ -133,6 +135,7 @@ impl<'a> AnnotationValue<'a> {
             text,
             owner,
             allows_other_namespaces: false,
+            is_own: false,
             references: Vec::new(),
             without_effect: Vec::new(),
             ignored_parts: Vec::new(),
@@ -192,6 +195,11 @@ impl<T> ValueReader<T> {
 impl Annotation {
     pub fn is_guard(&self) -> bool {
         self.guard_class().is_some()
+    }
+
+    /// Returns whether this is a guard, or an option without which a guard would be weaker.
+    pub(super) fn restricts(&self) -> bool {
+        self.is_guard() || self.access.is_some() && matches!(self.on_invalid, OnInvalid::Closes)
     }
 
     pub(crate) fn guard_class(&self) -> Option<GuardClass> {

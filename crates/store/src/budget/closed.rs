@@ -277,7 +277,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     // clients instead.
     let mut client_certificates = host.client_certificates.clone();
     if let Some(Ok(subject)) = &client_certificates.subject
-        && subject.size() > MAX_SUBJECT_SIZE
+        && subject.expressions().any(|it| it.size() > MAX_SUBJECT_SIZE)
     {
         client_certificates.subject = Some(Err(RegexError::TooLarge(MAX_SUBJECT_SIZE)));
     }

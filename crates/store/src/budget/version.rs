@@ -277,7 +277,7 @@ fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRe
 
     // An invalid expression was never compiled, so it costs nothing.
     if let Some(Ok(subject)) = &host.client_certificates.subject {
-        visit(subject);
+        subject.expressions().for_each(&mut *visit);
     }
     if let CanaryRole::Canary(rules) = &set.role
         && let Some(HeaderValues::Matching(pattern)) =

@@ -9,16 +9,16 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_settings::value::{SettingScalar, SettingUnit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
+use super::principal::{SPIFFE_SCHEME, is_possible_principal};
 use super::reference_grant::{Referent, decode_referent};
 use super::{DecodeObject, Diagnostics, Element, Field, Metadata, quoted, selector};
 
 const DRY_RUN: &str = "istio.io/dry-run";
 const HEADERS: &str = "request.headers[";
 const CLAIMS: &str = "request.auth.claims[";
-const SPIFFE_SCHEME: &str = "spiffe://";
 /// Caps these warnings, because a document with too many diagnostics is refused, and warnings alone
 /// must not cause that.
-const MAX_SCHEME_WARNINGS: usize = 20;
+const MAX_PRINCIPAL_WARNINGS: usize = 20;
 
 /// `security.istio.io AuthorizationPolicy` (v1, v1beta1).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,7 +197,7 @@ impl DecodeObject for AuthorizationPolicy {
         let has_selector = !selector.is_empty();
         let targets = decode_targets(&spec, namespace, has_selector, diagnostics);
         let action = PolicyAction::decode(&spec, diagnostics);
-        let rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
+        let mut rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
             Some(PolicyRule::decode(rule, namespace, diagnostics))
         });
 
@@ -208,7 +208,10 @@ impl DecodeObject for AuthorizationPolicy {
             diagnostics.ignored(&spec.member("rules"), Reason::NoRules, message);
         }
 
-        warn_about_schemes(&spec, diagnostics);
+        warn_about_principals(&spec, action, diagnostics);
+        for rule in &mut rules {
+            rule.drop_schemes(action);
+        }
 
         let dry_run = is_dry_run(object, diagnostics);
         (!diagnostics.has_errors_since(start)).then_some(Self {
@@ -278,6 +281,23 @@ pub(super) fn decode_targets(
 }
 
 impl PolicyAction {
+    /// Returns whether a client is worse off if it has a value that a clause lists.
+    pub fn denies_if(self, negated: bool) -> bool {
+        match self {
+            Self::Allow => negated,
+            Self::Deny | Self::Custom => !negated,
+            Self::Audit => false,
+        }
+    }
+
+    /// Returns whether `clause` is meant to deny a principal that no client can have.
+    pub fn lacks_principal_to_deny(self, clause: &PolicyClause) -> bool {
+        let ClauseValues::Principals(texts) = &clause.values else {
+            return false;
+        };
+        self.denies_if(clause.negated) && !texts.iter().all(|text| is_possible_principal(text))
+    }
+
     /// Decodes `spec.action`, whose default is ALLOW, and checks that `provider` agrees with it.
     fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         let field = spec.member("action");
@@ -335,22 +355,41 @@ fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     false
 }
 
-/// Warns about principals with `spiffe://`. Principals are compared without their scheme, so these
-/// never match. It is only a warning because Istio accepts them, and an error would make a DENY
-/// policy deny everything.
-fn warn_about_schemes(spec: &Field<'_>, diagnostics: &mut Diagnostics) {
+/// Warns about principals that match no client. It is only a warning because Istio accepts them,
+/// and an error would make a DENY policy deny everything at ztunnel.
+fn warn_about_principals(spec: &Field<'_>, action: PolicyAction, diagnostics: &mut Diagnostics) {
     let mut warnings = 0;
-    let mut check = |principals: Field<'_>| {
+    let mut check = |principals: Field<'_>, negated: bool| {
         for item in principals.items_or_none() {
-            if let Element::String(text) = item.element()
-                && let Some((_, principal)) = text.rsplit_once(SPIFFE_SCHEME)
-                && warnings < MAX_SCHEME_WARNINGS
-            {
+            let Element::String(text) = item.element() else {
+                continue;
+            };
+            let bare = text.strip_prefix(SPIFFE_SCHEME).unwrap_or(text);
+            let (reason, message) = if action.denies_if(negated) && !is_possible_principal(bare) {
                 let message = format!(
-                    "a principal with {SPIFFE_SCHEME} never matches: write {}",
+                    "no client can have the principal {}, so the gateway denies all that the rule \
+                     could cover: write TRUST-DOMAIN/ns/NAMESPACE/sa/NAME, with * only at its \
+                     start or end",
+                    quoted(text)
+                );
+                (Reason::ImpossiblePrincipal, message)
+            } else if let Some((_, principal)) = text.rsplit_once(SPIFFE_SCHEME) {
+                let result = if action.denies_if(negated) {
+                    "only works here, not in Istio"
+                } else {
+                    "never matches"
+                };
+                let message = format!(
+                    "a principal with {SPIFFE_SCHEME} {result}: write {}",
                     quoted(principal)
                 );
-                diagnostics.warning(&item, Reason::InvalidPrincipal, message);
+                (Reason::InvalidPrincipal, message)
+            } else {
+                continue;
+            };
+
+            if warnings < MAX_PRINCIPAL_WARNINGS {
+                diagnostics.warning(&item, reason, message);
                 warnings += 1;
             }
         }
@@ -359,19 +398,45 @@ fn warn_about_schemes(spec: &Field<'_>, diagnostics: &mut Diagnostics) {
     for rule in spec.member("rules").items_or_none() {
         for entry in rule.member("from").items_or_none() {
             let source = entry.member("source");
-            check(source.member("principals"));
-            check(source.member("notPrincipals"));
+            check(source.member("principals"), false);
+            check(source.member("notPrincipals"), true);
         }
         for entry in rule.member("when").items_or_none() {
             if entry.element().get_str("key") == Some("source.principal") {
-                check(entry.member("values"));
-                check(entry.member("notValues"));
+                check(entry.member("values"), false);
+                check(entry.member("notValues"), true);
             }
         }
     }
 }
 
 impl PolicyRule {
+    /// Returns whether the rule applies to a request whoever sends it.
+    pub fn ignores_source(&self) -> bool {
+        let is_about_request = |clause: &PolicyClause| match &clause.values {
+            ClauseValues::DestinationIps(_) | ClauseValues::DestinationPorts(_) => true,
+            ClauseValues::Http(_, values) => matches!(values, HttpValues::Header(..)),
+            _ => false,
+        };
+        self.from.is_empty() && self.when.iter().flatten().all(is_about_request)
+    }
+
+    /// Removes `spiffe://` from the principals that deny, which is how certificates and logs spell
+    /// them. Elsewhere that would allow a client that Istio denies.
+    fn drop_schemes(&mut self, action: PolicyAction) {
+        for clause in self.from.iter_mut().chain(&mut self.when).flatten() {
+            if action.denies_if(clause.negated)
+                && let ClauseValues::Principals(texts) = &mut clause.values
+            {
+                for text in texts {
+                    if let Some(bare) = text.strip_prefix(SPIFFE_SCHEME) {
+                        *text = bare.to_owned();
+                    }
+                }
+            }
+        }
+    }
+
     fn decode(rule: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Self {
         Self {
             from: FROM.decode(rule, namespace, diagnostics),

@@ -14,6 +14,9 @@ const LISTED_POLICIES: &str = "portcullis.dev/authorization-policies";
 /// Pod annotation that istio-cni writes.
 const REDIRECTION: &str = "ambient.istio.io/redirection";
 
+/// Pod annotation that Istio's injector writes.
+const SIDECAR_STATUS: &str = "sidecar.istio.io/status";
+
 /// `v1 Pod`: a workload of the mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
@@ -39,6 +42,8 @@ pub struct Pod {
     /// The `ambient.istio.io/redirection` annotation is `pending`: istio-cni has redirected the
     /// pod's traffic, but no ztunnel has taken it over, so the pod is cut off.
     pub awaits_ztunnel: bool,
+    /// Istio has injected a sidecar, which enforces the policies with HTTP attributes.
+    pub has_sidecar: bool,
     /// The policies that the annotation lists. See [`read_listed`](Self::read_listed).
     pub listed: Vec<ObjectName>,
 }
@@ -132,6 +137,7 @@ impl DecodeObject for Pod {
         // it over yet.
         let redirection = metadata.annotations.get(REDIRECTION);
         let awaits_ztunnel = redirection.is_some_and(|value| value == "pending");
+        let has_sidecar = metadata.annotations.contains_key(SIDECAR_STATUS);
         // Nothing else reads the annotations, and clusters have many pods, so this saves memory.
         metadata.annotations.clear();
         let addresses = decode_addresses(object, diagnostics);
@@ -160,6 +166,7 @@ impl DecodeObject for Pod {
             host_network,
             hbone,
             awaits_ztunnel,
+            has_sidecar,
             // Only the folder source fills this in, with `read_listed`.
             listed: Vec::new(),
         })

@@ -1,5 +1,7 @@
 //! Decoding of Istio's RequestAuthentication: the tokens that a waypoint verifies.
 
+use std::collections::BTreeMap;
+
 use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
 use portcullis_snapshot::access::providers::JwksSource;
@@ -10,7 +12,7 @@ use portcullis_tokens::token::Audiences;
 
 use super::authorization_policy::decode_targets;
 use super::reference_grant::Referent;
-use super::{DecodeObject, Diagnostics, Field, Metadata, ObjectName, quoted};
+use super::{DecodeObject, Diagnostics, Field, Metadata, ObjectName, quoted, selector};
 use crate::annotations::identity_field;
 use crate::near_misses::words::nearest;
 use crate::routes::effects::StatedProvider;
@@ -26,9 +28,10 @@ const MAX_ENTRIES: usize = 32;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestAuthentication {
     pub metadata: Metadata,
-    /// The targets. The list is empty if the object is for sidecars, which a waypoint ignores, or
-    /// if no target is readable.
+    /// The targets. The list is empty if the object is for workloads, or if no target is readable.
     pub targets: Vec<Referent>,
+    /// The labels of the workloads, if the object has no targets.
+    pub selector: Option<BTreeMap<String, String>>,
     pub rules: Vec<(StatedProvider, TokenUsage)>,
     /// The object is invalid. It has no rules, and its targets fail closed.
     pub refused: bool,
@@ -43,6 +46,7 @@ impl RequestAuthentication {
         Self {
             metadata,
             targets: targets.unwrap_or_default(),
+            selector: None,
             rules: Vec::new(),
             refused: true,
         }
@@ -73,8 +77,14 @@ impl DecodeObject for RequestAuthentication {
             usize::MAX,
             diagnostics,
             |rule, diagnostics| {
-                // Without targets, the rules are for sidecars, and are neither used nor checked.
-                targets.as_ref()?;
+                // Without targets, the rules may be meant for a sidecar, which reads more forms. One
+                // that is unusable here verifies no token, and is not reported.
+                let unreported = &mut Diagnostics::new();
+                let diagnostics = if targets.is_some() {
+                    diagnostics
+                } else {
+                    unreported
+                };
                 let provider = provider(rule, &metadata, diagnostics);
                 let usage = usage(rule, diagnostics);
                 // A rule without a provider has reported an error. That refuses the whole object
@@ -102,8 +112,10 @@ impl DecodeObject for RequestAuthentication {
             );
         }
 
+        let selector = targets.is_none().then(|| selector::recover_labels(&spec));
         (!diagnostics.has_errors_since(start)).then_some(Self {
             metadata,
+            selector: selector.flatten(),
             targets: targets.unwrap_or_default(),
             rules,
             refused: false,

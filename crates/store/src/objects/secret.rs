@@ -11,6 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::diagnostics::{Diagnostic, FilePosition, ObjectRef, Reason, Severity};
 use portcullis_base::names::shared_name;
+use portcullis_base::pem;
 use portcullis_base::text::decode_secret;
 use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairPart, KeyPairWarning};
 use portcullis_snapshot::access::api_keys::ApiKeys;
@@ -331,7 +332,7 @@ impl DecodeObject for Secret {
         let pair = pem.parse(ca.as_ref());
         let client_ca = ca
             .as_deref()
-            .map(|ca| ClientCa::new(ca, crl.as_deref().map(Vec::as_slice)));
+            .map(|ca| ClientCa::new(ca, decode_lists(object, diagnostics).as_deref()));
 
         // With a certificate in `tls.crt`, `ca.crt` is only its issuer, so it is not used as a root
         // to verify peers with.
@@ -447,6 +448,20 @@ impl PemPair {
         });
         Some(pair.map(Arc::new))
     }
+}
+
+/// Reads the CRLs for `ca.crt`, whatever their keys are. [`ClientCa`] finds those in `ca.crt` itself.
+fn decode_lists(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<u8>> {
+    let mut lists = Vec::new();
+    for key in decode_keys(object, diagnostics) {
+        if !["ca.crt", "tls.crt", "tls.key"].contains(&key.as_str())
+            && let Some(value) = decode_value(object, &key, &mut Diagnostics::new())
+            && pem::is_revocation_list(&key, &value)
+        {
+            lists.push(value);
+        }
+    }
+    pem::join_revocation_lists(lists.iter().map(|list| list.as_slice()))
 }
 
 /// Reads roots and revocation lists under Istio's keys, and falls back to `ca` and `crl`.

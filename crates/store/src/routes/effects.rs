@@ -8,7 +8,7 @@ use http::{HeaderName, Method, StatusCode};
 use ipnet::IpNet;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::regex::{BoundedRegex, RegexError};
+use portcullis_base::regex::RegexError;
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{HttpVersion, TlsVersion};
@@ -34,7 +34,7 @@ use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::replacements::{ResponsePart, ResponseReplacement};
 use portcullis_snippets::request_text::RequestText;
 use portcullis_tls::client::CertificatePin;
-use portcullis_tls::client_auth::AllowedNames;
+use portcullis_tls::client_auth::{AllowedNames, SubjectPattern};
 use portcullis_tls::policy::TlsOptions;
 
 use super::ServiceBackend;
@@ -175,6 +175,7 @@ pub struct SubrequestServer {
 pub struct StatedExternalAuth {
     pub url: LocationTemplate,
     pub server: SubrequestServer,
+    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
     pub method: Method,
     pub sign_in: Option<RequestText>,
     pub response_fields: Box<[HeaderName]>,
@@ -219,7 +220,9 @@ pub struct DownloadEffects {
 pub struct StatedTls {
     /// Secret with the client certificate and the CA certificates.
     pub secret: Option<Result<ObjectName, SecretNameError>>,
-    pub verify: bool,
+    /// `proxy-ssl-secret` has Portcullis's own prefix.
+    pub has_own_prefix: bool,
+    pub verify: Option<bool>,
     /// If any pins are set, they replace the checks that `verify` enables.
     pub pins: Box<[CertificatePin]>,
     /// Maximum number of intermediate certificates.
@@ -243,7 +246,8 @@ impl StatedTls {
             Some(own) if own.secret.is_some() => own,
             Some(own) => Self {
                 secret: None,
-                verify: own.verify || self.verify,
+                has_own_prefix: false,
+                verify: own.verify.max(self.verify),
                 // A snippet cannot pin a certificate, so there are no host-level pins to inherit.
                 pins: own.pins,
                 depth: own.depth.or(self.depth),
@@ -333,11 +337,13 @@ pub struct StatedClientAuth {
     /// `auth-tls-verify-client` has an invalid value, which must not fall back to the host's value.
     pub has_invalid_verify: bool,
     pub depth: Option<usize>,
-    pub subject: Option<Result<Arc<BoundedRegex>, RegexError>>,
+    pub subject: Option<Result<Arc<SubjectPattern>, RegexError>>,
     /// The error is the first invalid entry.
     pub names: Option<Result<Arc<AllowedNames>, Box<str>>>,
     /// `auth-tls-scope: paths`.
     pub is_for_own_paths: bool,
+    /// `auth-tls-scope: host`.
+    pub is_for_host: bool,
     pub pass_certificate: bool,
     pub standard_fields: StandardFields,
     pub error_page: Option<LocationTemplate>,

@@ -85,8 +85,11 @@ impl ClientCa {
             known.retain(|_, shared| shared.strong_count() > 0);
         }
 
-        let certificates = certificates.into();
-        let lists = lists.map(Into::into);
+        let certificates: Box<[u8]> = certificates.into();
+
+        // OpenSSL also reads the lists that follow the CAs in their file.
+        let appended = Some(&*certificates).filter(|it| pem::has_revocation_list(it));
+        let lists = pem::join_revocation_lists(lists.into_iter().chain(appended)).map(Into::into);
         let new = Arc::new(Self {
             certificates,
             lists,

@@ -2,7 +2,6 @@ use std::process::Command;
 use std::sync::LazyLock;
 
 use portcullis_base::clock;
-use portcullis_base::regex::Bounds;
 use portcullis_certs::testing::certificates::{Authority, Leaf};
 use proptest::prelude::*;
 
@@ -405,16 +404,7 @@ fn certificates_with_too_long_names_are_rejected() {
         shown.trust(&set, clock::now()),
         ChainTrust::Bad(ChainError::Rejected)
     );
-    let pattern = Arc::new(
-        BoundedRegex::new(
-            "",
-            Bounds {
-                text: 0,
-                automaton: 1 << 20,
-            },
-        )
-        .unwrap(),
-    );
+    let pattern = Arc::new(SubjectPattern::anywhere("").unwrap());
     assert!(!shown.is_for(&pattern));
     assert!(PresentedCertificate::new(&[], None).is_none());
 }

@@ -8,6 +8,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::mesh::edge::BackendLink;
+use portcullis_snapshot::mesh::mesh_services::Waypoint;
 use portcullis_snapshot::mesh::policies::{
     AttributeValues, ConnectionAttributes, DecisionReason, MeshAction, MeshDecision, MeshPolicy,
     is_peer_authentication,
@@ -118,7 +119,8 @@ pub fn denial<'a>(
     let namespace = &cluster.key.service.namespace;
 
     // Traffic to this Service must pass through a waypoint, which Ingresses and routes bypass.
-    if workloads.requires_waypoint(&cluster.key.service) {
+    let of_service = workloads.route_waypoint(&cluster.key.service);
+    if of_service.is_some_and(|found| matches!(*found.waypoint, Waypoint::Other)) {
         return Some(MeshDecision {
             allowed: false,
             policy: None,
@@ -157,6 +159,7 @@ pub fn denial<'a>(
                 destination,
                 port,
             },
+            None,
         )
     };
     let policies = || {
@@ -169,6 +172,14 @@ pub fn denial<'a>(
     // Without `client`, the lowest IPv4 address is the first of the samples below.
     let mut decision = decide(client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
     if decision.allowed {
+        return None;
+    }
+
+    // Policies with HTTP attributes deny a connection as a whole, but may allow its requests.
+    let mut at_address = workloads.at(destination, namespace).iter();
+    if at_address.any(|workload| workload.policies.reads_requests())
+        && !decision.policy.is_some_and(is_peer_authentication)
+    {
         return None;
     }
 

@@ -3,7 +3,8 @@
 use portcullis_snapshot::routing::hosts::RouteAction;
 
 use super::IngressCase;
-use crate::migrate::served::IngressRoute;
+use crate::examine::stricter;
+use crate::migrate::served::{IngressRoute, url};
 
 pub fn password_without_type(case: &IngressCase<'_>) -> Option<String> {
     case.url_if(
@@ -11,6 +12,23 @@ pub fn password_without_type(case: &IngressCase<'_>) -> Option<String> {
             && case.annotation("auth-type").is_none()
             && !case.set.is_canary(),
     )
+}
+
+pub fn guarded_variants(case: &IngressCase<'_>) -> Option<String> {
+    case.routes
+        .iter()
+        .find_map(|&IngressRoute { host, route, .. }| {
+            let variant = stricter::guarded_variant(host, route)?;
+            Some(url(&host.pattern, host.has_tls, &variant))
+        })
+}
+
+pub fn identity_headers_of_host(case: &IngressCase<'_>) -> Option<String> {
+    case.find_host(|served| stricter::reserves_identity_headers(served.host, served.route))
+}
+
+pub fn verified_auth_url(case: &IngressCase<'_>) -> Option<String> {
+    case.find(|served| stricter::verifies_auth_url(&case.set.effects, served.route))
 }
 
 pub fn stricter_login_cache(case: &IngressCase<'_>) -> Option<String> {

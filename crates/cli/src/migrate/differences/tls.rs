@@ -80,8 +80,8 @@ pub fn stricter_tls(case: &IngressCase<'_>) -> Option<String> {
 
 pub fn verified_without_secret(case: &IngressCase<'_>) -> Option<String> {
     let tls = case.set.effects.backend.tls.as_ref()?;
-    let is_annotated = case.annotation("proxy-ssl-verify").is_some();
-    case.url_if(has_backend_tls(case.set) && tls.verify && tls.secret.is_none() && is_annotated)
+    let verifies = tls.verify == Some(true) && case.annotation("proxy-ssl-verify").is_some();
+    case.url_if(has_backend_tls(case.set) && verifies && tls.secret.is_none())
 }
 
 pub fn backend_tls_of_own_paths(case: &IngressCase<'_>) -> Option<String> {

@@ -72,7 +72,7 @@ fn validation(store: &Store, route: &Route) -> Option<PolicyValidation> {
         .as_ref()?;
     // A policy always verifies and sends SNI, and cannot express pins, a depth, versions or
     // ciphers.
-    if !tls.verify
+    if tls.verify != Some(true)
         || !tls.pins.is_empty()
         || tls.hides_name
         || tls.depth.is_some()

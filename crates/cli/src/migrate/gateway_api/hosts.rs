@@ -257,6 +257,13 @@ impl<'a> Converter<'a> {
             );
         }
 
+        if self.value(&route.owner, "auth-tls-match-cn").is_some() {
+            converted.warnings.insert(
+                "auth-tls-match-cn must match whole attributes on a route: to allow longer names, \
+                 end it with .*",
+            );
+        }
+
         // A BackendTLSPolicy takes the place of the `proxy-ssl-*` annotations.
         let mut annotations = self.route_annotations(host, route);
         if let RouteAction::Forward(key) = &route.action
@@ -379,6 +386,16 @@ impl<'a> Converter<'a> {
                 .filter(|(name, _)| applies(name))
                 .map(|(name, value)| (own_key(name), (*value).clone())),
         );
+
+        // With its new prefix, the Secret's CA alone would turn verification on.
+        if let Some(set) = self.store.routes_of(&route.owner)
+            && let Some(tls) = &set.effects.backend.tls
+            && tls.secret.is_some()
+            && tls.verify.is_none()
+            && !tls.has_own_prefix
+        {
+            result.insert(own_key("proxy-ssl-verify"), "off".into());
+        }
 
         // `ssl-redirect` is written out, because an HTTPRoute has no `spec.tls` that would imply
         // it.

@@ -1,8 +1,9 @@
-//! Access annotations that are ignored because they are misspelled, misplaced or meant for another
-//! controller.
+//! Access annotations that are ignored because they are misspelled, empty, misplaced or meant for
+//! another controller.
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason};
-use portcullis_store::annotations::misplaced;
+use portcullis_settings::Settings;
+use portcullis_store::annotations::{OWN_PREFIX, misplaced};
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::gateway::ObjectKey;
@@ -11,21 +12,55 @@ use super::{Dependency, EnforcementCheck, UnenforcedGuard};
 use crate::access;
 use crate::access::fail_closed::GuardTarget;
 
-/// Returns whether `diagnostic` is about such an annotation. An empty annotation does not count,
-/// because charts write one when no guard is wanted.
+/// Returns whether `diagnostic` is about such an annotation.
 pub(super) fn is_unread_guard(diagnostic: &Diagnostic) -> bool {
-    diagnostic.effect == Effect::Unguarded
-        && matches!(
-            diagnostic.reason,
-            Reason::MisplacedAnnotation | Reason::UnknownAnnotation | Reason::UnsupportedAnnotation
-        )
+    let is_mistake = match diagnostic.reason {
+        Reason::MisplacedAnnotation | Reason::UnknownAnnotation | Reason::UnsupportedAnnotation => {
+            true
+        }
+        // Charts for ingress-nginx write an empty annotation when no guard is wanted.
+        Reason::EmptyAnnotation => key_of(diagnostic).starts_with(OWN_PREFIX),
+        _ => false,
+    };
+    is_mistake && diagnostic.effect == Effect::Unguarded
+}
+
+/// Returns whether `diagnostic` is about such an annotation, and its routes must fail closed.
+fn closes_routes(diagnostic: &Diagnostic, settings: &Settings) -> bool {
+    if !is_unread_guard(diagnostic) {
+        return false;
+    }
+
+    let key = key_of(diagnostic);
+    if misplaced::is_of_other_controller(key, &settings.annotations_prefix) {
+        return settings.has_strict_foreign_guards();
+    }
+    diagnostic.reason != Reason::EmptyAnnotation || !is_supplied_by_setting(key, settings)
+}
+
+/// Returns whether a setting stands in for the annotation `key` if that is empty.
+fn is_supplied_by_setting(key: &str, settings: &Settings) -> bool {
+    match key.rsplit('/').next().unwrap_or_default() {
+        "allowlist-source-range" | "whitelist-source-range" => {
+            !settings.whitelist_source_range.is_empty()
+        }
+        "denylist-source-range" => !settings.denylist_source_range.is_empty(),
+        "auth-url" => settings.global_auth_url.is_some(),
+        "ssl-protocols" => true,
+        _ => false,
+    }
+}
+
+/// Returns the annotation's key, which the field has in quotes.
+fn key_of(diagnostic: &Diagnostic) -> &str {
+    diagnostic.field.split('"').nth(1).unwrap_or_default()
 }
 
 impl EnforcementCheck<'_> {
     /// Returns the requests that fail closed because the object has an ignored access annotation.
     /// The annotation parser already reports it, so it only matters here with `strict-guards`.
     pub(super) fn check_unread_annotations(&mut self, key: &ObjectKey) -> Option<UnenforcedGuard> {
-        if !self.settings.strict_guards || !self.has_unread_guard(key) {
+        if !self.settings.has_strict_guards() || !self.has_unread_guard(key) {
             return None;
         }
 
@@ -63,12 +98,16 @@ impl EnforcementCheck<'_> {
         let mut annotations = service.metadata.annotations.clone();
         annotations.retain(|key, text| !user.is_some_and(|set| set.repeats_guard(key, text)));
         let found = misplaced::on_service(name, &annotations, &service.metadata.labels);
-        found.iter().any(is_unread_guard)
+        self.has_closing(&found)
+    }
+
+    fn has_closing(&self, found: &[Diagnostic]) -> bool {
+        found.iter().any(|it| closes_routes(it, self.settings))
     }
 
     fn has_unread_guard(&self, key @ (kind, name): &ObjectKey) -> bool {
         let store = self.store;
-        let has_one = |set: &RouteSet| set.diagnostics.iter().any(is_unread_guard);
+        let has_one = |set: &RouteSet| self.has_closing(&set.diagnostics);
 
         match kind {
             Kind::Service => self.has_guard_beyond(name, None),
@@ -77,7 +116,7 @@ impl EnforcementCheck<'_> {
                 let gateway = gateway.filter(|_| *kind == Kind::Gateway);
                 let for_routes = gateway.and_then(|gateway| gateway.for_routes.as_ref());
                 let found = access::misplaced::on_object(store, self.settings, key);
-                found.iter().any(is_unread_guard)
+                self.has_closing(&found)
                     || for_routes.is_some_and(|stated| has_one(&stated.annotated))
             }
             _ => self.annotations_of(key).is_some_and(has_one),

@@ -10,11 +10,16 @@ use portcullis_store::objects::foreign_policy::{
     ForeignPolicy, ForeignPolicyTarget, PolicyPurpose, TargetSelection,
 };
 use portcullis_store::objects::reference_grant::Referent;
-use portcullis_store::objects::{Kind, Metadata, ObjectName, PolicyAction, ServicePortRef};
+use portcullis_store::objects::{
+    AuthorizationPolicy, Kind, Metadata, ObjectName, PolicyAction, ServicePortRef,
+};
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::{Dependency, EnforcementCheck, UnenforcedGuard};
 use crate::access::fail_closed::GuardTarget;
+use crate::mesh::waypoint_labels::{
+    INGRESS_USE_WAYPOINT, USE_WAYPOINT, ingress_uses_waypoint, named_waypoint,
+};
 
 impl EnforcementCheck<'_> {
     /// Returns one unenforced guard for each served target of a policy for another implementation.
@@ -72,11 +77,14 @@ impl EnforcementCheck<'_> {
     pub(super) fn check_mesh_policies(&mut self) -> Vec<UnenforcedGuard> {
         let store = self.store;
         let mut stated = Vec::new();
+        let mut unbound = Vec::new();
         for policy in store.authorization_policies().active() {
             // These policies deny nothing, so they are not guards.
             if policy.dry_run || policy.action == PolicyAction::Audit {
                 continue;
             }
+            unbound.extend(self.check_missing_waypoints(policy));
+
             let mut targets = references(policy.targets.as_deref().unwrap_or_default());
             let label = |key: &str| policy.selector.get(key).map(String::as_str);
             let namespace = &policy.metadata.name.namespace;
@@ -88,11 +96,55 @@ impl EnforcementCheck<'_> {
             stated.push((Kind::RequestAuthentication, &policy.metadata, targets));
         }
 
-        let mut gaps = Vec::new();
+        let mut gaps = unbound;
         for (kind, metadata, targets) in stated {
             if !is_replaced(metadata) {
                 let policy = ObjectRef::new(kind, &metadata.name);
                 gaps.extend(self.check_mesh_policy(&policy, &targets));
+            }
+        }
+        gaps
+    }
+
+    /// Returns one unenforced guard for each targeted Service that has routes but no waypoint, if a
+    /// waypoint could apply the policy to those routes.
+    fn check_missing_waypoints(&mut self, policy: &AuthorizationPolicy) -> Vec<UnenforcedGuard> {
+        let name = &policy.metadata.name;
+        let can_deny =
+            policy.action != PolicyAction::Allow && (policy.refused || !policy.rules.is_empty());
+
+        let mut gaps = Vec::new();
+        for target in policy.targets.iter().flatten() {
+            let service = &target.name;
+            if &*target.kind != Kind::Service.as_str() || service.namespace != name.namespace {
+                continue;
+            }
+
+            let key = (Kind::Service, service.clone());
+            self.depend_on(Dependency::Object(key.clone()));
+            let has_waypoint =
+                named_waypoint(self.store, service).is_some_and(|it| &*it.name != "none");
+            let covers_routes = ingress_uses_waypoint(self.store, service).unwrap_or(can_deny);
+            if has_waypoint || !covers_routes || is_replaced(&policy.metadata) {
+                continue;
+            }
+
+            if let Some(targets) = self.targets(&key, None) {
+                let message = format!(
+                    "Service {service} has no waypoint, so nothing enforces the policy for its \
+                     routes: set its {USE_WAYPOINT} label, replace the target with a selector, or \
+                     exempt the routes with the label {INGRESS_USE_WAYPOINT}=false."
+                );
+                let warning = Finding::warning(Reason::UnenforcedPolicy, message)
+                    .with_effect(Effect::Unguarded)
+                    .at(
+                        ObjectRef::new(Kind::AuthorizationPolicy, name),
+                        "spec.targetRefs",
+                    );
+                gaps.push(UnenforcedGuard::new(
+                    self.with_hosts(warning, &targets),
+                    targets,
+                ));
             }
         }
         gaps

@@ -189,7 +189,7 @@ impl EnforcementCheck<'_> {
             let verifies = backend
                 .tls
                 .as_ref()
-                .is_some_and(|tls| tls.verify || !tls.pins.is_empty());
+                .is_some_and(|tls| backend_tls::verifies(tls, self.store) || !tls.pins.is_empty());
             backend.mtls || backend_tls::applies(backend) && verifies
         })
     }

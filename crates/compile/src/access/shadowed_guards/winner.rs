@@ -107,6 +107,13 @@ impl<'a> Winner<'a> {
             return rules.any(|rule| is_as_strict(rule, wanted));
         }
 
+        if let (Via::Location(_, location), Guard::Authentication(rule)) = (&self.via, guard)
+            && let Some(kept) = self.route.policy.guards_of_location(&location.path)
+            && kept.authentication.rules().contains(rule)
+        {
+            return true;
+        }
+
         let own = match self.via {
             Via::Location(_, location)
                 if matches!(guard, Guard::Addresses(_)) && !location.snippet.access.is_empty() =>

@@ -113,7 +113,7 @@ impl SelectorIndex {
     }
 }
 
-pub(super) fn selects(selector: &LabelMap, labels: &LabelMap) -> bool {
+pub(crate) fn selects(selector: &LabelMap, labels: &LabelMap) -> bool {
     selector
         .iter()
         .all(|(key, value)| labels.get(key) == Some(value))

@@ -1,4 +1,4 @@
-//! Compiles AuthorizationPolicies with a target, which a waypoint enforces.
+//! Compiles AuthorizationPolicies as a waypoint enforces them.
 //!
 //! Each policy is compiled twice: for HTTP requests and for other connections. An attribute that
 //! cannot be evaluated counts against the client: an ALLOW policy loses the rule, and in a DENY
@@ -16,8 +16,6 @@ use portcullis_snapshot::mesh::policies::{
 };
 use portcullis_snapshot::routing::paths::normalise_escapes;
 use portcullis_snapshot::routing::paths::readings::unescape_reserved;
-use portcullis_store::annotations::OWN_PREFIX;
-use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
     AuthorizationPolicy, ClauseValues, HttpValues, Kind, ObjectName, PolicyAction, PolicyClause,
@@ -41,8 +39,18 @@ pub enum WaypointTarget {
 pub struct TargetedPolicy {
     pub http: Arc<MeshPolicy>,
     pub tcp: Arc<MeshPolicy>,
+    /// The DENY rules that say nothing of the source, which also apply to Ingresses and routes.
+    pub for_routes: Option<Box<Self>>,
     /// Diagnostics that are only reported if one of this gateway's waypoints uses the policy.
     pub diagnostics: Vec<Diagnostic>,
+}
+
+/// What a rule does if it is meant to deny a principal that no client can have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ImpossiblePrincipals {
+    /// The attribute cannot be evaluated.
+    Close,
+    MatchNothing,
 }
 
 /// The maximum number of diagnostics about a policy's targets, and about its patterns.
@@ -113,7 +121,11 @@ pub(crate) fn unenforced(kind: Kind, policy: &ObjectName, message: &str) -> Diag
 }
 
 impl TargetedPolicy {
-    pub(super) fn new(mesh: &MeshSettings, policy: &AuthorizationPolicy) -> Self {
+    pub(super) fn new(
+        mesh: &MeshSettings,
+        policy: &AuthorizationPolicy,
+        principals: ImpossiblePrincipals,
+    ) -> Self {
         // The waypoint calls no external authorizer, so CUSTOM denies whatever it matches.
         let action = if policy.action == PolicyAction::Allow {
             MeshAction::Allow
@@ -127,41 +139,57 @@ impl TargetedPolicy {
             action,
             traffic,
             guards_variants,
+            principals,
         };
 
         Self {
             http: Arc::new(compiler(TrafficKind::Http).compile(policy)),
             tcp: Arc::new(compiler(TrafficKind::Tcp).compile(policy)),
+            for_routes: None,
             diagnostics,
+        }
+    }
+
+    /// Compiles a policy with `targetRefs`.
+    pub(super) fn for_targets(mesh: &MeshSettings, policy: &AuthorizationPolicy) -> Self {
+        // A typo in a policy for a whole class must not close the mesh.
+        let mut targets = policy.targets.iter().flatten();
+        let principals = if targets.any(|target| &*target.kind == "GatewayClass") {
+            ImpossiblePrincipals::MatchNothing
+        } else {
+            ImpossiblePrincipals::Close
+        };
+
+        let for_routes = policy.action.denies_if(false).then(|| {
+            let mut part = policy.clone();
+            part.rules.retain(PolicyRule::ignores_source);
+            Box::new(Self::new(mesh, &part, principals))
+        });
+        Self {
+            for_routes,
+            ..Self::new(mesh, policy, principals)
         }
     }
 }
 
-/// Reads the `guard-path-variants` annotation. A mistake in its key or value is reported, and
-/// counts as `true` because that is the stricter choice.
+/// Reads the `guard-path-variants` annotation. Only a correct `false` turns it off.
 fn guards_variants(policy: &AuthorizationPolicy, found: &mut Vec<Diagnostic>) -> bool {
-    const NAME: &str = "guard-path-variants";
+    const KEY: &str = "portcullis.dev/guard-path-variants";
 
-    for (key, value) in &policy.metadata.annotations {
-        let (prefix, name) = key.split_once('/').unwrap_or(("", key));
-        let switch = bool::read(value, SettingUnit::None);
-        if switch == Some(false) || nearest(name, [NAME]).is_none() {
-            continue;
-        }
-
-        if switch.is_none() || (prefix, name) != (OWN_PREFIX, NAME) {
-            let message = format!(
-                "{}: {} is read as {OWN_PREFIX}/{NAME}: \"true\": write that, or remove it",
-                quoted(key),
-                quoted(value)
-            );
-            let object = ObjectRef::new(Kind::AuthorizationPolicy, &policy.metadata.name);
-            let finding = Finding::warning(Reason::InvalidValue, message);
-            found.push(finding.at(object, "metadata.annotations"));
-        }
+    let Some(value) = policy.metadata.annotations.get(KEY) else {
         return true;
-    }
-    false
+    };
+    bool::read(value, SettingUnit::None).unwrap_or_else(|| {
+        let message = format!(
+            "{KEY}: {} is read as \"true\": write that, or \"false\"",
+            quoted(value)
+        );
+        let object = ObjectRef::new(Kind::AuthorizationPolicy, &policy.metadata.name);
+        found.push(
+            Finding::warning(Reason::InvalidValue, message).at(object, "metadata.annotations"),
+        );
+        true
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -176,6 +204,7 @@ struct Compiler<'a> {
     action: MeshAction,
     traffic: TrafficKind,
     guards_variants: bool,
+    principals: ImpossiblePrincipals,
 }
 
 impl Compiler<'_> {
@@ -246,7 +275,12 @@ impl Compiler<'_> {
 
     /// Compiles one clause. Returns `None` if the attribute cannot be evaluated.
     fn condition(&self, clause: &PolicyClause) -> Option<MeshCondition> {
-        if unsupported(clause).is_some() {
+        let action = match self.action {
+            MeshAction::Allow => PolicyAction::Allow,
+            MeshAction::Deny => PolicyAction::Deny,
+        };
+        let closes = self.principals == ImpossiblePrincipals::Close;
+        if unsupported(clause).is_some() || closes && action.lacks_principal_to_deny(clause) {
             return None;
         }
         let ClauseValues::Http(_, values) = &clause.values else {

@@ -15,12 +15,9 @@ use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName, RequestAuthentication};
 
 use crate::access::providers;
+use crate::mesh::pod_tokens::MAX_RULES;
 use crate::mesh::policies::WaypointTarget;
 use crate::mesh::workloads;
-
-/// The maximum number of `jwtRules` across all objects that apply to one Service. Each request is
-/// searched for the tokens of every rule.
-const MAX_RULES: usize = 64;
 
 /// The `jwtRules` of one object. `None` stands for an unusable object, which makes its targets fail
 /// closed.

@@ -17,6 +17,7 @@ use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::client_auth::{AuthoritiesError, ClientAuthorities, ClientCa};
 
 use super::assessments::{ConditionResult, GatewayProblem};
+use crate::tls::bundles;
 use crate::tls::certificates::{RenewalGate, date};
 
 const CA_KEY: &str = "ca.crt";
@@ -302,27 +303,10 @@ fn read_bundle(
         return Err(problem);
     }
 
-    let of_text = |pem: &String| ClientCa::new(pem.as_bytes(), None);
-    let (bundle, field) = match kind {
-        Kind::Secret => (
-            store
-                .ca_secret(name)
-                .and_then(|secret| secret.client_ca.clone()),
-            CA_KEY,
-        ),
-        Kind::ConfigMap => (
-            store
-                .config_map(name)
-                .and_then(|map| map.data.get(CA_KEY))
-                .map(of_text),
-            CA_KEY,
-        ),
-        _ => (
-            store
-                .cluster_trust_bundle(name)
-                .map(|bundle| of_text(&bundle.certificates)),
-            "spec.trustBundle",
-        ),
+    let bundle = bundles::read(store, &(kind, name.clone()));
+    let field = match kind {
+        Kind::ClusterTrustBundle => "spec.trustBundle",
+        _ => CA_KEY,
     };
 
     // An invalid annotation with CRL URLs must not be ignored, because revoked certificates would

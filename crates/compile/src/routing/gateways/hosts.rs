@@ -81,7 +81,7 @@ impl GatewayCompiler<'_> {
             let objects = attachments
                 .iter()
                 .map(|attachment| (&attachment.route.owner, &**attachment.route.effects()));
-            reserved.push((host, reserved_fields::collect(objects)));
+            reserved.push((host, reserved_fields::collect(objects, input.settings)));
 
             // If the process crashes here, the crash mark blames the route with the most rules. The
             // blame is partial, because any of the host's routes could be the cause.

@@ -280,7 +280,12 @@ impl<'a> RouteBuilder<'a> {
         }
 
         let client_rules = &target.options.client_rules;
-        client_rules.apply(Some(&route.owner), &mut policy, self.derived());
+        client_rules.apply(
+            Some(&route.owner),
+            &route.owner.name.namespace,
+            &mut policy,
+            self.derived(),
+        );
 
         // The host, the route and its Gateway can each make the route fail closed. The first cause
         // is reported.

@@ -6,6 +6,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
 use portcullis_snapshot::routing::hosts::{HttpsRedirect, Route, RouteAction};
 use portcullis_snapshot::routing::paths::PathMap;
+use portcullis_snapshot::routing::route_policy::LocationGuards;
 use portcullis_snippets::Snippet;
 use portcullis_store::Store;
 use portcullis_store::routes::RouteSet;
@@ -107,7 +108,7 @@ impl HostWide {
 
     /// Builds the route for one namespace's snippet locations. As in nginx, annotations don't apply
     /// to it, and the owner's route has no redirect to HTTPS. Restrictions from the settings do
-    /// apply.
+    /// apply, and so do the guards that nginx doesn't have.
     fn location_route(
         &self,
         forwarding: &SnippetForwarding,
@@ -152,10 +153,15 @@ impl HostWide {
             policy.backend_tls = tls.ok().flatten();
         });
 
+        let guards = location_guards(&forwarding.sets, policies);
+        if !guards.is_empty() {
+            Arc::make_mut(&mut policy).location_guards = Some(guards.into());
+        }
+
         // This route has no annotations, so no object's own client certificate rules (`None`)
         // apply.
         self.client_rules
-            .apply(None, &mut policy, &policies.derived);
+            .apply(None, &author.name.namespace, &mut policy, &policies.derived);
         if self.is_guest(&author.name) {
             // A guest is a namespace that does not own the host. Its route also gets the paths
             // without a rule, which use the set's HTTPS redirect or, if the set has no such
@@ -178,6 +184,32 @@ impl HostWide {
         let action = refusal.map_or(RouteAction::NotFound, RouteAction::from);
         author.catch_all(action, policy)
     }
+}
+
+/// Returns the API key, token and login of each of `sets`, for the locations in its snippet.
+fn location_guards(
+    sets: &[Arc<RouteSet>],
+    policies: &mut RoutePolicies<'_>,
+) -> Vec<LocationGuards> {
+    let mut all = Vec::new();
+    for set in sets {
+        let mut authentication = policies.of(&set.effects).policy.authentication.clone();
+        authentication.remove_password();
+        authentication.remove_service();
+        if authentication.is_empty() {
+            continue;
+        }
+
+        let snippet = set.host_effects.snippet.iter();
+        for location in snippet.flat_map(|snippet| &snippet.locations) {
+            all.push(LocationGuards {
+                path: location.path.clone(),
+                owner: set.name().clone(),
+                authentication: authentication.clone(),
+            });
+        }
+    }
+    all
 }
 
 /// Makes a location route share the counters of its object's shortest path.

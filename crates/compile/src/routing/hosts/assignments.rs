@@ -1,4 +1,5 @@
-//! Ownership of paths: the oldest route set keeps a path of a host.
+//! Ownership of paths: the oldest route set keeps a path of a host, unless it would displace a
+//! guarded rule of its namespace.
 
 pub(super) mod guests;
 
@@ -192,6 +193,9 @@ impl<'a> IngressHostCompiler<'a> {
             }
             match rule_paths.valid.entry(key) {
                 Entry::Vacant(entry) => _ = entry.insert(assignment),
+                Entry::Occupied(mut entry) if takes_by_guard(set, entry.get().set) => {
+                    report_taken(ingresses, &entry.insert(assignment), set, found)
+                }
                 Entry::Occupied(entry) => {
                     report_taken(ingresses, &assignment, entry.get().set, found)
                 }
@@ -314,6 +318,17 @@ impl<'a> IngressHostCompiler<'a> {
     }
 }
 
+/// Returns whether `set` takes a path from `holder`, which is older. A second definition must not
+/// remove a guard.
+fn takes_by_guard(set: &RouteSet, holder: &RouteSet) -> bool {
+    set.owner.shares_namespace_with(&holder.owner)
+        && set.role == CanaryRole::Main
+        && !set.is_refused()
+        && !holder.is_refused()
+        && set.guards_own_rules()
+        && !holder.guards_own_rules()
+}
+
 /// Returns whether the canary annotation of `set` is unreadable and its namespace has a main set
 /// for this host.
 fn may_be_canary(set: &RouteSet, ingresses: &HostIngresses<'_, '_>) -> bool {
@@ -403,11 +418,17 @@ fn path_conflict(
             ),
         )
     } else {
+        let (reason, why) =
+            if takes_by_guard(winner, set) && set.owner.age_order() < winner.owner.age_order() {
+                (Reason::PathGuardedElsewhere, "guarded")
+            } else {
+                (Reason::PathConflict, "older")
+            };
         let winner = winner.object();
         (
-            Reason::PathConflict,
+            reason,
             format!(
-                "Path {path} of host {host} belongs to the older {winner}: change the \
+                "Path {path} of host {host} belongs to the {why} {winner}: change the \
                  path or the host."
             ),
         )

@@ -186,7 +186,12 @@ impl<'a> IngressHostCompiler<'a> {
             derived,
         );
         let owner = Some(&assignment.set.owner);
-        options.client_rules.apply(owner, &mut policy, derived);
+        options.client_rules.apply(
+            owner,
+            &assignment.set.name().namespace,
+            &mut policy,
+            derived,
+        );
         let by_host = options.apply(assignment.set.name(), &mut policy, derived);
 
         let by_route = own_cause

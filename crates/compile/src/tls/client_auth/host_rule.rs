@@ -153,7 +153,9 @@ impl ClientAuthBuilder<'_> {
     /// fail closed.
     fn guest_rule<'s>(&mut self, guests: &[&'s RouteSet]) -> Option<HostRule<'s>> {
         let mut with_ca = guests.to_vec();
-        with_ca.retain(|set| client_cert_options(set).secret.is_some());
+        with_ca.retain(|set| {
+            client_cert_options(set).secret.is_some() && !self.is_limited_to_guest(set)
+        });
         // The sort is stable, so the oldest stays first.
         with_ca.sort_by_key(|set| !self.is_meant_for_host(set));
 

@@ -78,7 +78,8 @@ impl ClientAuthBuilder<'_> {
         let required = client_cert_options(set);
         let is_guest = self.ownership.is_guest(&set.owner);
 
-        if !required.is_for_own_paths {
+        let is_limited = host.is_none() && self.is_limited_to_guest(set);
+        if !required.is_for_own_paths && !is_limited {
             // An owner's rule that needs no CA is valid as the host's rule. Any other lacks a CA.
             if !required.is_without_ca() || is_guest {
                 self.report_missing_authorities(set);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portcullis_snapshot::access::api_keys::ApiKeyId;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_tls::client_auth::PresentedCertificate;
 use zeroize::Zeroizing;
 
 use super::{ExchangeGuard, ExchangeRegistry};
@@ -26,6 +27,7 @@ pub struct CredentialGrant {
     pub route: Arc<Route>,
     pub api_key: Option<ApiKeyId>,
     pub user: Option<UserCredentials>,
+    pub certificate: Option<Rc<PresentedCertificate>>,
     /// The Gateway's grant, if the route issued another one.
     pub outer: Option<Rc<Self>>,
 }
@@ -89,7 +91,7 @@ impl ExchangeRegistry {
 
         let source = exchange.peer.source;
         let object = &grant.route.owner;
-        tracing::info!(%source, %object, "request closed: its API key or password was removed");
+        tracing::info!(%source, %object, "request closed: its API key, password or certificate was revoked");
         exchange.denied = true;
         if let Some(waker) = exchange.waker.take() {
             waker.wake();

@@ -85,7 +85,7 @@ fn is_same_target(signed: &str, request: &ClientRequest<'_>) -> bool {
     let is_same_query = query == requested
         || (query.contains(['"', '<', '>'])
             && percent_decode_str(query).eq(percent_decode_str(requested)));
-    is_same_query && canonical_path(path).is_ok_and(|path| path == request.path())
+    is_same_query && canonical_path(path).is_ok_and(|path| path == request.sent_path())
 }
 
 struct Nonces<'a> {

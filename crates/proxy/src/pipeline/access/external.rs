@@ -374,6 +374,9 @@ fn url_for(
     values: &RequestValues<'_>,
 ) -> Result<Uri, Box<Refusal>> {
     let mut url = request.url();
+    if request.sent_path() != request.path() {
+        url.path = url.canonical;
+    }
 
     // After a guest's rewrite into another namespace, the service must judge the rewritten target,
     // not the guest's path.

@@ -1,13 +1,17 @@
-//! Closes the WebSockets, streams and downloads whose API key or password no longer grants access.
+//! Closes the WebSockets, streams and downloads whose API key, password or client certificate no
+//! longer grants access.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::clock;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::passwords::PasswordAuth;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::tls::client_auth::VerifyClient;
+use portcullis_tls::client_auth::{ChainError, ChainTrust};
 use tokio::task::yield_now;
 
 use super::identities::AcceptedCredentials;
@@ -21,19 +25,24 @@ use crate::pipeline::shared::Pipeline;
 /// How many grants are checked before other tasks get a turn.
 const BATCH: usize = 128;
 
-/// Creates the grant for an accepted key or password. A grant records the credentials, so that
-/// revoking them ends the exchange. `outer` is the Gateway's grant, which is returned if neither
-/// was accepted.
+/// Creates the grant for an accepted key, password or certificate. A grant records the credentials,
+/// so that revoking them ends the exchange. `outer` is the Gateway's grant, which is returned if
+/// there are none.
 pub fn new(
     request: &ClientRequest<'_>,
     MatchedRoute {
-        route, readings, ..
+        route,
+        readings,
+        certificate,
+        ..
     }: &MatchedRoute,
     scripted: Option<&SnippetState>,
     AcceptedCredentials { api_key, user, .. }: AcceptedCredentials,
     outer: Option<Rc<CredentialGrant>>,
 ) -> Option<Rc<CredentialGrant>> {
-    if api_key.is_none() && user.is_none() {
+    let presented = request.visitor().connection.client_certificate();
+    let certificate = presented.filter(|_| certificate.is_some()).cloned();
+    if api_key.is_none() && user.is_none() && certificate.is_none() {
         return outer;
     }
 
@@ -54,6 +63,7 @@ pub fn new(
         route: Arc::clone(route),
         api_key,
         user,
+        certificate,
         outer,
     }))
 }
@@ -79,9 +89,14 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
 /// An exchange survives the removal of all guards, but not the removal of its route, because
 /// nothing could revoke it afterwards.
 async fn is_still_valid(pipeline: &Pipeline, grant: &CredentialGrant) -> bool {
-    let current = pipeline
-        .worker
-        .with_snapshot(|snapshot| current_route(snapshot, grant));
+    let (current, is_revoked) = pipeline.worker.with_snapshot(|snapshot| {
+        let route = current_route(snapshot, grant);
+        let is_revoked = has_revoked_certificate(snapshot, grant, route.as_deref());
+        (route, is_revoked)
+    });
+    if is_revoked || (grant.api_key.is_none() && grant.user.is_none()) {
+        return !is_revoked;
+    }
     let Some(route) = current else { return false };
 
     if grant.route.kind == Kind::Gateway && route.kind != Kind::Gateway {
@@ -117,6 +132,25 @@ async fn is_still_valid(pipeline: &Pipeline, grant: &CredentialGrant) -> bool {
     }
 }
 
+/// Whether a CRL now lists the certificate in `grant`. An exchange outlasts a certificate's expiry
+/// and a change of CA, as it outlasts a renewal.
+fn has_revoked_certificate(
+    snapshot: &Snapshot,
+    grant: &CredentialGrant,
+    route: Option<&Route>,
+) -> bool {
+    let Some(certificate) = &grant.certificate else {
+        return false;
+    };
+    let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
+    let rules = hosts.flat_map(|host| host.client_rules(route));
+    rules.filter_map(|rule| rule.check()).any(|check| {
+        !matches!(check.verify, VerifyClient::Off | VerifyClient::Unenforced)
+            && certificate.trust(&check.authorities, clock::for_credentials())
+                == ChainTrust::Bad(ChainError::Revoked)
+    })
+}
+
 /// Finds the route that now serves the grant's path. Match conditions cannot be evaluated without
 /// the request, so a route from the same object takes precedence.
 fn current_route(snapshot: &Snapshot, grant: &CredentialGrant) -> Option<Arc<Route>> {
@@ -128,6 +162,13 @@ fn current_route(snapshot: &Snapshot, grant: &CredentialGrant) -> Option<Arc<Rou
     }
 
     let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
+
+    // A `location` has the guards of its object, whose rules need not match its path.
+    if grant.route.policy.location_guards.is_some() {
+        let mut routes = hosts.flat_map(|host| host.routes.iter());
+        return routes.find(|it| it.owner == grant.route.owner).cloned();
+    }
+
     let routes = hosts
         .flat_map(|host| host.routes.find_all(&grant.path))
         .flat_map(Route::with_alternatives);

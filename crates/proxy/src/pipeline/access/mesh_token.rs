@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_base::clock;
+use portcullis_base::message::Request;
 use portcullis_snapshot::access::tokens::{MeshTokens, TokenUsage};
 use portcullis_tokens::claims::JwtClaims;
 use portcullis_tokens::token::{Jwt, JwtRejection};
@@ -13,6 +14,7 @@ use portcullis_tokens::token::{Jwt, JwtRejection};
 use super::outcome::{IdentityFields, RuleOutcome};
 use super::token::{failure, find, find_in_query, invalid};
 use super::token_cache::MeshToken;
+use crate::client::body::RequestBody;
 use crate::pipeline::providers::{self, VerifiedJwt, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::shared::Pipeline;
@@ -26,15 +28,26 @@ pub async fn check(
     tokens: &Arc<MeshTokens>,
     claims: &mut Option<Arc<JwtClaims>>,
 ) -> RuleOutcome {
-    let found = match LocatedToken::in_request(request, tokens) {
-        Ok(found) => found,
-        Err(fault) => return RuleOutcome::Challenge(invalid(&fault)),
-    };
+    let pipeline = &request.visitor().connection.pipeline;
+    match verify_request(pipeline, request.head(), tokens, claims).await {
+        Ok(fields) => RuleOutcome::Allow(IdentityFields(fields)),
+        Err(refusal) => refusal,
+    }
+}
+
+/// Like [`check`]. Returns the fields that the backend gets in place of `tokens.reserved`.
+pub async fn verify_request(
+    pipeline: &Rc<Pipeline>,
+    request: &Request<RequestBody>,
+    tokens: &Arc<MeshTokens>,
+    claims: &mut Option<Arc<JwtClaims>>,
+) -> Result<Vec<(HeaderName, HeaderValue)>, RuleOutcome> {
+    let found = LocatedToken::in_request(request, tokens)
+        .map_err(|fault| RuleOutcome::Challenge(invalid(&fault)))?;
 
     let mut fields = Vec::new();
     let mut removed = Vec::new();
     if let Some(token) = found.token {
-        let pipeline = &request.visitor().connection.pipeline;
         // A cached result only counts if its rule reads the token from where this request has it.
         let cached = pipeline
             .tokens
@@ -42,10 +55,9 @@ pub async fn check(
             .get(tokens, token, clock::for_credentials());
         let valid = match cached.filter(|cached| found.is_read_by(cached.rule)) {
             Some(valid) => valid,
-            None => match Box::pin(verify(pipeline, tokens, token, &found)).await {
-                Ok(valid) => valid,
-                Err(error) => return failure(error),
-            },
+            None => Box::pin(verify(pipeline, tokens, token, &found))
+                .await
+                .map_err(failure)?,
         };
 
         // Unless the rule has `forwardOriginalToken`, the backend does not get the token. A source
@@ -67,7 +79,7 @@ pub async fn check(
         .filter(|name| !removed.contains(name));
     fields
         .extend(kept.filter_map(|name| Some((name.clone(), request.headers().get(name)?.owned()))));
-    RuleOutcome::Allow(IdentityFields(fields))
+    Ok(fields)
 }
 
 /// A request's single token, and where it was found.
@@ -82,7 +94,7 @@ impl<'a> LocatedToken<'a> {
     /// Searches all locations that the rules name. Fails if there are different tokens, because the
     /// backend would get an unverified one.
     fn in_request(
-        request: &'a ClientRequest<'_>,
+        request: &'a Request<RequestBody>,
         tokens: &'a MeshTokens,
     ) -> Result<Self, &'static str> {
         const SEVERAL: &str = "the request has more than one token";

@@ -2,21 +2,18 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::rc::Rc;
 use std::task::Poll;
 
-use http::header::HOST;
 use portcullis_base::message::{Request, Response};
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::mesh::edge::BackendLink;
-use portcullis_snapshot::mesh::policies::{RequestAttributes, RequestPath};
 
+use super::mesh_request::{self, verify_and_describe};
 use crate::client::body::RequestBody;
-use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
+use crate::exchange::guards::ExchangeGuard;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::interim::Interim;
 use crate::pipeline::connection::ClientConnection;
-use crate::pipeline::receive::target::authority_text;
 use crate::upstream::SelectedBackend;
 use crate::upstream::admission::{admit, take_slot};
 use crate::upstream::body::ResponseBody;
@@ -36,9 +33,23 @@ pub async fn send(
 ) -> Result<Response<ResponseBody<RequestBody>>, UpstreamError> {
     let pipeline = &connection.pipeline;
 
-    // At a waypoint, policies also match on the request itself.
+    // Mesh policies can match on the request itself.
     if let Some(tunnel) = &connection.tunnel {
-        prepare_guard(guard, tunnel, request, client_fields);
+        guard.set_service(tunnel);
+        mesh_request::describe(guard, request, client_fields);
+    } else if pipeline
+        .worker
+        .with_snapshot(|it| it.workloads.reads_requests())
+    {
+        let cluster = backend.cluster;
+        Box::pin(verify_and_describe(
+            pipeline,
+            guard,
+            cluster,
+            request,
+            client_fields,
+        ))
+        .await?;
     }
 
     // A Service in another namespace must not be reached with the edge identity (the gateway's own
@@ -95,29 +106,4 @@ pub async fn send(
         forward.as_mut().poll(cx)
     })
     .await
-}
-
-/// Gives the guard a copy of the request, for current and later policies. `request` must be final,
-/// so that policies see what the backend gets.
-#[inline(never)]
-fn prepare_guard(
-    guard: &ExchangeGuard,
-    tunnel: &Rc<ServiceTunnel>,
-    request: &Request<RequestBody>,
-    client_fields: &ClientFields,
-) {
-    let mut headers = request.headers().clone();
-    client_fields.insert_into(&mut headers);
-
-    let attributes = RequestAttributes {
-        method: request.method().clone(),
-        authority: headers
-            .get(HOST)
-            .map_or("", authority_text)
-            .to_ascii_lowercase(),
-        path: RequestPath::new(request.uri().path()),
-        headers,
-        claims: request.extensions().get().cloned(),
-    };
-    guard.set_service(tunnel, Some(attributes));
 }

@@ -44,8 +44,17 @@ pub struct ClientRequest<'a> {
     snapshot: Handle<Snapshot>,
     host: Option<Cow<'a, str>>,
     path: CanonicalPath,
+    variant: Option<Box<RoutedVariant>>,
     /// Whether a variable was read whose GeoIP database is missing.
     lacks_data: Cell<bool>,
+}
+
+/// What a request keeps if it is routed by a variant of its path.
+struct RoutedVariant {
+    /// The canonical form of the path that the client sent.
+    sent: String,
+    /// The variant with the query.
+    target: String,
 }
 
 impl<'a> ClientRequest<'a> {
@@ -62,6 +71,7 @@ impl<'a> ClientRequest<'a> {
             snapshot,
             host,
             path,
+            variant: None,
             lacks_data: Cell::new(false),
         }
     }
@@ -122,6 +132,21 @@ impl<'a> ClientRequest<'a> {
         self.path.get(self.head.uri())
     }
 
+    /// Makes routes, guards and variables see `variant` in place of the path. The backend still gets
+    /// the path as it was sent.
+    pub fn route_by(&mut self, variant: String) {
+        self.variant = Some(Box::new(RoutedVariant {
+            sent: self.sent_path().to_owned(),
+            target: with_query(&variant, self.uri().query()),
+        }));
+        self.path = CanonicalPath::of_variant(variant);
+    }
+
+    /// Returns the canonical form of the client's path, even after [`Self::route_by`].
+    pub fn sent_path(&self) -> &str {
+        self.variant.as_ref().map_or(self.path(), |it| &it.sent)
+    }
+
     /// Whether the client has sent the path in its canonical form.
     pub fn was_sent_canonical(&self) -> bool {
         self.path.is_as_sent()
@@ -144,6 +169,9 @@ impl<'a> ClientRequest<'a> {
             .get::<OriginalTarget>()
             .and_then(|original| str::from_utf8(&original.0).ok());
 
+        // A guard that judges `$request_uri` must see the spelling that it was written for.
+        let variant = self.variant.as_ref().map(|it| it.target.as_str());
+
         RequestValues {
             https: self.visitor.is_https(),
             host,
@@ -152,7 +180,8 @@ impl<'a> ClientRequest<'a> {
                 .authority
                 .map_or(host, |authority| authority_text(authority.as_value())),
             method: self.method(),
-            target: original
+            target: variant
+                .or(original)
                 .or(self.uri().path_and_query().map(|target| target.as_str()))
                 .unwrap_or("/"),
             path: self.path(),

@@ -150,6 +150,10 @@ impl CanonicalPath {
         })
     }
 
+    pub fn of_variant(path: String) -> Self {
+        Self { path: Some(path) }
+    }
+
     pub fn is_as_sent(&self) -> bool {
         self.path.is_none()
     }

@@ -17,7 +17,7 @@ use super::sender::Sender;
 use super::target::authority_text;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ForwardedInfo, is_trusted};
-use crate::exchange::headers::{request_id, strip_request};
+use crate::exchange::headers::{FROM_PROXIES, request_id, strip_request};
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::settings::RequestSettings;
 
@@ -145,6 +145,15 @@ impl<'a> Visitor<'a> {
             && version >= Version::HTTP_11
         {
             fields.insert(Known::Upgrade, protocol);
+        }
+
+        // ingress-nginx passes these on from any client, and chains of proxies rely on that.
+        if fields.contains_any(FROM_PROXIES)
+            && self.forwarded.is_none()
+            && self.sender.is_peer()
+            && !settings.is_nginx()
+        {
+            fields.remove_all(FROM_PROXIES);
         }
 
         // A subrequest or a variable may have generated the ID already, and the backend must get

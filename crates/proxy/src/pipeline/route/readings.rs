@@ -2,14 +2,14 @@
 //! the request where that is not possible (`docs/adr/0067-guards-and-readings.md`).
 //!
 //! A *reading* is a path as some backend understands it, such as `/admin` for `/admin;x`. A
-//! *variant* differs in case or in the final slash, and only counts with `guard-path-variants`.
+//! *variant* differs in case or in the final slash, and only counts if [`variants`] finds a guard.
 //!
 //! The method, the fields and the query have readings too. They can select other [`rules`], or
 //! other branches of a snippet (`docs/adr/0067-guards-and-readings.md`).
 
 mod combined;
 mod free_paths;
-mod rules;
+pub(super) mod rules;
 
 use std::mem::take;
 use std::ptr;
@@ -22,16 +22,14 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::paths::canonical_path;
-use portcullis_snapshot::routing::paths::readings::{
-    PathTransform, may_have_readings, readings, variants,
-};
+use portcullis_snapshot::routing::paths::readings::{PathTransform, may_have_readings, readings};
 use portcullis_snippets::variables::choices::Choices;
 use portcullis_telemetry::reasons::Reason;
 
 use self::combined::{Conflict, RoutedReading, combine};
 use super::matched::OtherReadings;
 use super::view::RouteView;
-use super::{guests, matching, snippets};
+use super::{guests, matching, snippets, variants};
 use crate::exchange::handles::Handle;
 use crate::pipeline::access::addresses::{self, AddressRequirement};
 use crate::pipeline::receive::request::ClientRequest;
@@ -49,16 +47,18 @@ pub fn check(
 ) -> Result<Option<Box<OtherReadings>>, Box<Refusal>> {
     let depends_on_snippet = scripted
         .is_some_and(|scripted| scripted.selected_by.is_some() || !scripted.choices.is_empty());
-    if !view.needs_readings && !depends_on_snippet && !may_have_readings(view.request.path()) {
+    // `was_sent_canonical` is false too if the request is routed by a variant.
+    let is_plain = view.request.was_sent_canonical() && !may_have_readings(view.request.path());
+    if !view.needs_readings && !depends_on_snippet && is_plain {
         return Ok(None);
     }
     check_all(view, host, route, scripted)
 }
 
 /// Combines the guards (access restrictions) of the other ways that a backend could read the
-/// request, its readings, with the guards of `route`. For variants, which differ only in case or a
-/// trailing slash, and for a path that a snippet has rewritten, no guard can run in place of the
-/// route's own. Guards are then only compared, and a stricter one refuses the request.
+/// request, its readings, with the guards of `route`. For a path that a snippet has rewritten, no
+/// guard can run in place of the route's own. Guards are then only compared, and a stricter one
+/// refuses the request.
 #[inline(never)]
 fn check_all(
     view: &RouteView<'_>,
@@ -96,16 +96,20 @@ fn check_all(
         return Err(hidden_value());
     }
 
-    let others = other_readings(request.path())?;
-    let mut is_hidden = served.hides_variant(request.path(), &others);
-
     // `selected_by` is set if a rewrite has selected the route. The backend gets that target, so
     // its readings count too.
-    if let Some(target) = scripted.and_then(|scripted| scripted.selected_by.as_deref()) {
-        is_hidden |= served.rewrite_hides_path(target)?;
-    }
-    if is_hidden {
+    if let Some(target) = scripted.and_then(|scripted| scripted.selected_by.as_deref())
+        && served.rewrite_hides_path(target)?
+    {
         return Err(hidden_path());
+    }
+
+    // If the request is routed by a variant, the path as it was sent is one more reading.
+    let sent = request.sent_path();
+    let mut others = other_readings(sent)?;
+    others.extend(served.guarded_variants(sent, &others));
+    if sent != request.path() {
+        others.push(sent.to_owned());
     }
 
     // Collect the routes for the other readings of the path, then for the other readings of the
@@ -183,12 +187,8 @@ pub fn check_rewritten(
         canonical_path(path).map_err(|error| ambiguous(format!("after a rewrite, {error}")))?;
     // The backend could read the rewritten path in several ways too.
     let mut candidates = other_readings(&path)?;
+    candidates.extend(served.guarded_variants(&path, &candidates));
     candidates.push(path.into_owned());
-    let variants: Vec<_> = candidates
-        .iter()
-        .flat_map(|path| served.guarded_variants(path))
-        .collect();
-    candidates.extend(variants);
 
     // The backend is `service` in any case, so only the guards in front of that Service can be
     // bypassed.
@@ -369,7 +369,7 @@ impl<'a> ServedRequest<'a> {
         let is_hidden = others
             .iter()
             .any(|reading| self.is_elsewhere(reading, path))
-            || self.hides_variant(path, &others);
+            || !self.guarded_variants(path, &others).is_empty();
 
         let mut paths = others.iter().map(String::as_str).chain([path]);
         if paths.any(|path| self.hidden_rules(path).next().is_some()) {
@@ -581,44 +581,13 @@ impl<'a> ServedRequest<'a> {
         }
     }
 
-    /// Whether a variant of `path` or of its `readings` has a guard that the serving rule lacks.
-    fn hides_variant(&self, path: &str, readings: &[String]) -> bool {
-        let all = readings.iter().map(String::as_str).chain([path]);
-        all.flat_map(|path| self.guarded_variants(path))
-            .any(|variant| {
-                let (_, route) = self.find(&variant);
-                route.is_some_and(|route| route.guard_missing_from(self.rule).is_some())
-                    || self.hidden_rules(&variant).next().is_some()
-            })
-    }
-
-    /// Returns the variants of `path` that select a rule with `guard-path-variants`. A rule that
-    /// matches `path` itself does not count, because a more specific rule is meant to take that
-    /// path from it.
-    fn guarded_variants(&self, path: &str) -> Vec<String> {
-        let hosts = self
-            .snapshot
-            .hosts_for(self.request.visitor().connection.site, self.request.host());
-        let configured = hosts
-            .map(|host| &host.guard_index.with_variants)
-            .filter(|paths| !paths.is_empty());
-
-        let is_guarded = |variant: &String| match self.find(variant) {
-            (Some(host), Some(route)) if route.guards_variants() => {
-                let matching = host.all_routes_for(path, self.request.head().into());
-                !matching.into_iter().any(|other| Arc::ptr_eq(other, route))
-            }
-            _ => self.hidden_rules(variant).any(|(_, rule)| {
-                rule.guards_variants()
-                    && !self
-                        .hidden_rules(path)
-                        .any(|(_, other)| Arc::ptr_eq(other, rule))
-            }),
-        };
-
-        configured
-            .flat_map(|paths| variants(path, paths))
-            .filter(is_guarded)
+    /// Returns the variants of `path` and of its `readings` that have a guard which the serving rule
+    /// lacks.
+    fn guarded_variants(&self, path: &str, readings: &[String]) -> Vec<String> {
+        let all = [path]
+            .into_iter()
+            .chain(readings.iter().map(String::as_str));
+        all.flat_map(|path| variants::guarded(self.request, self.snapshot, path, self.rule))
             .collect()
     }
 

@@ -1,6 +1,6 @@
 //! Policies of one workload, and the decision for a connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use super::matching::{ConnectionAttributes, ParsedAttributes, PolicyGraph, Share
 use super::{
     CONVERTED_PREFIX, MeshAction, MeshPolicy, MeshPolicyScope, RequestAttributes, STATIC_STRICT,
 };
+use crate::access::tokens::MeshTokens;
 
 /// If a workload's groups have at most this many policies and branches, they are merged into one
 /// graph, which is faster to evaluate.
@@ -123,6 +124,30 @@ impl PolicySet {
         }
     }
 
+    /// Returns `workload` with `replacements` in place of the policies with their names. Each has a
+    /// form for connections and one for HTTP requests.
+    pub fn replacing(
+        &self,
+        workload: &WorkloadPolicies,
+        replacements: &[[Arc<MeshPolicy>; 2]],
+    ) -> WorkloadPolicies {
+        let replaced: BTreeSet<_> = replacements.iter().map(|[it, _]| &it.name).collect();
+        let [for_connections, for_requests] = [0, 1].map(|form| {
+            let kept = workload
+                .policies()
+                .filter(|it| !replaced.contains(&it.name));
+            let all = kept.chain(replacements.iter().map(|forms| &forms[form]));
+            WorkloadPolicies {
+                dangling: workload.dangling.clone(),
+                ..WorkloadPolicies::sharing(all.cloned(), &self.graphs)
+            }
+        });
+        WorkloadPolicies {
+            for_requests: Some(for_requests.into()),
+            ..for_connections
+        }
+    }
+
     /// Returns whether `key` names a policy that applies to a workload in `namespace` that refers
     /// to it.
     fn can_resolve(&self, key: &ObjectName, namespace: &str) -> bool {
@@ -148,6 +173,10 @@ pub struct WorkloadPolicies {
     dangling: Vec<ObjectName>,
     /// The number of policies and branches, excluding `groups`.
     size: usize,
+    /// The policies for HTTP requests, if they differ from those for connections.
+    for_requests: Option<Box<Self>>,
+    /// The tokens whose claims those policies read.
+    pub tokens: Option<Arc<MeshTokens>>,
 }
 
 impl WorkloadPolicies {
@@ -190,7 +219,17 @@ impl WorkloadPolicies {
             dry_run,
             dangling: Vec::new(),
             size,
+            for_requests: None,
+            tokens: None,
         }
+    }
+
+    pub fn reads_requests(&self) -> bool {
+        self.for_requests.is_some()
+    }
+
+    fn for_request(&self, request: Option<&RequestAttributes>) -> &Self {
+        request.and(self.for_requests.as_deref()).unwrap_or(self)
     }
 
     fn parts(&self) -> impl Iterator<Item = &Self> {
@@ -210,7 +249,7 @@ impl WorkloadPolicies {
         connection: &ConnectionAttributes<'_>,
         request: Option<&RequestAttributes>,
     ) -> MeshDecision<'_> {
-        work::bounded(|| self.evaluate(connection, request))
+        work::bounded(|| self.for_request(request).evaluate(connection, request))
             .unwrap_or(MeshDecision::refused(DecisionReason::Undecidable, None))
     }
 
@@ -278,6 +317,7 @@ impl WorkloadPolicies {
         // Dry runs have a smaller allowance of their own. The list ends when it is used up.
         let mut allowance = Allowance::fraction(4);
         let each = self
+            .for_request(request)
             .parts()
             .flat_map(|part| &part.dry_run)
             .map_while(move |graph| {
@@ -318,7 +358,17 @@ impl WorkloadPolicies {
 
     /// Whether both make the same decisions.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.dangling == other.dangling && self.policies().eq(other.policies())
+        let for_requests = |it: &Self| {
+            it.for_requests
+                .iter()
+                .flat_map(|it| it.policies())
+                .cloned()
+                .collect::<Vec<_>>()
+        };
+        self.dangling == other.dangling
+            && self.policies().eq(other.policies())
+            && for_requests(self) == for_requests(other)
+            && self.tokens == other.tokens
     }
 
     /// Returns the references to missing policies. There should be none, and a metric reports them.
@@ -385,8 +435,8 @@ pub enum DecisionReason {
     NodeProxy,
     /// The Service uses a waypoint other than this gateway.
     OtherWaypoint,
-    /// The Service requires its waypoint for routes too, and the gateway cannot send them through
-    /// it.
+    /// The Service requires another implementation's waypoint for routes too, and the gateway cannot
+    /// send them through it.
     WaypointRequired,
 }
 

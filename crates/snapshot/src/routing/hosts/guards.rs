@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use ahash::HashMap;
 use portcullis_settings::Settings;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::access_rules::Satisfy;
@@ -17,7 +18,9 @@ use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::Limits;
 use crate::backends::clusters::ClusterKey;
 use crate::routing::fail_closed::FailClosedCause;
-use crate::routing::paths::PathMap;
+use crate::routing::paths::variants::PathSpellings;
+use crate::routing::paths::{PathMap, PathMatch};
+use crate::routing::route_policy::VariantScope;
 use crate::tls::client_auth::ClientAuth;
 
 /// One access restriction. A request that has passed a guard has also passed any equal guard.
@@ -187,14 +190,33 @@ impl Route {
         Self::has_own_credentials(self, others)
     }
 
-    /// Returns whether `guard-path-variants` is set. It counts as set if its value or the whole
-    /// object is refused.
-    pub fn guards_variants(&self) -> bool {
-        self.policy.guards_variants
-            || matches!(
-                self.action.cause(),
-                Some(FailClosedCause::Annotation("guard-path-variants") | FailClosedCause::Object)
-            )
+    /// Returns whether this route has a guard that `serving` lacks, and that covers the variants of
+    /// its path which `serving` forwards.
+    pub fn guards_variants_at(&self, serving: &Self) -> bool {
+        let mut missing = self.guards().filter(|guard| !serving.has_guard(*guard));
+        match self.policy.variants {
+            VariantScope::None => false,
+            VariantScope::AnyService => missing.next().is_some(),
+            // Redirects and rewrites often lead from one variant to another, and would loop.
+            VariantScope::OwnService => {
+                let denies = |guard| match guard {
+                    Guard::Answer(RouteAction::Redirect(_)) => false,
+                    Guard::Script(snippet) => snippet.may_deny(),
+                    _ => true,
+                };
+                missing.any(denies) && self.stands_before(serving)
+            }
+        }
+    }
+
+    /// Returns whether this route guards a Service of `serving`. A fixed response names none, and
+    /// stands for those of its namespace.
+    pub fn stands_before(&self, serving: &Self) -> bool {
+        if let RouteAction::Respond(_) = self.action {
+            return self.owner.namespace == serving.owner.namespace;
+        }
+        let backends = serving.backends();
+        backends.iter().any(|key| self.is_in_front_of(&key.service))
     }
 
     pub fn has_guard(&self, guard: Guard<'_>) -> bool {
@@ -238,8 +260,8 @@ fn script(snippet: Option<&Snippet>) -> Option<Guard<'_>> {
 pub struct GuardIndex {
     /// The host or one of its routes has a guard.
     pub has_guards: bool,
-    /// The paths of the guarded routes with [`Route::guards_variants`].
-    pub with_variants: Box<[Arc<str>]>,
+    /// The paths of the guarded routes, if a variant of one could select another route.
+    pub spellings: Option<Box<PathSpellings>>,
     /// A route has conditions on the method, the fields or the query.
     pub has_conditions: bool,
     /// Even a request with an unambiguous path can bypass a guard, through a path variant or a
@@ -259,40 +281,47 @@ impl GuardIndex {
         let is_guarded = host_guards(client_auth, snippet).next().is_some();
         let mut has_guards = is_guarded;
         let mut has_conditions = false;
-        let mut needs_readings = false;
-        let mut with_variants = Vec::new();
+        let mut needs_readings = snippet.is_some_and(has_denying_location);
+        let mut stems = Vec::new();
+        let patterns: HashMap<_, _> = routes.patterns().collect();
 
-        for route in routes.iter().flat_map(Route::with_alternatives) {
-            if route.conditions().is_some() {
-                has_conditions = true;
+        for (kind, path, first) in routes.entries() {
+            for route in Route::with_alternatives(first) {
+                if route.conditions().is_some() {
+                    has_conditions = true;
 
-                // A backend may read the request as meeting these conditions, so the guards must be
-                // checked for every reading. That matters only if the host or this route has a
-                // guard.
-                needs_readings |= is_guarded || route.restricts_access();
-            }
-            if !route.restricts_access() {
-                continue;
-            }
+                    // A backend may read the request as meeting these conditions, so the guards must
+                    // be checked for every reading. That matters only if the host or this route has
+                    // a guard.
+                    needs_readings |= is_guarded || route.restricts_access();
+                }
+                if !route.restricts_access() {
+                    continue;
+                }
 
-            has_guards = true;
+                has_guards = true;
+                let own_snippet = route.policy.snippet.as_deref();
+                needs_readings |= own_snippet.is_some_and(has_denying_location);
 
-            // With `guard-path-variants`, the guard also covers other spellings, because a backend
-            // that ignores case or a trailing slash may serve this path for a request that matched
-            // another route.
-            if route.guards_variants() {
-                needs_readings = true;
-                with_variants.push(route.path.clone());
+                // `/` has no other spelling.
+                if path != "/" && route.policy.variants != VariantScope::None {
+                    let pattern = patterns.get(path).filter(|_| kind == PathMatch::Pattern);
+                    stems.push(pattern.map_or(path, |pattern| pattern.stem()));
+                }
             }
         }
 
-        // The alternatives for one path are adjacent.
-        with_variants.dedup();
+        let spellings = (!stems.is_empty()).then(|| Box::new(PathSpellings::new(stems)));
         Self {
             has_guards,
-            with_variants: with_variants.into(),
             has_conditions,
-            needs_readings,
+            needs_readings: needs_readings || spellings.is_some(),
+            spellings,
         }
     }
+}
+
+fn has_denying_location(snippet: &Snippet) -> bool {
+    snippet.locations.iter().any(|it| it.snippet.may_deny())
+        || snippet.server.as_deref().is_some_and(has_denying_location)
 }

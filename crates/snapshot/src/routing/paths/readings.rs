@@ -4,8 +4,6 @@
 //! serve `/admin` for a request that matched `/`. Each such path is a *reading*, and a request must
 //! pass the guards of all its readings (`docs/adr/0067-guards-and-readings.md`).
 
-use std::sync::Arc;
-
 use memchr::memchr2;
 use portcullis_base::work;
 
@@ -13,8 +11,6 @@ use super::canonical::{PathError, assembled_path};
 
 /// Work units for one step on one byte.
 const BYTE_COST: usize = 8;
-/// Work units to compare a path with a configured one, besides one for each byte.
-const COMPARISON_COST: usize = 20;
 /// The reserved characters that are valid in a segment (RFC 3986, section 3.3).
 const RESERVED_IN_SEGMENT: &[u8] = b"!$&'()*+,:;=@";
 
@@ -105,30 +101,6 @@ pub fn readings(path: &str, steps: &[PathTransform]) -> Result<Vec<String>, Path
         current = next;
         expanded += 1;
     }
-}
-
-/// Returns the paths that a backend may treat as equal to `path` if it ignores case and a trailing
-/// slash, as far as they can select a route with one of the `configured` paths. Regular expressions
-/// count as lower case.
-pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
-    // If the path starts with a configured path in a different case, use the configured spelling.
-    let respelled = configured
-        .iter()
-        .take_while(|own| work::spend(COMPARISON_COST + own.len()))
-        .filter_map(|own| {
-            let own = own.trim_end_matches('/');
-            let (start, rest) = path.split_at_checked(own.len())?;
-            (start != own && start.eq_ignore_ascii_case(own)).then(|| format!("{own}{rest}"))
-        });
-    let mut all: Vec<_> = respelled
-        .chain([path.to_ascii_lowercase(), path.to_owned()])
-        .collect();
-    all.dedup();
-
-    let toggled: Vec<_> = all.iter().map(|path| toggle_trailing_slash(path)).collect();
-    all.extend(toggled);
-    all.retain(|variant| !variant.is_empty() && variant != path);
-    all
 }
 
 pub(crate) fn toggle_trailing_slash(path: &str) -> String {
@@ -224,17 +196,6 @@ mod tests {
             allowance.left()
         );
         assert!(work::bounded(|| readings(&path.repeat(30), &PathTransform::ALL)).is_none());
-    }
-
-    #[test]
-    fn variants_have_the_configured_case() {
-        let configured = ["/Admin/".into(), "/other".into()];
-        assert_eq!(
-            sorted(variants("/ADMIN/X", &configured)),
-            "/ADMIN/X/ /Admin/X /Admin/X/ /admin/x /admin/x/"
-        );
-        assert_eq!(sorted(variants("/other/", &configured)), "/other");
-        assert_eq!(sorted(variants("/", &configured)), "");
     }
 
     proptest! {

@@ -6,7 +6,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use portcullis_base::pem;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, TrustFile};
 
@@ -32,10 +31,6 @@ impl Tree {
         Some(match certificates {
             _ if !is_at_top => TrustFile::InSubfolder,
             None => TrustFile::Invalid("is empty or damaged: save the CA certificate again"),
-            // The list would be ignored, and its revoked certificates accepted.
-            Some(bytes) if pem::has_revocation_list(bytes) => {
-                TrustFile::Invalid("has a revocation list: use a Secret with ca.crt and ca.crl")
-            }
             Some(bytes) => TrustFile::Certificates(bytes.to_vec()),
         })
     }

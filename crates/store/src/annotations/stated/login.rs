@@ -11,6 +11,7 @@ use portcullis_snippets::Snippet;
 use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{StatedExternalAuth, SubrequestServer};
+use crate::routes::references::SecretNameError;
 
 /// The default of `auth-cache-duration`: `200 202 401 5m`.
 const CACHED_STATUSES: [StatusCode; 3] = [
@@ -28,6 +29,7 @@ pub type Lifetimes = Box<[(StatusCode, Duration)]>;
 pub struct StatedLogin {
     pub url: Option<LocationTemplate>,
     pub server: SubrequestServer,
+    pub ca_secret: Option<Result<ObjectName, SecretNameError>>,
     pub method: Option<Method>,
     pub sign_in: Option<Box<str>>,
     pub sign_in_parameter: Option<Box<str>>,
@@ -50,6 +52,7 @@ impl StatedLogin {
         Some(Box::new(StatedExternalAuth {
             url: self.url?,
             server: self.server,
+            ca_secret: self.ca_secret,
             method: self.method.unwrap_or(Method::GET),
             sign_in: self.sign_in.and_then(|url| {
                 RequestText::parse_with_own(&with_return_url(&url, parameter), &self.variables).ok()

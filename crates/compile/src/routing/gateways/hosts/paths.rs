@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use http::header::CONTENT_TYPE;
+use portcullis_base::diagnostics::{Effect, Finding, Reason, quoted};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::routing::hosts::{Conditional, Route, RouteAction};
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
@@ -147,6 +148,8 @@ impl HostBuilder<'_, '_> {
             )
         });
 
+        self.put_guarded_first(target, &mut candidates);
+
         // After a match without conditions, only a match of the other kind (gRPC or not) can still
         // get requests.
         let mut has_grpc = false;
@@ -187,6 +190,42 @@ impl HostBuilder<'_, '_> {
             next = Some(Arc::new(route));
         }
         next
+    }
+
+    /// Moves each guarded match before the open ones of its namespace that have the same
+    /// conditions. A second definition must not remove a guard.
+    fn put_guarded_first(&mut self, target: RuleTarget<'_>, candidates: &mut [RuleCandidate<'_>]) {
+        for position in 1..candidates.len() {
+            let guarded = candidates[position];
+            if !is_guarded(&guarded) || guarded.route.annotated.iter().any(|it| it.is_refused()) {
+                continue;
+            }
+
+            let owner = &guarded.route.owner;
+            let is_open_twin = |other: &RuleCandidate<'_>| {
+                other.route.owner.kind == owner.kind
+                    && other.route.owner.shares_namespace_with(owner)
+                    && other.matched.conditions == guarded.matched.conditions
+                    && !is_guarded(other)
+            };
+            let Some(first) = candidates[..position].iter().position(is_open_twin) else {
+                continue;
+            };
+
+            let open = candidates[first];
+            let message = format!(
+                "Path {} of host {} belongs to the guarded {}: change the match or the host.",
+                quoted(&open.matched.path),
+                target.host,
+                owner.object()
+            );
+            let finding = Finding::warning(Reason::PathGuardedElsewhere, message)
+                .with_effect(Effect::Ignored);
+            let field = format!("spec.rules[{}]", open.position.0);
+            self.found
+                .push(finding.at(open.route.owner.object(), field));
+            candidates[first..=position].rotate_right(1);
+        }
     }
 
     /// Returns the redirect from the oldest route with `app-root`. The redirect of a guest, a
@@ -270,6 +309,10 @@ fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
         by_path.entry((*kind, path)).or_default().push(candidate);
     }
     by_path
+}
+
+fn is_guarded(RuleCandidate { route, rule, .. }: &RuleCandidate<'_>) -> bool {
+    rule.filters.guard.is_some() || route.annotated.iter().any(|set| set.guards_own_rules())
 }
 
 /// Returns whether this is a GRPCRoute match that names no service or method.

@@ -11,6 +11,7 @@ use portcullis_snapshot::access::oidc::{
 };
 use portcullis_tokens::claims::{JwtClaims, escape_list_item};
 use portcullis_tokens::rules::is_affirmative;
+use portcullis_tokens::vendors;
 use serde_json::Value;
 
 use super::session::LoginSession;
@@ -129,10 +130,22 @@ fn values_for<'a>(
 ) -> Vec<Cow<'a, str>> {
     match (&*condition.name, address) {
         (EMAIL, Some((address, _))) => vec![address.to_ascii_lowercase().into()],
-        (EMAIL_DOMAIN, Some((_, domain))) => vec![domain.to_ascii_lowercase().into()],
-        (EMAIL | EMAIL_DOMAIN, None) => Vec::new(),
+        (EMAIL_DOMAIN, Some((_, domain))) if !is_private_google_account(claims, domain) => {
+            vec![domain.to_ascii_lowercase().into()]
+        }
+        (EMAIL | EMAIL_DOMAIN, _) => Vec::new(),
         _ => claims.values(condition.claim()),
     }
+}
+
+/// Whether a private Google account was created with an address at `domain`. It outlives the job
+/// that came with the address. Only a company's own accounts have the `hd` claim.
+fn is_private_google_account(claims: &JwtClaims, domain: &str) -> bool {
+    claims
+        .text("iss")
+        .is_some_and(|iss| vendors::issuer_matches(vendors::GOOGLE, iss, None))
+        && claims.text("hd").is_none()
+        && !domain.eq_ignore_ascii_case("gmail.com")
 }
 
 /// Returns the groups for the backend: all values of the configured claim, or else the groups that
@@ -162,8 +175,10 @@ fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &LoginCondition
 /// Returns the email address and its domain, if the provider has verified it and no parser could
 /// find another domain in it.
 fn verified_email(claims: &JwtClaims) -> Option<(&str, &str)> {
-    // Some providers send the boolean as a string.
-    let is_true = |value: &Value| *value == true || *value == "true";
+    // Some providers send the boolean as a string or a digit.
+    let is_true = |value: &Value| {
+        *value == true || *value == 1 || matches!(value.as_str(), Some("true" | "True" | "1"))
+    };
     // In Entra ID, `xms_edov` says that the domain's owner has verified the address.
     let verified = [EMAIL_VERIFIED, "xms_edov"]
         .iter()
@@ -217,6 +232,8 @@ mod tests {
         for (email, verified, passes) in [
             ("ann@shop.test", json!(true), true),
             ("Ann@SHOP.test", json!("true"), true),
+            ("ann@shop.test", json!("1"), true),
+            ("ann@shop.test", json!("0"), false),
             ("ann@shop.test", json!(false), false),
             ("ann@shop.test", json!(null), false),
             ("ann@other.test@shop.test", json!(true), false),
@@ -233,6 +250,15 @@ mod tests {
                 assert_eq!(is_allowed(rules, &claims(&user)), passes, "{rules}: {user}");
             }
         }
+    }
+
+    #[test]
+    fn a_private_google_account_has_no_company_domain() {
+        let mut user = json!({"iss": vendors::GOOGLE, "sub": "1", "email": "ann@shop.test", "email_verified": true});
+        assert!(!is_allowed("email_domain = shop.test", &claims(&user)));
+        assert!(is_allowed("email = ann@shop.test", &claims(&user)));
+        user["hd"] = "shop.test".into();
+        assert!(is_allowed("email_domain = shop.test", &claims(&user)));
     }
 
     #[test]

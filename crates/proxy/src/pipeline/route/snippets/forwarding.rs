@@ -16,6 +16,7 @@ use portcullis_snapshot::routing::hosts::{
     BackendProtocol, HostConfig, Route, RouteAction, RoutePolicy,
 };
 use portcullis_snapshot::routing::paths::nginx_spelling::nginx_spelled_path;
+use portcullis_snapshot::routing::route_policy::LocationGuards;
 use portcullis_snippets::facts::RouteFact;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::proxying::{PassedTarget, ProxyOptions, ProxyPass, UpstreamService};
@@ -137,6 +138,15 @@ fn enter_locations(
     parent: LocationParent,
     scripted: &mut SnippetState,
 ) -> Result<(), Box<Refusal>> {
+    if parent == LocationParent::Host
+        && let Some(guards) = guards_of_location(route, scripted).cloned()
+    {
+        route.owner = guards.owner;
+        for rule in guards.authentication.rules() {
+            policy.authentication.set(rule.clone());
+        }
+    }
+
     let options = proxy_options(route, scripted, parent);
     override_policy(policy, &options);
     policy.redirect = scripted.https_redirect.unwrap_or(policy.redirect);
@@ -182,6 +192,15 @@ fn enter_locations(
         }
     }
     Ok(())
+}
+
+/// Returns the guards that the outermost location keeps from the object with its `server-snippet`.
+fn guards_of_location<'a>(route: &'a Route, scripted: &SnippetState) -> Option<&'a LocationGuards> {
+    let entered = scripted.locations.first()?;
+    let servers = route.guest_server().into_iter().chain(&scripted.host);
+    let mut locations = servers.flat_map(|server| &server.locations);
+    let location = locations.find(|location| Arc::ptr_eq(&location.snippet, entered))?;
+    route.policy.guards_of_location(&location.path)
 }
 
 /// Returns the options in the innermost location, which inherits from the enclosing blocks.

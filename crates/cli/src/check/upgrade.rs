@@ -1,0 +1,229 @@
+//! `portcullis check --upgrade`: lists the routes that are closed, and those that behave differently
+//! than in version 0.6.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
+use portcullis_compile::verifies_backend;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh::mesh_services::Waypoint;
+use portcullis_snapshot::routing::hosts::{HostConfig, Route};
+use portcullis_store::Store;
+use portcullis_store::objects::Kind;
+use portcullis_store::routes::RouteSet;
+
+use crate::examine::routes::Routes;
+use crate::examine::{OfflineGateway, stricter};
+
+/// The maximum number of routes that one message names.
+const MAX_LISTED: usize = 20;
+
+/// Returns one diagnostic for each object and change, with the routes that it affects.
+pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
+    let snapshot = &examined.compiled.snapshot;
+    let mut routes = BTreeMap::<_, BTreeSet<_>>::new();
+
+    // A backend without endpoints fails too, but no upgrade causes that.
+    let closing = examined.diagnostics.iter().filter(|it| it.effect.closes());
+    let closing: HashSet<_> = closing.map(|it| it.reason).collect();
+    for closed in Routes::of(examined).closed() {
+        if closing.contains(&closed.reason) || closed.reason == Reason::PolicyDenies {
+            let cause = closed.cause.as_ref().unwrap_or(&closed.route.object);
+            let message = format!("closed until you correct {} of {cause}", closed.reason);
+            let targets = routes.entry((closed.route.object.clone(), message));
+            targets.or_default().insert(closed.route.target.to_string());
+        }
+    }
+
+    for host in hosts(snapshot) {
+        let rules = host.routes.iter().flat_map(Route::with_alternatives);
+        for route in rules
+            .chain(&host.location_route)
+            .chain(&host.guest_location_routes)
+        {
+            let mut messages = of_guards(host, route);
+            messages.extend(of_mesh(snapshot, route));
+            if let Some(set) = annotations(&examined.store, route) {
+                messages.extend(of_annotations(examined, host, route, set));
+            }
+
+            for message in messages {
+                let object = ObjectRef::new(route.kind, &route.owner);
+                let targets = routes.entry((object, message.to_owned())).or_default();
+                targets.insert(format!("{}{}", host.pattern, route.path));
+            }
+        }
+    }
+
+    let mut found = of_settings(snapshot);
+    for ((object, message), targets) in routes {
+        let mut listed = Vec::from_iter(targets.iter().take(MAX_LISTED).cloned()).join(", ");
+        if targets.len() > MAX_LISTED {
+            listed += &format!(" and {} more", targets.len() - MAX_LISTED);
+        }
+        let finding = Finding::warning(Reason::ChangedByUpgrade, format!("{listed}: {message}"));
+        found.push(examined.origins.locate(finding.at(object, "")));
+    }
+    found
+}
+
+fn hosts(snapshot: &Snapshot) -> impl Iterator<Item = &HostConfig> {
+    let sites = snapshot.gateways.0.values();
+    let listeners = sites.flat_map(|site| site.listeners.values());
+    let of_gateways = listeners.flat_map(|listener| listener.hosts.values());
+    let all = snapshot.ingresses.hosts.values().chain(of_gateways);
+    all.map(|host| &**host)
+}
+
+fn annotations<'a>(store: &'a Store, route: &Route) -> Option<&'a RouteSet> {
+    if route.kind == Kind::Ingress {
+        return store.routes_of(&route.owner).map(|set| &**set);
+    }
+    let key = (route.kind, route.owner.clone());
+    store.gateways().route(&key)?.annotated.as_deref()
+}
+
+fn of_guards(host: &HostConfig, route: &Route) -> Vec<&'static str> {
+    let mut found = Vec::new();
+    if stricter::guarded_variant(host, route).is_some() {
+        found.push(
+            "the guard also covers the path in another case, and with or without a final slash. If \
+             that is a different page, give it a rule, or set guard-path-variants: \"false\"",
+        );
+    }
+    if stricter::reserves_identity_headers(host, route) {
+        found.push(
+            "clients can no longer send the headers in auth-response-headers to any path of the \
+             host. If a public path needs one, use another name there",
+        );
+    }
+    if route.policy.location_guards.is_some() {
+        found.push(
+            "the locations in server-snippet require the API key, token or login of their object. \
+             Move a public location to an object without them",
+        );
+    }
+
+    let mut checks = host
+        .client_rules(Some(route))
+        .iter()
+        .filter_map(|it| it.check());
+    if checks.any(|check| check.authorities.trust().current_lists().next().is_some()) {
+        found.push(
+            "a CRL beside the CA applies under any key, and ends a revoked client's open streams. \
+             Remove a list that you do not keep current",
+        );
+    }
+    found
+}
+
+fn of_annotations(
+    examined: &OfflineGateway,
+    host: &HostConfig,
+    route: &Route,
+    set: &RouteSet,
+) -> Vec<&'static str> {
+    let mut found = Vec::new();
+    if stricter::verifies_auth_url(&set.effects, route) {
+        found.push(
+            "the server of auth-url needs a certificate from a public CA. For another CA, set \
+             auth-ca-secret",
+        );
+    }
+    if let Some(tls) = &set.effects.backend.tls
+        && tls.verify.is_none()
+        && verifies_backend(tls, &examined.store)
+    {
+        found.push(
+            "the backend is verified with the CA in proxy-ssl-secret. Name its certificate in \
+             proxy-ssl-name, or set proxy-ssl-verify: \"off\"",
+        );
+    }
+
+    let required = &set.host_effects.client_certificates;
+    if required
+        .subject
+        .iter()
+        .flatten()
+        .any(|it| it.is_for_whole_attributes())
+    {
+        found.push(
+            "auth-tls-match-cn must match whole attributes. To allow longer names, end it with .*",
+        );
+    }
+    if required.secret.is_some()
+        && !required.is_for_own_paths
+        && host.is_guest(route)
+        && host.client_auth.is_none()
+    {
+        found.push(
+            "the paths of other namespaces on this host no longer require a client certificate. To \
+             keep that, set auth-tls-scope: host",
+        );
+    }
+    found
+}
+
+fn of_mesh(snapshot: &Snapshot, route: &Route) -> Vec<&'static str> {
+    let workloads = &snapshot.workloads;
+    let mut found = Vec::new();
+    for key in route.backends() {
+        let of_service = workloads.route_waypoint(&key.service);
+        if of_service.is_some_and(|it| !matches!(*it.waypoint, Waypoint::Other)) {
+            found.push(
+                "the policies of the Service's waypoint apply. To exempt routes, label the Service \
+                 with istio.io/ingress-use-waypoint=false",
+            );
+        }
+
+        let endpoints = snapshot
+            .clusters
+            .get(key)
+            .into_iter()
+            .flat_map(|it| it.endpoints.iter());
+        let mut pods =
+            endpoints.flat_map(|it| workloads.at(it.policy_address().ip(), &key.service.namespace));
+        if pods.any(|pod| pod.policies.reads_requests()) {
+            found.push(
+                "the backend's AuthorizationPolicies are enforced with their HTTP attributes, and \
+                 CUSTOM denies. Check their rules, or delete those that you do not want",
+            );
+        }
+    }
+    found
+}
+
+fn of_settings(snapshot: &Snapshot) -> Vec<Diagnostic> {
+    let settings = &snapshot.settings;
+    let changed = |field: &str, message: &str| {
+        Diagnostic::general(Severity::Warning, field, Reason::ChangedByUpgrade, message)
+    };
+
+    let mut found = Vec::new();
+    if settings.hsts
+        && settings.hsts_include_subdomains.is_none()
+        && !settings.hsts_covers_subdomains()
+        && hosts(snapshot).any(|host| host.has_tls)
+    {
+        found.push(changed(
+            "hsts-include-subdomains",
+            "HSTS no longer covers subdomains. To keep that, set this to true",
+        ));
+    }
+
+    let has_ranges =
+        !settings.whitelist_source_range.is_empty() || !settings.denylist_source_range.is_empty();
+    for (field, services) in [
+        ("tcp-services-configmap", &settings.tcp_services_configmap),
+        ("udp-services-configmap", &settings.udp_services_configmap),
+    ] {
+        if services.is_some() && has_ranges && !settings.is_nginx() {
+            found.push(changed(
+                field,
+                "the allowlist and the denylist of the settings apply to these ports. Add their \
+                 clients, or move the lists to the routes",
+            ));
+        }
+    }
+    found
+}
