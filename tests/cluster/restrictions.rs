@@ -178,3 +178,38 @@ fn migrate_warns_of_a_policy_of_another_implementation() {
         "{output:?}"
     );
 }
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn check_lists_what_an_upgrade_closes_with_the_settings_of_the_cluster() {
+    let plane = ControlPlane::start_private();
+    plane.apply(
+        "---\n{apiVersion: v1, kind: ConfigMap, metadata: {namespace: default, name: strict}}
+---\n{apiVersion: v1, kind: ConfigMap, metadata: {namespace: default, name: lenient}, data: {strict-guards: 'false'}}
+---\n{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: portcullis},
+  spec: {controller: portcullis.dev/ingress-controller}}
+---\n{apiVersion: networking.k8s.io/v1, kind: Ingress,
+  metadata: {namespace: default, name: web, annotations: {portcullis.dev/auth-secret: ''}},
+  spec: {ingressClassName: portcullis, rules: [{host: a.example, http: {paths: [
+    {path: /admin, pathType: Prefix, backend: {service: {name: kubernetes, port: {number: 443}}}}]}}]}}",
+    );
+    let check = |config_map: &str| {
+        let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+            .args(["check", "--upgrade", "--cluster", config_map])
+            .env("KUBECONFIG", plane.kubeconfig())
+            .output()
+            .unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+
+    let closed = "a.example/admin: closed until you correct EmptyAnnotation";
+    for (config_map, expected, is_closed) in [
+        ("default/strict", "EmptyAnnotation", true),
+        ("default/lenient", "EmptyAnnotation", false),
+        ("default/missing", "does not exist", false),
+    ] {
+        let report = check(config_map);
+        assert!(report.contains(expected), "{report}");
+        assert_eq!(report.contains(closed), is_closed, "{report}");
+    }
+}

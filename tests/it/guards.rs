@@ -4,6 +4,7 @@ pub mod access;
 pub mod admin_routes;
 pub mod api_keys;
 pub mod cross_namespace;
+mod defaults;
 pub mod external_auth;
 pub mod limits;
 pub mod matching_limit;

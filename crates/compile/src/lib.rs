@@ -362,7 +362,8 @@ pub fn compile(
     routing.check_hosts(input, &listeners.hosts, out);
 
     // The routes determine how a backend's problem affects clients.
-    backends::update::report_problems(input, previous, &routing.gateways.assessments, out);
+    let served = &routing.gateways.assessments;
+    backends::update::report_problems(input, previous, served, &listeners.hosts, out);
 
     // No later phase reads these results.
     routing::state::compile_globals(input, out);

@@ -28,14 +28,28 @@ impl RouteSet {
     /// Returns whether the set's rules keep some clients from their backends. A guard for the whole
     /// host does not count, because it covers any rule that takes their place.
     pub fn guards_own_rules(&self) -> bool {
+        let certificates = &self.host_effects.client_certificates;
+        if self.has_own_client_rule() && certificates.requires_certificate() {
+            return true;
+        }
         self.guards.iter().any(|guard| match guard.name {
             "guard-path-variants" => false,
             "configuration-snippet" => self.effects.snippet.iter().any(|it| it.may_deny()),
-            name => {
-                guard.class.hides_backend()
-                    && !covers_host(name, &self.host_effects.client_certificates)
-            }
+            name if name.starts_with("auth-tls-") => false,
+            name => guard.class.hides_backend() && !covers_host(name, certificates),
         })
+    }
+
+    /// Returns whether no guard is lost if another rule takes the place of one of the set's.
+    pub fn has_open_rules(&self) -> bool {
+        !self.guards_own_rules() && !self.has_own_client_rule()
+    }
+
+    /// A rule without a CA never becomes the host's rule.
+    fn has_own_client_rule(&self) -> bool {
+        let certificates = &self.host_effects.client_certificates;
+        certificates.verification().is_some()
+            && (certificates.is_for_own_paths || certificates.secret.is_none())
     }
 
     /// Returns the effect on clients if `winner` gets requests that this set also matches.

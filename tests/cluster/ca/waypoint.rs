@@ -7,7 +7,7 @@ use portcullis::testing::certificates::PemPair;
 use portcullis::testing::eventually;
 use portcullis::testing::hbone::NodeProxy;
 
-use super::installing::{install_chart, start_gateway};
+use super::installing::{install_chart, start_ca, start_gateway};
 use super::{ControlPlane, identity};
 use crate::backend::Backend;
 use crate::chart::helm;
@@ -44,11 +44,8 @@ fn a_gateway_and_a_label_make_a_waypoint() {
     let (helm, plane) = (helm(), ControlPlane::start_private());
     apply_crds(&plane);
     crate::gateway_api::apply_crds(&plane, &["gatewayclasses", "gateways"]);
-    install_chart(
-        &helm,
-        &plane,
-        "ca.enabled=true,ca.mode=Gateway,mesh.enabled=true",
-    );
+    install_chart(&helm, &plane, "ca.enabled=true,mesh.enabled=true");
+    let _ca = start_ca(&plane);
     let (_gateway, _, port) = start_gateway(&plane);
     plane.namespace("mesh");
     let [frontend, web] = ["frontend", "web"].map(|account| {

@@ -418,7 +418,7 @@ fn a_mistake_in_the_yaml_of_annotations_opens_no_route() {
         (format!("{KEY}:192.0.2.1"), 503),
         (format!("{{{KEY}:192.0.2.1}}"), 503),
         (format!("{{{KEY}: 10}}"), 503),
-        ("{portcullis.dev/api-key-secret: null}".into(), 200),
+        ("{portcullis.dev/api-key-secret: null}".into(), 503),
     ];
     let mut setup = Setup::new().service("web", &[backend.address()]);
     for (host, (annotations, _)) in cases.iter().enumerate() {

@@ -102,7 +102,7 @@ fn the_same_guard_on_both_routes_is_enough() {
 }
 
 #[test]
-fn annotation_extends_a_guard_to_case_and_trailing_slash() {
+fn a_guard_covers_case_and_trailing_slash() {
     let web = Backend::echo();
     let variants = ("guard-path-variants", "true");
     let routes = [
@@ -121,15 +121,15 @@ fn annotation_extends_a_guard_to_case_and_trailing_slash() {
         &site(&web, &routes).start(),
         &[
             ("/Admin/a", 403),
-            ("/admin/a", 400),
-            ("/ADMIN;x", 400),
+            ("/admin/a", 403),
+            ("/ADMIN;x", 403),
             ("/Admin/Login", 200),
             ("/Administration", 200),
-            ("/Metrics/", 400),
-            ("/metrics/", 400),
+            ("/Metrics/", 403),
+            ("/metrics/", 403),
             ("/metrics/a", 200),
-            ("/PLAIN/", 200),
-            ("/TYPO", 400),
+            ("/PLAIN/", 403),
+            ("/TYPO", 403),
         ],
     );
 }

@@ -232,6 +232,7 @@ fn a_guest_can_require_client_certificates_but_not_redirect() {
     );
     let requiring = |it: Ingress| {
         it.annotation("auth-tls-secret", "ca")
+            .own_annotation("auth-tls-scope", "host")
             .annotation("auth-tls-error-page", "https://blog.test/")
     };
     let gateway = setup(tenants)

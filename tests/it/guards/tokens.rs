@@ -502,7 +502,7 @@ fn nothing_reads_a_claim_header_of_the_client() {
     let fields = bearer(&issuer.token(json!({}))) + "X-User: root\r\n";
     for (host, target, user) in [
         ("a", "/", Some("ann")),
-        ("a", "/download", None),
+        ("a", "/download", Some("ann")),
         ("any", "/last?access_token=eyJ", Some("ann")),
     ] {
         let response = gateway.client().ask(format!(

@@ -1,4 +1,4 @@
-//! `check` and `migrate` warn about configuration that looks like a restriction but has no effect.
+//! `check` and `migrate` report configuration that looks like a restriction, but that nothing enforces.
 
 use std::fs;
 
@@ -48,7 +48,7 @@ fn warnings(place: &str, annotation: &str, more: &str) -> Vec<String> {
             .arg(folder.path())
             .output()
             .unwrap();
-        assert!(output.status.success(), "{output:?}");
+        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
     let [checked, migrated] =
@@ -58,8 +58,11 @@ fn warnings(place: &str, annotation: &str, more: &str) -> Vec<String> {
                 .as_array()
                 .into_iter()
                 .flatten()
-                .filter(|it| it["severity"] == "warning");
-            all.map(|it| it["message"].as_str().unwrap().to_owned())
+                .filter(|it| it["severity"] != "info");
+            let messages = all.map(|it| it["message"].as_str().unwrap());
+            // With the ingress-nginx class, which `migrate` assumes, fewer of them close a route.
+            messages
+                .map(|it| it.replace(" Requests get 503 until this is corrected.", ""))
                 .collect::<Vec<_>>()
         });
     assert_eq!(checked, migrated);

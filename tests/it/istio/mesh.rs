@@ -1,5 +1,6 @@
 //! Transport policies with certificates of the workload CA.
 
+mod at_gateway;
 mod edge;
 mod hbone;
 mod headers;

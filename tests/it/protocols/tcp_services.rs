@@ -210,3 +210,29 @@ fn connections_survive_a_restart() {
         assert!(load.join().unwrap() > 0);
     });
 }
+
+#[test]
+fn the_allowlist_of_the_settings_applies_except_with_the_nginx_class() {
+    let backend = TcpBackend::echo();
+    for (settings, is_served) in [
+        ("whitelist-source-range: 127.0.0.1", true),
+        ("whitelist-source-range: 10.0.0.0/8", false),
+        ("denylist-source-range: 127.0.0.1", false),
+        (
+            "whitelist-source-range: 10.0.0.0/8\ncontroller-class: k8s.io/ingress-nginx",
+            true,
+        ),
+    ] {
+        let [address] = ports::free_addresses();
+        let port = address.port().to_string();
+        let _gateway = setup(&backend, &[(&port, "default/db:80")])
+            .setting(settings)
+            .start();
+
+        let mut stream = eventually("the port", || connect(&port).ok());
+        let echoed = stream
+            .write_all(b"x")
+            .and_then(|()| stream.read_exact(&mut [0]));
+        assert_eq!(echoed.is_ok(), is_served, "{settings}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Conditions under which a route is guarded more strictly than in ingress-nginx and in version 0.6,
 //! although it has no diagnostic.
 
+use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::route_policy::VariantScope;
 use portcullis_store::routes::effects::Effects;
@@ -8,7 +9,9 @@ use portcullis_store::routes::effects::Effects;
 /// Returns a variant of the route's path that another rule matches, and that meets the route's guard
 /// by default.
 pub(crate) fn guarded_variant(host: &HostConfig, route: &Route) -> Option<String> {
-    if route.policy.variants != VariantScope::OwnService || !route.restricts_access() {
+    // A rate limit only counts more requests, and a closed route has its own diagnostic.
+    let denies = route.guards().any(|guard| !matches!(guard, Guard::Rate(_)));
+    if route.policy.variants != VariantScope::OwnService || !denies || route.action.is_closed() {
         return None;
     }
 

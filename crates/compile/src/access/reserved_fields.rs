@@ -13,6 +13,7 @@ use portcullis_snapshot::access::reserved_fields::{FieldNames, Reservation};
 use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::routes::RouteOwner;
 use portcullis_store::routes::effects::Effects;
+use portcullis_store::routes::gateway::GatewayRule;
 
 use super::api_keys;
 
@@ -20,7 +21,7 @@ use super::api_keys;
 /// tell the backend who the client is, so a client's own copies are removed on arrival.
 /// `credentials` headers carry its token or key.
 pub(crate) fn collect<'a>(
-    objects: impl Iterator<Item = (&'a RouteOwner, &'a Effects)>,
+    objects: impl Iterator<Item = (&'a RouteOwner, &'a Effects, &'a [GatewayRule])>,
     settings: &Settings,
 ) -> Vec<Reservation> {
     let global = settings
@@ -31,18 +32,24 @@ pub(crate) fn collect<'a>(
     let global: Vec<HeaderName> = global.filter_map(|name| name.trim().parse().ok()).collect();
 
     let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
-    for (owner, effects) in objects {
+    for (owner, effects, rules) in objects {
         // An invalid `oidc-*` annotation leaves no login in `effects.oidc`, but makes the route
         // fail closed (`refusal`). Such a login still reserves its headers.
         let has_login = effects.oidc.is_some()
             || effects
                 .refusal
                 .is_some_and(|cause| cause.name().starts_with("oidc-"));
-        let from_service: &[HeaderName] = match &effects.login {
-            Some(login) => &login.response_fields,
-            None if effects.global_login == Some(false) => &[],
-            None => &global,
+        let mut from_service = match &effects.login {
+            Some(login) => login.response_fields.to_vec(),
+            None if effects.global_login == Some(false) => Vec::new(),
+            None => global.clone(),
         };
+
+        // A field that a filter also sends to its Service carries the client's credentials.
+        for auth in rules.iter().flat_map(|rule| &rule.filters.auth) {
+            let names = auth.filter.response_fields().iter().cloned();
+            from_service.extend(names.filter(|name| !auth.filter.request_fields.contains(name)));
+        }
         if !has_login
             && effects.token.is_none()
             && effects.api_key.is_none()
@@ -52,7 +59,7 @@ pub(crate) fn collect<'a>(
         }
 
         let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
-        identity.extend_from_slice(from_service);
+        identity.extend(from_service);
         if has_login {
             identity.extend(USER_FIELDS.iter().cloned());
         }

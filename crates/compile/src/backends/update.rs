@@ -1,5 +1,8 @@
 //! Replaces the changed clusters in the snapshot, and their diagnostics in the report.
 
+use std::collections::BTreeSet;
+
+use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::clusters;
@@ -20,9 +23,10 @@ pub(crate) fn report_problems(
     input: PhaseInput<'_>,
     previous: &Compiled,
     served: &Assessments,
+    closed: &BTreeSet<HostPattern>,
     out: &mut PhaseOutput<'_>,
 ) {
-    clusters::problems::report(input, &previous.snapshot, out);
+    clusters::problems::report(input, &previous.snapshot, closed, out);
     clusters::route_problems::report(input, previous, served, out);
 }
 

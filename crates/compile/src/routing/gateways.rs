@@ -136,7 +136,7 @@ pub(crate) fn compile(
     let added = compiler.state.attach_routes(store, &mut dirty);
     compiler.update_hosts(input, added, &mut dirty);
     let replaced_listeners = compiler.update_sites(store, &before, leaves, &mut dirty);
-    compiler.update_status(store, &before, &dirty);
+    compiler.update_status(input, &before, &dirty);
 
     let requesting_hosts = state.changed_requests(&before, &dirty, input.settings);
     let mut objects = dirty.routes;
@@ -186,7 +186,18 @@ pub(crate) fn compile_hosts(
     // Attachments have not changed, so none are added.
     compiler.update_hosts(input, attach::ByHost::new(), &mut dirty);
     let replaced = compiler.update_sites(input.store, &parents, leaves, &mut dirty);
-    compiler.update_status(input.store, &parents, &dirty);
+
+    // A route's status says whether it is closed.
+    for host in dirty
+        .hosts
+        .iter()
+        .filter_map(|it| compiler.state.hosts.get(it))
+    {
+        dirty
+            .routes
+            .extend(host.attachments.iter().map(|it| it.route.key()));
+    }
+    compiler.update_status(input, &parents, &dirty);
 
     let all = changes.replaced_listeners.iter().chain(replaced.iter());
     changes.replaced_listeners = BTreeSet::from_iter(all.cloned()).into_iter().collect();

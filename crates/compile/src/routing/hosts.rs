@@ -198,7 +198,10 @@ impl<'a> IngressHostCompiler<'a> {
         // Passthrough comes last, because it depends on the guards of the finished route for `/`.
         host.passthrough = self.passthrough(&host, ingresses, &mut found);
 
-        let objects = ingresses.sets.iter().map(|set| (&set.owner, &*set.effects));
+        let objects = ingresses
+            .sets
+            .iter()
+            .map(|set| (&set.owner, &*set.effects, &[][..]));
         CompiledHost {
             host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
             reserved: reserved_fields::collect(objects, self.settings),

@@ -474,7 +474,12 @@ fn an_unread_annotation_closes_its_object() {
             "::1",
             Outcome::ClosesAdmin,
         ),
-        ("portcullis.dev/allowlist-source-range", "", Outcome::Warned),
+        (
+            "portcullis.dev/allowlist-source-range",
+            "",
+            Outcome::ClosesAdmin,
+        ),
+        ("portcullis.dev/members-only", "true", Outcome::ClosesAdmin),
     ] {
         expect(
             &ingresses,
@@ -508,7 +513,6 @@ fn lost_path_is_unguarded_if_winner_lacks_guard() {
     let none = json!({});
 
     for (namespace, of_loser, of_winner, expected) in [
-        ("a", &list, &none, Effect::Unguarded),
         ("b", &list, &none, Effect::Unguarded),
         ("a", &list, &wider, Effect::Unguarded),
         ("a", &list, &synonym, Effect::Ignored),

@@ -250,7 +250,12 @@ fn closed_route_condition_names_object_to_fix() {
             "http://auth.example/",
             Some("Gateway"),
         ),
-        ("example.com/auth-url", "http://auth.example/", None),
+        (
+            "example.com/auth-url",
+            "http://auth.example/",
+            Some("Gateway"),
+        ),
+        ("example.com/owner", "shop", None),
     ] {
         world.apply([gateway(key, value)]);
         assert_eq!(closed_by(&world).as_deref(), expected, "{key}");

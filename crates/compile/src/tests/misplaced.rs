@@ -134,9 +134,9 @@ fn misspelled_guard_closes_gateway_api_route() {
         (
             "nginx.ingress.kubernetes.io/auth-secret",
             json!("users"),
-            "a",
+            "503",
         ),
-        ("example.com/api-key-secret", json!("keys"), "a"),
+        ("example.com/api-key-secret", json!("keys"), "503"),
     ] {
         let annotated = with(
             route("a", 1, "a", "/"),

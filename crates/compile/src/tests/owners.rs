@@ -546,6 +546,7 @@ fn the_certificate_of_a_guest_is_the_last_resort() {
 fn guest_client_auth_covers_host_while_usable() {
     let guest = guest("/blog")
         .with("auth-tls-secret", "ca")
+        .with("auth-tls-scope", "host")
         .with("auth-tls-error-page", "https://blog.test/");
     let mut world = world([owner("/"), guest]);
     world.apply([client_ca("b")]);

@@ -224,7 +224,16 @@ fn file_regex_or_other_listener_shadows_guard() {
 }
 
 #[test]
-fn older_route_with_same_match_shadows_guard() {
+fn guard_takes_the_same_match_from_an_older_route() {
+    let assert_wins = |open: Value, guarded: Value| {
+        let world = world(&[open, guarded]);
+        assert_eq!(found(&world, "GuardOutranked"), [""; 0]);
+        let conflicts = found(&world, "PathGuardedElsewhere");
+        assert!(
+            matches!(&conflicts[..], [only] if only.contains("a/guarded")),
+            "{conflicts:?}"
+        );
+    };
     for matched in [
         json!({ "path": { "value": "/" } }),
         json!({ "path": { "type": "Exact", "value": "/admin" } }),
@@ -232,15 +241,17 @@ fn older_route_with_same_match_shadows_guard() {
         json!({ "method": "POST", "queryParams": [{ "name": "a b", "value": "c&d" }] }),
         json!({ "headers": [{ "type": "RegularExpression", "name": "x-tenant", "value": "[a-z]+" }] }),
     ] {
-        let loser = guarded(route_with("guarded", matched.clone()));
-        assert_shadows(route_with("b", matched), &[loser], "HTTPRoute a/b");
+        assert_wins(
+            route_with("b", matched.clone()),
+            guarded(route_with("guarded", matched)),
+        );
     }
     let grpc = |name| with(route_with(name, json!({})), "kind", json!("GRPCRoute"));
-    assert_shadows(grpc("b"), &[guarded(grpc("guarded"))], "GRPCRoute a/b");
+    assert_wins(grpc("b"), guarded(grpc("guarded")));
 }
 
 #[test]
-fn an_earlier_rule_hides_a_filter_of_the_same_route() {
+fn an_earlier_rule_does_not_hide_a_filter_of_the_same_route() {
     let auth =
         json!({ "protocol": "HTTP", "backendRef": { "name": "web", "port": 80 }, "http": {} });
     let open = rule(json!({ "path": { "value": "/admin" } }));
@@ -252,18 +263,30 @@ fn an_earlier_rule_hides_a_filter_of_the_same_route() {
     let reported = |rules| {
         found(
             &world(&[with(route("b", "/"), "spec/rules", rules)]),
-            "GuardOutranked",
+            "PathGuardedElsewhere",
         )
         .concat()
     };
     let text = reported(json!([open, filtered]));
-    assert!(
-        ["spec.rules[1]", "ExternalAuth filter", "(spec.rules[0])"]
-            .iter()
-            .all(|it| text.contains(it)),
-        "{text}"
-    );
+    assert!(text.contains("spec.rules[0]"), "{text}");
     assert_eq!(reported(json!([filtered, open])), "");
+}
+
+#[test]
+fn a_search_that_runs_out_of_work_says_so() {
+    let rewriting = |number: usize| {
+        let name = format!("service-{number}");
+        let ingress = guarded(ingress_to(&name, HOST, &format!("/{name}/(.*)"), &name));
+        annotated(
+            annotated(ingress, "use-regex", "true"),
+            "rewrite-target",
+            "/$1",
+        )
+    };
+    for (paths, expected) in [(20, 0), (500, 1)] {
+        let world = world(&Vec::from_iter((0..paths).map(rewriting)));
+        assert_eq!(found(&world, "GuardsNotChecked").len(), expected, "{paths}");
+    }
 }
 
 #[test]

@@ -131,7 +131,7 @@ fn a_canary_label_that_names_an_own_waypoint_is_reported() {
 }
 
 #[test]
-fn ingress_use_waypoint_closes_service_if_waypoint_may_deny() {
+fn ingress_use_waypoint_applies_a_waypoint_that_may_deny() {
     const INGRESS: &str = "istio.io/ingress-use-waypoint";
     let mut world = world();
     world.apply([waypoint()]);
@@ -154,7 +154,7 @@ fn ingress_use_waypoint_closes_service_if_waypoint_may_deny() {
         world.delete(Kind::AuthorizationPolicy, "a", "web");
         world.apply(has_policy.then(|| policy(Kind::AuthorizationPolicy, "", Kind::Service)));
         world.apply([namespace, service(of_service.clone())]);
-        let is_closed = world
+        let applies = world
             .compiled
             .snapshot
             .workloads
@@ -162,8 +162,8 @@ fn ingress_use_waypoint_closes_service_if_waypoint_may_deny() {
             .is_some();
         let is_reported = !messages(&world, "IngressBypassesWaypoint").is_empty();
         assert_eq!(
-            (is_closed, is_reported),
-            (expected, expected),
+            (applies, is_reported),
+            (expected, waypoint == "envoy"),
             "{of_namespace:?} {of_service}"
         );
     }

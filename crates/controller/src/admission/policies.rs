@@ -155,7 +155,7 @@ mod tests {
     #[test]
     fn a_value_that_never_matches_is_a_warning() {
         let source = json!({ "principals": ["spiffe://td/ns/a/sa/b"] });
-        let spec = json!({ "action": "DENY", "rules": [{ "from": [{ "source": source }] }] });
+        let spec = json!({ "rules": [{ "from": [{ "source": source }] }] });
         let decision = decide(AUTHORIZATION, &spec, None);
         assert_eq!(decision.refusals, [""; 0]);
         assert_eq!(
@@ -163,6 +163,17 @@ mod tests {
             [
                 "spec.rules[0].from[0].source.principals[0]: a principal with spiffe:// never matches: write \"td/ns/a/sa/b\"."
             ]
+        );
+    }
+
+    #[test]
+    fn a_denied_principal_that_no_client_can_have_is_refused() {
+        let source = json!({ "principals": ["shop/web"] });
+        let spec = json!({ "action": "DENY", "rules": [{ "from": [{ "source": source }] }] });
+        let refusals = decide(AUTHORIZATION, &spec, None).refusals;
+        assert!(
+            refusals.concat().contains("no client can have"),
+            "{refusals:?}"
         );
     }
 

@@ -369,13 +369,13 @@ fn reports_unknown_variables() {
 #[test]
 fn a_misspelled_restriction_is_an_unenforced_guard() {
     let typo = ("whitelist-source-ranges", "10.0.0.0/8");
-    let strict = ("strict-guards", "true");
+    let lenient = ("strict-guards", "false");
     let correct = ("whitelist-source-range", "10.0.0.0/8");
     for (data, effect) in [
-        (&[typo][..], Effect::Unguarded),
-        (&[typo, strict], Effect::UNAVAILABLE),
-        (&[typo, strict, correct], Effect::Unstated),
-        (&[("http-prot", "80"), strict], Effect::Unstated),
+        (&[typo][..], Effect::UNAVAILABLE),
+        (&[typo, lenient], Effect::Unguarded),
+        (&[typo, correct], Effect::Unstated),
+        (&[("http-prot", "80")], Effect::Unstated),
     ] {
         let LoadedSettings {
             settings, notices, ..
@@ -384,6 +384,24 @@ fn a_misspelled_restriction_is_an_unenforced_guard() {
         assert_eq!(
             settings.unenforced_restrictions.is_empty(),
             !effect.closes()
+        );
+    }
+}
+
+#[test]
+fn a_mistyped_switch_takes_its_restrictive_value() {
+    let loaded = load_config_map(&[
+        ("allow-snippet-annotations", "flase"),
+        ("disable-catch-all", "ture"),
+    ]);
+    assert!(!loaded.settings.allow_snippet_annotations);
+    assert!(loaded.settings.disable_catch_all);
+
+    for (key, value) in RESTRICTIVE_VALUES {
+        let field = crate::schema::field(key).unwrap();
+        assert!(
+            (field.set)(&mut Settings::default(), &Raw::Text((*value).into())).is_ok(),
+            "{key}"
         );
     }
 }

@@ -620,6 +620,13 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
                 format!("document at line {line}: the kind {kind} is misspelled or cut off");
             self.reject(Reason::NotAnObject, message);
         } else if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
+            // A misspelled policy of a supported kind blocks an edit, so its last version stays.
+            if let Some(mut warning) = warning {
+                warning.severity = Severity::Error;
+                self.diagnostics
+                    .push(warning.with_position(self.position()));
+            }
+
             // Another implementation's policy is not enforced, so the routes that it targets may
             // have to fail closed.
             let object = Object::ForeignPolicy(policy.into());

@@ -589,6 +589,32 @@ spec:
       - { path: /, pathType: Prefix, backend: { service: { name: stopping, port: { number: 80 } } } }
       - { path: /images, pathType: Prefix, backend: { service: { name: images, port: { number: 80 } } } }
 ---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: portal-admin
+  annotations:
+    nginx.ingress.kubernetes.io/auth-url: https://login.example.com/check
+    nginx.ingress.kubernetes.io/auth-response-headers: X-User
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: portal.example.com
+    http:
+      paths:
+      - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: { name: portal }
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: portal.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
 apiVersion: v1
 kind: Service
 metadata: { name: images }

@@ -186,17 +186,10 @@ fn parameters_reach_provider_and_logout_ends_on_its_page() {
 }
 
 #[test]
-fn rules_that_admit_no_user_or_private_accounts_are_reported() {
+fn a_rule_that_admits_no_user_is_reported() {
     let site = Site::new();
-    let mut google = site.protected("shop", "/g", "email_domain = shop.test");
-    google.annotate("oidc-issuer", "https://accounts.google.com");
-    let (gateway, _) = site.serve(&[
-        &google,
-        &site.protected("shop", "/", "email_domain = @shop.test"),
-    ]);
-    ["private Google account", "No user has the email_domain"]
-        .iter()
-        .for_each(|it| assert_logged(&gateway, it));
+    let (gateway, _) = site.serve(&[&site.protected("shop", "/", "email_domain = @shop.test")]);
+    assert_logged(&gateway, "No user has the email_domain");
 }
 
 #[test]

@@ -25,7 +25,7 @@ Conditions that are a notice, or that accompany the reason of a row:
   [ConfigurationChanged, OverlappingHostnames, Pending, InvalidCACertificateKind, InvalidCACertificateRef]
 
 Only from a command:
-  [BackendNotTried, BackendTlsWorks, CipherGroups, ClientsSupported, ClientsUnsupported, ExclusiveValue, MissingName,
+  [BackendNotTried, BackendTlsWorks, ChangedByUpgrade, CipherGroups, ClientsSupported, ClientsUnsupported, ExclusiveValue, MissingName,
    NotAPolicy, ReplacedSelector, TemplateNotExpanded, UnknownVersion, UnsupportedFlag]
 
 Needs a cluster, and changes no request:
@@ -50,6 +50,7 @@ Needs an issuer that has worked (it/acme/names.rs): [IssuerUnavailable]
 Needs a CRL within two seconds, which a shared gateway can miss (it/gate.rs): [CandidateRevoked]
 Needs chains that OpenSSL judges (it/gate/verification.rs): [InvalidChain, PublicTrustLost, RootExpiring]
 Needs the serial number of a renewal (it/gate/undo.rs): [RenewalRejected]
+Needs hundreds of paths (crates/compile/src/tests/shadowed_guards.rs): [GuardsNotChecked]
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]
 Needs a folder that disappears (it/directory.rs): [Unreadable]
 

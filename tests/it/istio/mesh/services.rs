@@ -167,19 +167,16 @@ fn tunnels_are_balanced_over_the_endpoints() {
 }
 
 #[test]
-fn a_deny_rule_with_only_http_attributes_blocks_nothing() {
+fn a_tunnel_cannot_avoid_a_deny_rule_with_http_attributes() {
     let backend = TcpBackend::echo();
     let it = Services::before(backend.address, &[]);
     for (rule, status) in [
-        ("to: [{operation: {methods: [DELETE]}}]", 200),
+        ("to: [{operation: {methods: [DELETE]}}]", 401),
         (
-            "to: [{operation: {methods: [DELETE]}}], from: [{source: {namespaces: [shop]}}]",
+            "to: [{operation: {methods: [DELETE]}}], from: [{source: {namespaces: [batch]}}]",
             200,
         ),
-        (
-            "to: [{operation: {methods: [DELETE], notPorts: ['1']}}]",
-            401,
-        ),
+        ("to: [{operation: {methods: [DELETE], ports: ['1']}}]", 200),
     ] {
         it.apply(&[&it.api("", "http"), &authorization_rule("DENY", rule)]);
         assert_eq!(it.open(Some(&it.web), API).status, status, "{rule}");

@@ -30,7 +30,7 @@ fn rules_match_methods_paths_hosts_and_headers() {
         (
             "to: [{operation: {methods: [GET], paths: [/a, '*.png']}}]",
             &["GET /a?b", "GET /c.png"],
-            &["PUT /a", "GET /a/", "GET /c?.png"],
+            &["PUT /a", "GET /a/b", "GET /c?.png"],
         ),
         (
             "to: [{operation: {notMethods: [GET]}}, {operation: {paths: ['/b*']}}]",
@@ -150,7 +150,7 @@ fn a_client_cannot_send_the_cgi_variables_of_the_path() {
 }
 
 #[test]
-fn annotation_extends_rules_to_case_and_trailing_slash() {
+fn excluded_paths_cover_case_and_trailing_slash() {
     const PATHS: &str = "[/admin, '/Keys/*', '*.env', '/caf%c3%a9/{*}/edit']";
     const VARIANTS: [&str; 8] = [
         "/ADMIN",
@@ -174,11 +174,11 @@ fn annotation_extends_rules_to_case_and_trailing_slash() {
     };
 
     for (annotation, expected, is_reported) in [
-        ("", 200, false),
+        ("", 403, false),
         ("portcullis.dev/guard-path-variants: 'true'", 403, false),
         ("portcullis.dev/guard-path-variants: tru", 403, true),
         ("portcullis.dev/guard-path-variants: 'false'", 200, false),
-        ("portcullis.dev/guard-path-variant: 'true'", 403, true),
+        ("portcullis.dev/guard-path-variant: 'false'", 403, false),
         ("portcullis.dev/guard-path-variants: true", 403, false),
     ] {
         for (action, field) in [("DENY", "paths"), ("ALLOW", "notPaths")] {
@@ -370,20 +370,20 @@ fn settings_for_the_edge_do_not_apply_between_workloads() {
 }
 
 #[test]
-fn ingress_cannot_bypass_a_required_waypoint() {
+fn ingress_cannot_bypass_a_required_waypoint_of_another_implementation() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     let ingress = Ingress::new("api", "api.example")
         .path("Prefix", "/", "api")
         .yaml();
     for (value, expected) in [("true", 403), ("false", 200)] {
-        let labels = format!("{LABEL}, istio.io/ingress-use-waypoint: '{value}'");
+        let labels =
+            format!("istio.io/use-waypoint: envoy, istio.io/ingress-use-waypoint: '{value}'");
         it.apply(&[WAYPOINT, &it.api(&labels, "http"), &deny_admin(), &ingress]);
         assert_eq!(
             it.mesh.plain().get("api.example", "/admin").status,
             expected
         );
-        assert_eq!(status(&it, "GET /"), 200);
         let explained = it
             .mesh
             .gateway

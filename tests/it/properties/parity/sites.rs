@@ -69,6 +69,34 @@ impl Part {
         is_verified || self.get("auth-tls-match-san").is_some() || self.get(SUBJECT).is_some()
     }
 
+    /// Whether it has a rule for client certificates that is not the host's. That holds for the
+    /// sites that `tls.frontend` can express.
+    fn has_rule_without_ca(&self) -> bool {
+        let names = [
+            "auth-tls-verify-client",
+            "auth-tls-match-san",
+            "auth-tls-scope",
+            SUBJECT,
+        ];
+        self.get("auth-tls-secret").is_none() && names.iter().any(|it| self.get(it).is_some())
+    }
+
+    /// Whether it denies clients on its own paths.
+    fn is_guarded(&self) -> bool {
+        let names = [
+            "allowlist-source-range",
+            "denylist-source-range",
+            "auth-secret",
+        ];
+        let selects_clients = self
+            .get("auth-tls-match-san")
+            .or(self.get(SUBJECT))
+            .is_some();
+        let is_required = matches!(self.get("auth-tls-verify-client"), None | Some("on"));
+        names.iter().any(|it| self.get(it).is_some())
+            || self.has_rule_without_ca() && (is_required || selects_clients)
+    }
+
     /// Sets the annotation in one of `rarity` cases.
     fn maybe(&mut self, rng: &mut Rng, rarity: u32, name: &'static str, values: &[&'static str]) {
         if one_in(rng, rarity) {
@@ -194,7 +222,17 @@ impl Site {
             return &self.parts[index];
         }
         let sharing = self.parts.iter().filter(|part| part.shares_path);
-        sharing.min_by_key(|part| part.namespace.year).unwrap()
+        let oldest = sharing
+            .clone()
+            .min_by_key(|part| part.namespace.year)
+            .unwrap();
+        if oldest.is_guarded() || oldest.has_rule_without_ca() {
+            return oldest;
+        }
+        let guarded = sharing.filter(|part| part.is_guarded());
+        guarded
+            .min_by_key(|part| part.namespace.year)
+            .unwrap_or(oldest)
     }
 
     /// Returns the name of a part's object.

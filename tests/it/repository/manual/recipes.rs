@@ -180,7 +180,7 @@ fn protected_path([manifest]: [&str; 1]) {
     )));
     let statuses =
         ["/", "/admin", "/admin%2Fusers", "/ADMIN"].map(|path| get(&gateway, path, "").status);
-    assert_eq!(statuses, [200, 403, 403, 400]);
+    assert_eq!(statuses, [200, 403, 403, 403]);
 }
 
 fn password([manifest]: [&str; 1]) {

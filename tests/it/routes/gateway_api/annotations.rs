@@ -28,7 +28,7 @@ fn a_route_is_closed_until_its_secret_exists() {
 #[test]
 fn annotations_without_effect_name_an_alternative() {
     let web = backend("web");
-    let metadata = "web, annotations: {portcullis.dev/canary: 'true', nginx.ingress.kubernetes.io/limit-rps: '1'}";
+    let metadata = "web, annotations: {portcullis.dev/canary: 'true', nginx.ingress.kubernetes.io/proxy-read-timeout: '1'}";
     let gateway = setup(&web)
         .manifest(http_route(metadata, &format!("{{{TO_WEB}}}")))
         .start();

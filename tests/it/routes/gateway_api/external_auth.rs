@@ -84,6 +84,18 @@ fn explained(gateway: &Gateway, path: &str) -> String {
 }
 
 #[test]
+fn a_public_rule_of_the_host_gets_no_identity_header_from_a_client() {
+    let (web, login) = (Backend::echo(), login());
+    let rules = [rule("/app", &filter("login", BY_HTTP)), rule("/", "")].join(", ");
+    let gateway = setup(&web)
+        .service("login", &[login.address()])
+        .manifest(http_route("web", &rules))
+        .start();
+    assert_eq!(ask(&gateway, "/", "none", "X-User: root\r\n").status, 200);
+    assert_eq!(last(&web).field("x-user"), None);
+}
+
+#[test]
 fn only_200_allows_and_the_client_gets_the_denial() {
     let (web, login) = (Backend::echo(), login());
     let gateway = setup(&web)

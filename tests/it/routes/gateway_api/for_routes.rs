@@ -82,7 +82,7 @@ fn guards_apply_with_the_switch_and_no_route_lifts_them() {
         (own, status(&gateway, "team.example", "/", fields))
     };
     let open = ([200, 200, 200, 301, 404], 204);
-    assert_eq!(all(""), open);
+    assert_eq!(status(&gateway, "a.example", "/plain", CREDENTIALS), 503);
     assert!(diagnostics(&gateway, "edge")[0].contains("apply-to-routes"));
 
     gateway.write("gateway.yaml", &annotated(&format!("{SWITCH}, {PASSWORD}")));

@@ -46,8 +46,8 @@ fn a_file_verifies_clients_until_it_is_broken_or_deleted() {
 
     let truncated = first.pem() + &second.pem()[..200];
     let with_list = first.pem() + &first.revocation_list(&[]);
-    for broken in ["", &truncated, &with_list] {
-        gateway.write("clients.crt", &first.pem());
+    for (good, broken) in [(&first.pem(), ""), (&with_list, &truncated)] {
+        gateway.write("clients.crt", good);
         expect("the file", [200, 400]);
         gateway.write("clients.crt", broken);
         expect("the broken file", [403, 403]);
@@ -235,7 +235,7 @@ fn a_revocation_list_without_effect_is_reported() {
 
     assert!(is_reported("firm.crl", &list));
     assert!(is_reported("crl.pem", &list));
-    assert!(is_reported(
+    assert!(!is_reported(
         "b.yaml",
         &ca("firm", &format!("{list}{pem}"), None)
     ));

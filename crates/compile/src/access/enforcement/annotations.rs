@@ -51,9 +51,10 @@ fn is_supplied_by_setting(key: &str, settings: &Settings) -> bool {
     }
 }
 
-/// Returns the annotation's key, which the field has in quotes.
+/// Returns the key of the annotation or label, which the field has in brackets.
 fn key_of(diagnostic: &Diagnostic) -> &str {
-    diagnostic.field.split('"').nth(1).unwrap_or_default()
+    let key = diagnostic.field.split(['[', ']']).nth(1);
+    key.unwrap_or_default().trim_matches('"')
 }
 
 impl EnforcementCheck<'_> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
+use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_store::annotations;
@@ -24,9 +25,15 @@ use crate::report::{CompileReport, ReportSubject};
 const MAX_DIAGNOSTICS: usize = 100;
 
 /// Updates the diagnostics of the changed backends. `before` is the snapshot from the previous
-/// compile.
-pub fn report(input: PhaseInput<'_>, before: &Snapshot, out: &mut PhaseOutput<'_>) {
-    let rerouted = rerouted_backends(input, [before, out.snapshot], out.report);
+/// compile, and `closed` has the hosts whose unenforced guards have changed.
+pub fn report(
+    input: PhaseInput<'_>,
+    before: &Snapshot,
+    closed: &BTreeSet<HostPattern>,
+    out: &mut PhaseOutput<'_>,
+) {
+    let hosts = input.scope.hosts.union(closed);
+    let rerouted = rerouted_backends(hosts, [before, out.snapshot], out.report);
     let mut reporter = BackendReporter {
         input,
         routes: RoutesByBackend::new(out.snapshot),
@@ -45,15 +52,15 @@ pub fn report(input: PhaseInput<'_>, before: &Snapshot, out: &mut PhaseOutput<'_
 
 /// Returns the backends that have a diagnostic and are used by a changed host, which may alter the
 /// diagnostic's effect.
-fn rerouted_backends(
-    input: PhaseInput<'_>,
+fn rerouted_backends<'a>(
+    changed: impl Iterator<Item = &'a HostPattern> + Clone,
     versions: [&Snapshot; 2],
     report: &CompileReport,
 ) -> BTreeSet<ClusterKey> {
     let mut keys = BTreeSet::new();
     for snapshot in versions {
         let hosts = &snapshot.ingresses.hosts;
-        let changed = input.scope.hosts.iter().filter_map(|host| hosts.get(host));
+        let changed = changed.clone().filter_map(|host| hosts.get(host));
         let routes = changed
             .chain(&snapshot.default_backend)
             .flat_map(|host| routes_of(host));

@@ -24,6 +24,8 @@ use super::listeners::CheckedListener;
 use super::parents::CheckedParent;
 use super::services::GatewayService;
 use super::state::{Attachment, GatewayState};
+use crate::access::fail_closed::FailClosedIndex;
+use crate::phase::PhaseInput;
 use crate::routing::referenced_data;
 use crate::tls::certificates::backends::BackendClientCertificates;
 
@@ -213,12 +215,11 @@ impl GatewayState {
     /// status has a separate result for each.
     pub(super) fn route_assessment(
         &self,
-        store: &Store,
-        settings: &Settings,
-        for_backends: &BackendClientCertificates,
+        input: PhaseInput<'_>,
         route: &Arc<GatewayRoute>,
     ) -> RouteAssessment {
-        let checks = RouteChecks::new(route, store, settings, for_backends);
+        let store = input.store;
+        let checks = RouteChecks::new(route, store, input.settings, input.for_backends);
         let oversize = self.oversize(route);
 
         let mut parents = Vec::new();
@@ -232,7 +233,9 @@ impl GatewayState {
                     problem.fails(ACCEPTED),
                     condition(RESOLVED_REFS, &checks.resolved),
                 ],
-                (Ok(attachments), None) => self.conditions_of_attached(route, &checks, attachments),
+                (Ok(attachments), None) => {
+                    self.conditions_of_attached(route, &checks, attachments, input.fail_closed)
+                }
             };
             parents.push(ParentAssessment {
                 index,
@@ -253,6 +256,7 @@ impl GatewayState {
         route: &GatewayRoute,
         checks: &RouteChecks,
         attachments: &[Attachment],
+        unenforced: &FailClosedIndex,
     ) -> Vec<GatewayCondition> {
         let conflict = self.host_conflict(route, attachments);
 
@@ -303,6 +307,8 @@ impl GatewayState {
         if let Some(closure) = &checks.closure {
             conditions.push(closed(closure));
         } else if let Some(closure) = self.closed_by_gateway(route, attachments) {
+            conditions.push(closed(&closure));
+        } else if let Some(closure) = closed_as_unenforced(route, attachments, unenforced) {
             conditions.push(closed(&closure));
         }
         conditions
@@ -493,6 +499,23 @@ fn closed_by_annotations(
         return None;
     };
     Some(cause.of(route.owner.object()))
+}
+
+/// Returns the cause if guards that nothing enforces close all listeners of a route, or all its rules.
+fn closed_as_unenforced(
+    route: &GatewayRoute,
+    attachments: &[Attachment],
+    unenforced: &FailClosedIndex,
+) -> Option<FailClosed> {
+    let listeners = attachments.iter().map(|it| &it.listener);
+    let by_listener: Option<Vec<_>> = listeners
+        .map(|it| unenforced.for_listener(&it.parent, &it.name))
+        .collect();
+    let by_rule = route
+        .rules
+        .iter()
+        .map(|rule| unenforced.for_rule(route, rule));
+    by_listener.or_else(|| by_rule.collect())?.pop()
 }
 
 fn closed(FailClosed { cause, object }: &FailClosed) -> GatewayCondition {

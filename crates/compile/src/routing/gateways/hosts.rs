@@ -80,7 +80,7 @@ impl GatewayCompiler<'_> {
             attachments.sort_by(|a, b| order(a).cmp(&order(b)));
             let objects = attachments
                 .iter()
-                .map(|attachment| (&attachment.route.owner, &**attachment.route.effects()));
+                .map(|it| (&it.route.owner, &**it.route.effects(), &*it.route.rules));
             reserved.push((host, reserved_fields::collect(objects, input.settings)));
 
             // If the process crashes here, the crash mark blames the route with the most rules. The

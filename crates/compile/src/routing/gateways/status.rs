@@ -23,6 +23,7 @@ use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
 use crate::access::service_annotations;
 use crate::backends::backend_tls::without_client_auth;
+use crate::phase::PhaseInput;
 use crate::report::ReportSubject;
 use crate::routing::referenced_data;
 
@@ -49,7 +50,8 @@ impl GatewayCompiler<'_> {
 
     /// Updates the status and diagnostics of the dirty objects, and of the objects whose status
     /// mentions them. `before` are the parents from the previous compile.
-    pub(super) fn update_status(&mut self, store: &Store, before: &Parents, dirty: &Dirty) {
+    pub(super) fn update_status(&mut self, input: PhaseInput<'_>, before: &Parents, dirty: &Dirty) {
+        let store = input.store;
         let mut gateways = BTreeSet::new();
         let mut tls_policies = dirty.tls_policies.clone();
         for key @ (kind, _) in &dirty.parents {
@@ -81,7 +83,7 @@ impl GatewayCompiler<'_> {
         // Consecutive routes with an equal assessment share one allocation.
         let mut last_assessment = None;
         for key in &dirty.routes {
-            self.update_route_status(store, key, &mut last_assessment);
+            self.update_route_status(input, key, &mut last_assessment);
         }
         for name in &tls_policies {
             self.update_policy_status(store, name);
@@ -172,16 +174,14 @@ impl GatewayCompiler<'_> {
     /// which is reused if equal, because most routes in a namespace have the same one.
     fn update_route_status(
         &mut self,
-        store: &Store,
+        input: PhaseInput<'_>,
         key: &ObjectKey,
         last: &mut Option<Arc<RouteAssessment>>,
     ) {
+        let store = input.store;
         let route = store.gateways().route(key);
         let object = ObjectRef::new(key.0, &key.1);
-        let assessment = route.map(|route| {
-            self.state
-                .route_assessment(store, &self.snapshot.settings, self.for_backends, route)
-        });
+        let assessment = route.map(|route| self.state.route_assessment(input, route));
 
         let mut diagnostics = Vec::new();
 

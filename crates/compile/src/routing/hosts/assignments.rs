@@ -326,7 +326,7 @@ fn takes_by_guard(set: &RouteSet, holder: &RouteSet) -> bool {
         && !set.is_refused()
         && !holder.is_refused()
         && set.guards_own_rules()
-        && !holder.guards_own_rules()
+        && holder.has_open_rules()
 }
 
 /// Returns whether the canary annotation of `set` is unreadable and its namespace has a main set

@@ -91,7 +91,7 @@ impl ExchangeRegistry {
 
         let source = exchange.peer.source;
         let object = &grant.route.owner;
-        tracing::info!(%source, %object, "request closed: its API key, password or certificate was revoked");
+        tracing::info!(%source, %object, "request closed: its API key or password was removed, or its certificate was revoked");
         exchange.denied = true;
         if let Some(waker) = exchange.waker.take() {
             waker.wake();

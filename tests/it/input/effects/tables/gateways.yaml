@@ -81,11 +81,11 @@ groups:
           api: gateway.envoyproxy.io/v1alpha1
           kind: SecurityPolicy
           spec: "targetRefs: [{kind: HTTPRoute, name: app}]"
-      says: UnenforcedPolicy unguarded
+      says: UnenforcedPolicy closed 503
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
     route-guard-without-parent:
       mistake: {route admin: {parent: {name: lost}, allowlist-source-range: 10.0.0.0/8}}
-      says: UnenforcedGuard unguarded
+      says: UnenforcedGuard closed 503
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
 
 # The route is not attached.
@@ -156,7 +156,7 @@ groups:
       says: UnsupportedAnnotation closed 503
     gateway-without-switch:
       mistake: {gateway: {allowlist-source-range: 10.0.0.0/8}}
-      says: MisplacedAnnotation unguarded
+      says: MisplacedAnnotation closed 503
       fixed: {gateway: {apply-to-routes: true, allowlist-source-range: 10.0.0.0/8}}
 
 # ListenerSets.

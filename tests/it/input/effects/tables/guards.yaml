@@ -8,22 +8,30 @@ groups:
   rows:
     bad-allowlist: {mistake: {ingress: {allowlist-source-range: office}}, says: InvalidAnnotation closed 503}
     misspelled-allowlist: {mistake: {ingress: {alowlist-source-range: 10.0.0.0/8}}, says: InvalidAnnotation closed 503}
-    empty-allowlist: {mistake: {ingress: {allowlist-source-range: ""}}, says: EmptyAnnotation unguarded}
+    empty-allowlist: {mistake: {ingress: {allowlist-source-range: ""}}, says: EmptyAnnotation closed 503}
+    unset-allowlist:
+      mistake: {ingress: {nginx.ingress.kubernetes.io/whitelist-source-range: ""}}
+      says: EmptyAnnotation unguarded
     allowlist-on-service:
       mistake: {service: {allowlist-source-range: 10.0.0.0/8}}
-      says: MisplacedAnnotation unguarded
+      says: MisplacedAnnotation closed 503
       hostless: true
     allowlist-as-label:
       mistake: {ingress: {labels: {portcullis.dev/allowlist-source-range: 10.0.0.1}}}
-      says: MisplacedAnnotation unguarded
-    foreign-allowlist: {mistake: {ingress: {haproxy.org/allow-list: 10.0.0.0/8}}, says: MisplacedAnnotation unguarded}
+      says: MisplacedAnnotation closed 503
+    foreign-allowlist: {mistake: {ingress: {haproxy.org/allow-list: 10.0.0.0/8}}, says: MisplacedAnnotation closed 503}
     invented-allowlist:
       mistake: {ingress: {nginx.ingress.kubernetes.io/ip-whitelist: 10.0.0.0/8}}
-      says: UnknownAnnotation unguarded
+      says: UnknownAnnotation closed 503
     allowlist-loses-path:
       given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
-      mistake: {ingress old: {year: 2020}}
+      mistake: {ingress old: {year: 2020, allowlist-source-range: 0.0.0.0/0}}
       says: PathConflict unguarded
+    open-rule-loses-path:
+      given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
+      mistake: {ingress old: {year: 2020}}
+      says: PathGuardedElsewhere ignored
+      without: {ingress old: null}
     removed-allowlist:
       before: {ingress: {allowlist-source-range: 10.0.0.0/8}}
       mistake: {ingress: {allowlist-source-range: null}}
@@ -140,11 +148,6 @@ groups:
       mistake: {tls-ingress: {auth-tls-verify-client: optional_no_ca}}
       says: UnverifiedClients
       gets: web
-    crl-among-certificates:
-      mistake: {secret ca: {data: {ca.crt: <ca><crl-with-client>}}}
-      says: MisplacedCrl unguarded
-      hostless: true
-      fixed: {secret ca: {data: {ca.crl: <crl-with-client>}}}
     crl-in-file:
       mistake: {file: {file: manifests/<row>.crl, text: <crl-with-client>}}
       says: MisplacedCrl unguarded

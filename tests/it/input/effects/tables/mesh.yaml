@@ -53,9 +53,17 @@ groups:
       gets: web
     deny-without-rules: {mistake: {policy: {action: DENY, rule: ""}}, says: NoRules ignored}
     policy-for-waypoint:
-      mistake: {policy: {action: DENY, extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}
+      mistake: {policy: {extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}
       says: NotTransportPolicy
       gets: web
+    deny-without-waypoint:
+      mistake: {policy: {action: DENY, extra: "targetRefs: [{group: '', kind: Service, name: web}]"}}
+      says: UnenforcedPolicy closed 503
+      hostless: false
+    impossible-principal:
+      mistake: {policy: {action: DENY, rule: {from: [{source: {principals: [shop/web]}}]}}}
+      says: ImpossiblePrincipal
+      gets: status 403
     strict-mtls:
       mistake: {mtls: {namespace: istio-system, mode: STRICT}}
       says: PublicHostsClosed closed 403
@@ -83,13 +91,6 @@ groups:
     bypassed-waypoint:
       given:
         setting: {line: "hbone-port: <own-port>"}
-        object:
-          kind: GatewayClass
-          name: portcullis-waypoint
-          spec: "controllerName: portcullis.dev/waypoint-controller"
-        gateway:
-          spec: "gatewayClassName: portcullis-waypoint, listeners: [{name: mesh, port: 15008, protocol: HBONE}]"
-        policy: {action: DENY, extra: "targetRefs: [{group: '', kind: Service, name: web}]"}
-      mistake: {service: {labels: {istio.io/use-waypoint: edge, istio.io/ingress-use-waypoint: "true"}}}
+      mistake: {service: {labels: {istio.io/use-waypoint: envoy, istio.io/ingress-use-waypoint: "true"}}}
       says: IngressBypassesWaypoint closed 403
     bad-policy-list: {mistake: {pod: {authorization-policies: lost}}, says: InvalidPolicyKey, gets: status 403}

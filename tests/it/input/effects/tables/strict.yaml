@@ -1,7 +1,6 @@
 # Mistakes under stricter settings, and with disabled features.
 settings: |
   strict-renewals: true
-  strict-guards: true
   allow-shared-hosts: false
   disable-catch-all: true
   allow-external-name: false

@@ -82,10 +82,10 @@ cases:
     steps: [{has: [body web]}]
   path-variants:
     base: {auth-secret: users}
-    with: {guard-path-variants: "true"}
+    with: {guard-path-variants: "false"}
     path: /admin
     peers: {/: {}}
-    steps: [{ask: GET /ADMIN, has: [servers 0]}, {has: [body web]}]
+    steps: [{ask: GET /admin, has: [servers 0]}, {ask: GET /ADMIN, has: [body web]}]
 
   # Tokens, login and API keys
   token:
@@ -154,6 +154,10 @@ cases:
     - has: [auth> POST /check, "auth> x-listed: <host>", "auth> x-auth-request-redirect: /again"]
     - send: ["Auth-Reply: X-User: ann", "Auth-Reply: Set-Cookie: a=1", "Web-Status: 404"]
       has: ["web> x-user: ann", "< set-cookie: a=1"]
+  auth-ca:
+    base: {auth-url: "https://secure.shop.svc:80/check"}
+    with: {auth-ca-secret: ca}
+    steps: [{has: [status 500]}]
   auth-cache:
     base: {auth-url: http://auth.shop.svc/check}
     with: {auth-cache-key: $http_authorization, auth-cache-duration: 403 5m}

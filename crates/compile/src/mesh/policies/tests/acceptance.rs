@@ -308,9 +308,9 @@ fn invalid_policies_deny_all_connections() {
 }
 
 #[test]
-fn a_principal_with_a_scheme_only_warns_and_never_matches() {
+fn a_principal_with_a_scheme_warns_and_only_matches_to_deny() {
     let peer = id("td/ns/a/sa/b");
-    for (rule, field, matches) in [
+    for (rule, field, is_negated) in [
         (
             "from: [{source: {principals: LIST}}]",
             "from[0].source.principals",
@@ -333,21 +333,26 @@ fn a_principal_with_a_scheme_only_warns_and_never_matches() {
         ),
     ] {
         let rule = rule.replace("LIST", "['spiffe://td/ns/a/sa/b']");
-        for (action, is_allowed) in [("ALLOW", matches), ("DENY", !matches)] {
+        for (action, denies) in [("ALLOW", is_negated), ("DENY", !is_negated)] {
             let yaml = policy(&format!("{{action: {action}, rules: [{{{rule}}}]}}"));
             let (_, _, diagnostics) = decode(&yaml);
             let [warning] = &diagnostics[..] else {
                 panic!("{yaml}: {diagnostics:?}");
             };
             assert_eq!(warning.field, format!("spec.rules[0].{field}[0]"));
+            let result = if denies {
+                "only works here, not in Istio"
+            } else {
+                "never matches"
+            };
             assert_eq!(
                 warning.message(),
-                "a principal with spiffe:// never matches: write \"td/ns/a/sa/b\""
+                format!("a principal with spiffe:// {result}: write \"td/ns/a/sa/b\"")
             );
 
             let workload = compiled(&yaml).workload("foo", &app_a());
             let decision = workload.decide(&connection(Some(&peer), 80));
-            assert_eq!(decision.allowed, is_allowed, "{yaml}");
+            assert!(!decision.allowed, "{yaml}");
         }
     }
 }

@@ -259,14 +259,21 @@ fn path_templates() {
         "paths",
         "/a/{**}/",
         &["/a/b/", "/a/b/c/", "/a//"],
-        &["/a/b", "/a/"],
+        &["/b/", "/a"],
     );
     assert_field(
         "paths",
         "/a/{*}/b/{**}",
         &["/a/x/b/", "/a/x/b/c", "/a/x/b/c/d"],
-        &["/a/x/b", "/a/x/y/b/"],
+        &["/a/x/bc", "/a/x/y/b/"],
     );
+
+    // Without its final slash, a path is denied like its variant, but not allowed.
+    for (template, path) in [("/a/{**}/", "/a/b"), ("/a/{*}/b/{**}", "/a/x/b")] {
+        let rules = format!("rules: [{{to: [{{operation: {{paths: ['{template}']}}}}]}}]");
+        assert_decides(&[&format!("action: DENY, {rules}")], &[], &[path]);
+        assert_decides(&[&rules], &[], &[path]);
+    }
     for invalid in ["/*/a/{*}", "/**/a/{*}", "/{**}/a/{*}", "/a/{*}.txt"] {
         let rules = format!("rules: [{{to: [{{operation: {{paths: ['{invalid}']}}}}]}}]");
         for spec in [format!("action: DENY, {rules}"), rules] {

@@ -202,17 +202,18 @@ impl HostBuilder<'_, '_> {
             }
 
             let owner = &guarded.route.owner;
-            let is_open_twin = |other: &RuleCandidate<'_>| {
+            let is_twin = |other: &RuleCandidate<'_>| {
                 other.route.owner.kind == owner.kind
-                    && other.route.owner.shares_namespace_with(owner)
                     && other.matched.conditions == guarded.matched.conditions
-                    && !is_guarded(other)
             };
-            let Some(first) = candidates[..position].iter().position(is_open_twin) else {
+            let Some(first) = candidates[..position].iter().position(is_twin) else {
                 continue;
             };
-
             let open = candidates[first];
+            if !open.route.owner.shares_namespace_with(owner) || !is_open(&open) {
+                continue;
+            }
+
             let message = format!(
                 "Path {} of host {} belongs to the guarded {}: change the match or the host.",
                 quoted(&open.matched.path),
@@ -309,6 +310,10 @@ fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
         by_path.entry((*kind, path)).or_default().push(candidate);
     }
     by_path
+}
+
+fn is_open(RuleCandidate { route, rule, .. }: &RuleCandidate<'_>) -> bool {
+    rule.filters.guard.is_none() && route.annotated.iter().all(|set| set.has_open_rules())
 }
 
 fn is_guarded(RuleCandidate { route, rule, .. }: &RuleCandidate<'_>) -> bool {

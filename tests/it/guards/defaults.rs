@@ -1,0 +1,403 @@
+//! Guards hold without any setting, and `check --upgrade` lists the routes that this affects.
+
+use std::fs;
+use std::net::TcpStream;
+
+use portcullis::testing::backend::{After, Backend};
+use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis::testing::client::Client;
+use portcullis::testing::eventually;
+use portcullis::testing::wire::Wire;
+use serde_json::{Value, json};
+
+use super::tokens::Issuer;
+use crate::fixtures::gateway::{Gateway, Setup};
+use crate::fixtures::launcher::portcullis;
+use crate::fixtures::manifests::{Ingress, service};
+use crate::properties::client::{PASSWORD, USERS};
+
+const HOST: &str = "a.example";
+const KEY: &str = "0123456789-key-of-ann";
+const NGINX: &str = "controller-class: k8s.io/ingress-nginx\nwatch-ingress-without-class: true";
+
+fn secret(name: &str, data: Value) -> String {
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": data});
+    format!("---\n{secret}\n")
+}
+
+fn rule(name: &str, path: &str) -> Ingress {
+    Ingress::new(name, HOST).path("Prefix", path, "web")
+}
+
+fn setup(web: &Backend) -> Setup {
+    Setup::new()
+        .service("web", &[web.address()])
+        .manifest(secret("users", json!({"auth": USERS})))
+        .manifest(secret("keys", json!({"ann": KEY})))
+}
+
+fn status(gateway: &Gateway, path: &str, fields: &str) -> u16 {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\n{fields}\r\n");
+    gateway.client().ask(request).status
+}
+
+fn with_certificate(gateway: &Gateway, pair: &PemPair) -> Client {
+    let tcp = TcpStream::connect(gateway.https).unwrap();
+    let wire = Wire::mutual(tcp, HOST, &pair.certificates_pem(), &pair.key_pem).unwrap();
+    Client { wire }
+}
+
+#[test]
+fn a_variant_meets_the_guard_and_passes_with_its_credentials() {
+    let (web, issuer) = (Backend::echo(), Issuer::start());
+    let token = rule("token", "/token").own_annotation("jwt-issuer", &issuer.url);
+    let exact = Ingress::new("exact", HOST).path("Exact", "/exact", "web");
+    let gateway = setup(&web)
+        .ingress(&rule("open", "/"))
+        .ingress(&rule("password", "/admin").own_annotation("auth-secret", "users"))
+        .ingress(&exact.own_annotation("api-key-secret", "keys"))
+        .ingress(&token.own_annotation("jwt-audiences", "shop"))
+        .start();
+
+    let password = format!("Authorization: {PASSWORD}\r\n");
+    let key = format!("X-API-Key: {KEY}\r\n");
+    let token = format!("Authorization: Bearer {}\r\n", issuer.token(json!({})));
+    for (path, credentials) in [
+        ("/Admin", &password),
+        ("/ADMIN/Users", &password),
+        ("/%41dmin/", &password),
+        ("/exact/", &key),
+        ("/EXACT", &key),
+        ("/Token/a", &token),
+    ] {
+        assert_eq!(status(&gateway, path, ""), 401, "{path}");
+        assert_eq!(status(&gateway, path, credentials), 200, "{path}");
+        assert_eq!(web.lines().pop().unwrap(), format!("GET {path} HTTP/1.1"));
+    }
+    for path in ["/", "/Administrator", "/exact/a"] {
+        assert_eq!(status(&gateway, path, ""), 200, "{path}");
+    }
+}
+
+#[test]
+fn a_variant_is_another_page_if_the_configuration_says_so() {
+    let web = Backend::echo();
+    let guarded = |name, path| rule(name, path).own_annotation("auth-secret", "users");
+    let elsewhere = Ingress::new("elsewhere", HOST).path("Prefix", "/elsewhere", "other");
+    let gateway = setup(&web)
+        .service("other", &[web.address()])
+        .ingress(&rule("open", "/").path("Prefix", "/Spelled", "web"))
+        .ingress(&guarded("spelled", "/spelled"))
+        .ingress(&guarded("off", "/off").own_annotation("guard-path-variants", "false"))
+        .ingress(&elsewhere.own_annotation("auth-secret", "users"))
+        .start();
+
+    for (path, expected) in [
+        ("/Spelled", 200),
+        ("/SPELLED", 401),
+        ("/Off", 200),
+        ("/Elsewhere", 200),
+    ] {
+        assert_eq!(status(&gateway, path, ""), expected, "{path}");
+    }
+}
+
+#[test]
+fn a_variant_of_a_public_path_stays_guarded() {
+    let web = Backend::echo();
+    let gateway = setup(&web)
+        .ingress(&rule("all", "/").own_annotation("auth-secret", "users"))
+        .ingress(&rule("public", "/public"))
+        .start();
+    assert_eq!(status(&gateway, "/public", ""), 200);
+    assert_eq!(status(&gateway, "/Public", ""), 401);
+}
+
+#[test]
+fn a_location_keeps_the_key_of_its_ingress() {
+    let web = Backend::echo();
+    let snippet = "location /inner { proxy_pass http://web.default.svc:80; }";
+    let ingress = rule("a", "/").own_annotation("api-key-secret", "keys");
+    let gateway = setup(&web)
+        .ingress(&ingress.own_annotation("server-snippet", snippet))
+        .start();
+    assert_eq!(status(&gateway, "/inner", ""), 401);
+    assert_eq!(
+        status(&gateway, "/inner", &format!("X-API-Key: {KEY}\r\n")),
+        200
+    );
+}
+
+#[test]
+fn a_guard_that_nothing_enforces_closes_its_routes() {
+    const TRAEFIK: &str = "traefik.ingress.kubernetes.io/router.middlewares: auth";
+    let web = Backend::echo();
+    let gateways = ["", NGINX].map(|class| setup(&web).setting(class).start());
+    let replaced = format!("{TRAEFIK}, portcullis.dev/replaced: 'true'");
+
+    for (annotations, expected) in [
+        ("portcullis.dev/allowlist-source-range: ''", [503, 503]),
+        ("portcullis.dev/members-only: 'true'", [503, 503]),
+        ("portcullis.dev/proxy-body-sise: 1m", [200, 200]),
+        (
+            "nginx.ingress.kubernetes.io/whitelist-source-range: ''",
+            [200, 200],
+        ),
+        (
+            "nginx.ingress.kubernetes.io/whitelist-source-ranges: 10.0.0.1",
+            [503, 503],
+        ),
+        (TRAEFIK, [503, 200]),
+        (&replaced, [200, 200]),
+    ] {
+        let metadata = format!("  annotations: {{{annotations}}}\nspec:");
+        let ingress = rule("a", "/").yaml().replace("spec:", &metadata);
+        let found = gateways.each_ref().map(|gateway| {
+            gateway.until_applied(|| gateway.write("a.yaml", &ingress));
+            status(gateway, "/", "")
+        });
+        assert_eq!(found, expected, "{annotations}");
+    }
+}
+
+#[test]
+fn an_older_open_rule_does_not_displace_a_guarded_one() {
+    let web = Backend::echo();
+    let guarded = rule("guarded", "/").own_annotation("auth-secret", "users");
+    let gateway = setup(&web)
+        .ingress(&rule("open", "/").created("2020-01-01T00:00:00Z"))
+        .ingress(&guarded.created("2021-01-01T00:00:00Z"))
+        .start();
+    assert_eq!(status(&gateway, "/", ""), 401);
+    let found = &gateway.api("diagnostics")["diagnostics"][0];
+    assert_eq!(found["reason"], "PathGuardedElsewhere");
+    assert_eq!(found["object"]["name"], "open");
+}
+
+#[test]
+fn a_public_path_gets_no_identity_or_proxy_header_from_a_client() {
+    let web = Backend::echo();
+    let guarded = rule("guarded", "/app")
+        .annotation("auth-url", "http://web.default.svc/check")
+        .annotation("auth-response-headers", "X-User, Authorization");
+    let names = [
+        "x-user",
+        "authorization",
+        "x-forwarded-prefix",
+        "x-forwarded-ssl",
+        "x-forwarded-uri",
+    ];
+    let trusted = "use-forwarded-headers: true\nproxy-real-ip-cidr: 127.0.0.1";
+
+    for (settings, from_proxies) in [("", false), (trusted, true), (NGINX, true)] {
+        let setup = setup(&web).setting(settings);
+        let gateway = setup.ingress(&rule("open", "/")).ingress(&guarded).start();
+        let fields = names.map(|name| format!("{name}: /a\r\n")).concat();
+        assert_eq!(status(&gateway, "/", &fields), 200);
+        let seen = web.requests().pop().unwrap();
+        assert_eq!(
+            names.map(|name| seen.field(name).is_some()),
+            [false, true, from_proxies, from_proxies, from_proxies],
+            "{settings}"
+        );
+    }
+}
+
+#[test]
+fn a_ca_verifies_the_auth_service_and_the_backend() {
+    let [right, wrong] = ["right", "wrong"].map(Authority::new);
+    let secure = Backend::secured_echo(&right.leaf(&["localhost"]).issue());
+    let url = format!("https://localhost:{}/", secure.address().port());
+    let web = Backend::echo();
+
+    let mut setup = setup(&web).service("secure", &[secure.address()]);
+    for (name, authority) in [("right", &right), ("wrong", &wrong)] {
+        let auth = rule(&format!("auth-{name}"), &format!("/auth/{name}"))
+            .own_annotation("auth-url", &url)
+            .own_annotation("auth-ca-secret", name);
+        let backend = Ingress::new(&format!("backend-{name}"), HOST)
+            .path("Prefix", &format!("/backend/{name}"), "secure")
+            .own_annotation("backend-protocol", "HTTPS")
+            .own_annotation("proxy-ssl-name", "localhost")
+            .own_annotation("proxy-ssl-secret", name);
+        setup = setup
+            .manifest(secret(name, json!({"ca.crt": authority.pem()})))
+            .ingress(&auth)
+            .ingress(&backend);
+    }
+    let plain = rule("plain", "/plain").own_annotation("auth-url", "http://web.default.svc/");
+    let gateway = setup
+        .ingress(&rule("near", "/near").own_annotation("auth-url", &url))
+        .ingress(&plain.own_annotation("auth-ca-secret", "right"))
+        .start();
+
+    for (path, expected) in [
+        ("/auth/right", 200),
+        ("/auth/wrong", 500),
+        ("/near", 200),
+        ("/plain", 503),
+        ("/backend/right", 200),
+        ("/backend/wrong", 502),
+    ] {
+        assert_eq!(status(&gateway, path, ""), expected, "{path}");
+    }
+}
+
+#[test]
+fn a_shared_issuer_needs_a_rule_that_names_its_clients() {
+    let web = Backend::echo();
+    let github = |name: &str| {
+        rule(name, &format!("/{name}"))
+            .own_annotation("jwt-issuer", "https://token.actions.githubusercontent.com")
+            .own_annotation("jwt-audiences", "shop")
+            .own_annotation("jwt-jwks-secret", "jwks")
+    };
+    let gateway = setup(&web)
+        .manifest(secret(
+            "jwks",
+            json!({"jwks.json": Issuer::start().key_set()}),
+        ))
+        .ingress(&github("anyone"))
+        .ingress(&github("claim").own_annotation("jwt-required-claims", "repository"))
+        .ingress(&github("ours").own_annotation("jwt-required-claims", "repository = a/b"))
+        .start();
+    assert_eq!(
+        ["/anyone", "/claim", "/ours"].map(|path| status(&gateway, path, "")),
+        [503, 503, 401]
+    );
+}
+
+#[test]
+fn a_crl_under_any_key_rejects_its_client_and_ends_its_stream() {
+    let web = Backend::on_request(|_, wire| {
+        _ = wire.send("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n");
+        while wire.fill().is_ok_and(|read| read > 0) {}
+        After::Close
+    });
+    let ca = Authority::new("clients");
+    let [ann, bob] = [1, 2].map(|serial| ca.leaf(&[]).serial(serial).for_clients().issue());
+    let clean = secret("ca", json!({"ca.crt": ca.pem()}));
+    let gateway = setup(&web)
+        .secret("tls", &ca.leaf(&[HOST]).issue())
+        .ingress(
+            &rule("a", "/")
+                .tls("tls")
+                .own_annotation("auth-tls-secret", "ca"),
+        )
+        .named("ca.yaml", &clean)
+        .start();
+    let open = |pair| {
+        let mut client = with_certificate(&gateway, pair);
+        client.send(format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n"));
+        assert_eq!(client.wire.take(12), b"HTTP/1.1 200");
+        client
+    };
+
+    let _bob = open(&bob);
+    let list = ca.revocation_list(&[1]);
+    for data in [
+        json!({"ca.crt": ca.pem(), "ca.crl": list}),
+        json!({"ca.crt": ca.pem(), "revoked.pem": list}),
+        json!({"ca.crt": ca.pem() + &list}),
+    ] {
+        let _ann = open(&ann);
+        assert_eq!(web.open_connections(), 2);
+        gateway.until_applied(|| gateway.write("ca.yaml", &secret("ca", data.clone())));
+        eventually("only one stream", || web.open_connections() == 1);
+        assert_eq!(with_certificate(&gateway, &ann).get(HOST, "/").status, 400);
+        gateway.until_applied(|| gateway.write("ca.yaml", &clean));
+    }
+}
+
+#[test]
+fn a_guest_and_hsts_leave_the_neighbours_alone() {
+    let (web, ca) = (Backend::echo(), Authority::new("ca"));
+    let owner = rule("owner", "/")
+        .tls("tls")
+        .created("2020-01-01T00:00:00Z");
+    let guest = rule("guest", "/guest").own_annotation("auth-tls-secret", "ca");
+    let guest = guest.yaml() + &service("web", &[web.address()]);
+    let guest = guest.replace("namespace: default", "namespace: guest")
+        + &secret("ca", json!({"ca.crt": ca.pem()}))
+            .replace(r#""name":"ca""#, r#""name":"ca","namespace":"guest""#);
+
+    for (settings, of_owner, covers_subdomains) in [
+        ("", 200, false),
+        ("hsts-preload: true", 200, true),
+        (NGINX, 400, true),
+    ] {
+        let gateway = setup(&web)
+            .setting(settings)
+            .secret("tls", &ca.leaf(&[HOST]).issue())
+            .ingress(&owner)
+            .manifest(&guest)
+            .start();
+        let get = |path| gateway.tls_client(HOST).get(HOST, path);
+        assert_eq!([get("/").status, get("/guest").status], [of_owner, 400]);
+
+        let client = ca.leaf(&[]).for_clients().issue();
+        let response = with_certificate(&gateway, &client).get(HOST, "/guest");
+        let hsts = response.field("strict-transport-security").unwrap();
+        assert_eq!(hsts.contains("includeSubDomains"), covers_subdomains);
+    }
+}
+
+#[test]
+fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
+    let (web, ca) = (Backend::echo(), Authority::new("ca"));
+    let named = |name: &str| rule(name, &format!("/{name}"));
+    let login = named("login")
+        .own_annotation("auth-url", "https://login.example/")
+        .own_annotation("auth-response-headers", "X-User")
+        .own_annotation("guard-path-variants", "false");
+    let backend = named("backend")
+        .own_annotation("backend-protocol", "HTTPS")
+        .own_annotation("proxy-ssl-secret", "ca");
+    let subject = Ingress::new("subject", "b.example")
+        .path("Prefix", "/", "web")
+        .own_annotation("auth-tls-secret", "ca")
+        .own_annotation("auth-tls-match-cn", "CN=a");
+    let ingresses = [
+        rule("open", "/"),
+        named("admin").own_annotation("allowlist-source-range", "10.0.0.0/8"),
+        named("empty").own_annotation("auth-secret", ""),
+        login,
+        backend,
+        subject,
+    ];
+
+    let folder = tempfile::tempdir().unwrap();
+    let manifests = ingresses.map(|ingress| ingress.yaml()).concat()
+        + &service("web", &[web.address()])
+        + &secret("ca", json!({"ca.crt": ca.pem()}));
+    fs::write(folder.path().join("a.yaml"), manifests).unwrap();
+    let listed = |arguments: &[&str]| {
+        let mut command = portcullis();
+        command.args(["check", "--output=json"]).args(arguments);
+        let output = command.arg(folder.path()).output().unwrap();
+        let all: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let all = all["diagnostics"].as_array().unwrap().iter();
+        all.filter(|found| found["reason"] == "ChangedByUpgrade")
+            .map(|found| found["message"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
+    };
+
+    assert_eq!(listed(&[]), [""; 0]);
+    let found = listed(&["--upgrade"]);
+    let expected = [
+        ("a.example/admin", "guard-path-variants"),
+        ("a.example/backend", "proxy-ssl-name"),
+        (
+            "a.example/empty",
+            "closed until you correct EmptyAnnotation",
+        ),
+        ("a.example/login", "auth-response-headers"),
+        ("a.example/login", "auth-ca-secret"),
+        ("b.example/", "auth-tls-match-cn"),
+    ];
+    assert_eq!(found.len(), expected.len(), "{found:#?}");
+    for (route, repair) in expected {
+        let names_both = |message: &String| message.starts_with(route) && message.contains(repair);
+        assert!(found.iter().any(names_both), "{route} {repair}: {found:#?}");
+    }
+}
