@@ -42,14 +42,16 @@ impl RouteSet {
 
     /// Returns whether no guard is lost if another rule takes the place of one of the set's.
     pub fn has_open_rules(&self) -> bool {
-        !self.guards_own_rules() && !self.has_own_client_rule()
+        !self.guards_own_rules() && !self.has_own_client_rule() && self.effects.refusal.is_none()
     }
 
-    /// A rule without a CA never becomes the host's rule.
+    /// Returns whether the set has a rule for client certificates that may not be the host's rule.
     fn has_own_client_rule(&self) -> bool {
         let certificates = &self.host_effects.client_certificates;
         certificates.verification().is_some()
-            && (certificates.is_for_own_paths || certificates.secret.is_none())
+            && (certificates.is_for_own_paths
+                || certificates.secret.is_none()
+                || certificates.selects_clients())
     }
 
     /// Returns the effect on clients if `winner` gets requests that this set also matches.

@@ -72,7 +72,7 @@ fn a_variant_meets_the_guard_and_passes_with_its_credentials() {
     ] {
         assert_eq!(status(&gateway, path, ""), 401, "{path}");
         assert_eq!(status(&gateway, path, credentials), 200, "{path}");
-        assert_eq!(web.lines().pop().unwrap(), format!("GET {path} HTTP/1.1"));
+        assert_eq!(web.lines().pop().unwrap(), format!("GET {path}"));
     }
     for path in ["/", "/Administrator", "/exact/a"] {
         assert_eq!(status(&gateway, path, ""), 200, "{path}");
@@ -88,7 +88,7 @@ fn a_variant_is_another_page_if_the_configuration_says_so() {
         .service("other", &[web.address()])
         .ingress(&rule("open", "/").path("Prefix", "/Spelled", "web"))
         .ingress(&guarded("spelled", "/spelled"))
-        .ingress(&guarded("off", "/off").own_annotation("guard-path-variants", "false"))
+        .ingress(&guarded("plain", "/off").own_annotation("guard-path-variants", "false"))
         .ingress(&elsewhere.own_annotation("auth-secret", "users"))
         .start();
 

@@ -120,7 +120,9 @@ fn expected_reports(site: &Site, ingresses: &Observed, observed: &Observed) -> B
     // `lost_guard` checks that this warning is not missing.
     expected.retain(|report| report.reason != "PathConflict");
     let outranked = observed.reports.iter().filter(|report| {
-        report.reason == "GuardOutranked" && ingresses.has_report(report.part, "PathConflict")
+        let mut conflicts = ["PathConflict", "PathGuardedElsewhere"].into_iter();
+        report.reason == "GuardOutranked"
+            && conflicts.any(|it| ingresses.has_report(report.part, it))
     });
     expected.extend(outranked.cloned());
 

@@ -25,9 +25,10 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
 
     // A backend without endpoints fails too, but no upgrade causes that.
     let closing = examined.diagnostics.iter().filter(|it| it.effect.closes());
-    let closing: HashSet<_> = closing.map(|it| it.reason).collect();
+    let mut closing: HashSet<_> = closing.map(|it| it.reason).collect();
+    closing.extend([Reason::RouteClosed, Reason::PolicyDenies]);
     for closed in Routes::of(examined).closed() {
-        if closing.contains(&closed.reason) || closed.reason == Reason::PolicyDenies {
+        if closing.contains(&closed.reason) {
             let cause = closed.cause.as_ref().unwrap_or(&closed.route.object);
             let message = format!("closed until you correct {} of {cause}", closed.reason);
             let targets = routes.entry((closed.route.object.clone(), message));

@@ -166,8 +166,13 @@ fn a_guard_on_a_service_is_reported_once_for_each_kind_of_route() {
         "parentRefs": [{ "name": "web" }], "rules": [{ "backendRefs": [{ "name": "web", "port": 80 }] }],
     });
 
+    let listeners = json!([
+        { "name": "http", "protocol": "HTTP", "port": 80 }, { "name": "udp", "protocol": "UDP", "port": 53 },
+    ]);
+    let gateway = with(gateway("a", 1, None), "spec/listeners", listeners);
+
     for kind in Kind::routes() {
-        let mut world = world([gateway("a", 1, None), document(kind, "a", 1, spec.clone())]);
+        let mut world = world([gateway.clone(), document(kind, "a", 1, spec.clone())]);
         world.apply([decode(&guarded)]);
         assert_eq!(misplaced(&world), [Kind::Service], "{kind}");
         world.apply([decode(&route("a", 1, "a", "/"))]);

@@ -60,7 +60,8 @@ impl FailClosedCause {
             (Self::Object, _) => true,
             (Self::Unenforced, _) => matches!(
                 diagnostic.reason,
-                Reason::UnenforcedGuard
+                Reason::EmptyAnnotation
+                    | Reason::UnenforcedGuard
                     | Reason::UnenforcedPolicy
                     | Reason::MisplacedAnnotation
                     | Reason::UnknownAnnotation

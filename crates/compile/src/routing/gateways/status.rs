@@ -201,7 +201,7 @@ impl GatewayCompiler<'_> {
 
             // The Services of other route kinds are checked with their clusters, but UDP routes
             // have none in the snapshot.
-            if route.owner.kind == Kind::UdpRoute {
+            if route.owner.kind == Kind::UdpRoute && self.state.is_attached(key) {
                 let settings = &self.snapshot.settings;
                 for cluster in route
                     .backends()

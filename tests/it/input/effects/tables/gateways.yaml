@@ -83,10 +83,12 @@ groups:
           spec: "targetRefs: [{kind: HTTPRoute, name: app}]"
       says: UnenforcedPolicy closed 503
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
+      then: status 403
     route-guard-without-parent:
       mistake: {route admin: {parent: {name: lost}, allowlist-source-range: 10.0.0.0/8}}
       says: UnenforcedGuard closed 503
       fixed: {route: {allowlist-source-range: 10.0.0.0/8}}
+      then: status 403
 
 # The route is not attached.
 - given: {service: {}, gateway: {}, route: {}}
@@ -158,6 +160,7 @@ groups:
       mistake: {gateway: {allowlist-source-range: 10.0.0.0/8}}
       says: MisplacedAnnotation closed 503
       fixed: {gateway: {apply-to-routes: true, allowlist-source-range: 10.0.0.0/8}}
+      then: status 403
 
 # ListenerSets.
 - given:
