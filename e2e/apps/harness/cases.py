@@ -4,13 +4,11 @@ import threading
 import unittest
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from .front import Front, Proxy, Route
 from .processes import Process, free_port
 from .waiting import eventually
-
-F = TypeVar("F", bound=Front)
 
 
 class AppTest(unittest.TestCase):
@@ -31,7 +29,7 @@ class AppTest(unittest.TestCase):
         return process
 
 
-def through(
+def through[F: Front](
     *kinds: type[F], annotations: Mapping[str, str] | None = None, settings: Mapping[str, str] | None = None
 ) -> Callable[[Callable[[Any, F], None]], Callable[[Any], None]]:
     """Runs the test once with a new front of each kind. `annotations` add to those of the class."""
