@@ -130,6 +130,14 @@ impl LocationBlock {
         }
     }
 
+    /// Returns the path, unless it is a regular expression.
+    pub fn literal_path(&self) -> Option<&str> {
+        match &self.path {
+            LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => Some(path),
+            LocationPath::Pattern(_) => None,
+        }
+    }
+
     #[inline]
     fn is_exactly(&self, path: &str) -> bool {
         matches!(&self.path, LocationPath::Exact(own) if **own == *path)

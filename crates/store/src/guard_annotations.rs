@@ -34,6 +34,10 @@ impl RouteSet {
         }
         self.guards.iter().any(|guard| match guard.name {
             "guard-path-variants" => false,
+            "allowlist-source-range" | "whitelist-source-range" => {
+                let mut allowed = self.effects.sources.allowed.iter().flatten();
+                allowed.all(|range| range.prefix_len() > 0)
+            }
             "configuration-snippet" => self.effects.snippet.iter().any(|it| it.may_deny()),
             name if name.starts_with("auth-tls-") => false,
             name => guard.class.hides_backend() && !covers_host(name, certificates),

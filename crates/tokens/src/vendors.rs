@@ -15,16 +15,39 @@ pub fn is_google(issuer: &str) -> bool {
     issuer == GOOGLE
 }
 
-/// If `issuer` gives anyone a token for any audience, returns a rule that names one of its clients.
-pub fn example_rule_if_shared(issuer: &str) -> Option<&'static str> {
+/// If `issuer` gives anyone a token for any audience, returns a rule that names one of its clients,
+/// and the claims besides `sub` whose values a stranger cannot choose, separated by spaces.
+pub fn identifying_claims_if_shared(issuer: &str) -> Option<(&'static str, &'static str)> {
     Some(match issuer.trim_end_matches('/') {
-        "https://token.actions.githubusercontent.com" => "repository = OWNER/NAME",
-        "https://gitlab.com" => "project_path = GROUP/NAME",
-        "https://agent.buildkite.com" => "organization_slug = NAME",
-        "https://app.terraform.io" => "terraform_organization_name = NAME",
-        "https://oidc.circleci.com" => "oidc.circleci.com/org-id = ID",
-        "https://oidc.vercel.com" => "owner_id = ID",
-        GOOGLE | "accounts.google.com" => "email = ACCOUNT@PROJECT.iam.gserviceaccount.com",
+        "https://token.actions.githubusercontent.com" => (
+            "repository = OWNER/NAME",
+            "repository repository_id repository_owner repository_owner_id enterprise \
+             enterprise_id actor actor_id workflow_ref job_workflow_ref",
+        ),
+        "https://gitlab.com" => (
+            "project_path = GROUP/NAME",
+            "project_path project_id namespace_path namespace_id user_id user_login user_email \
+             groups_direct ci_config_ref_uri",
+        ),
+        "https://agent.buildkite.com" => (
+            "organization_slug = NAME",
+            "organization_slug organization_id pipeline_id cluster_id",
+        ),
+        "https://app.terraform.io" => (
+            "terraform_organization_name = NAME",
+            "terraform_organization_name terraform_organization_id terraform_project_id \
+             terraform_workspace_id terraform_full_workspace",
+        ),
+        "https://oidc.circleci.com" => (
+            "oidc.circleci.com/org-id = ID",
+            "oidc.circleci.com/org-id oidc.circleci.com/project-id oidc.circleci.com/context-ids \
+             oidc.circleci.com/vcs-origin",
+        ),
+        "https://oidc.vercel.com" => ("owner_id = ID", "owner owner_id project_id"),
+        GOOGLE | "accounts.google.com" => (
+            "email = ACCOUNT@PROJECT.iam.gserviceaccount.com",
+            "email hd azp google.compute_engine.project_id google.compute_engine.project_number",
+        ),
         _ => return None,
     })
 }

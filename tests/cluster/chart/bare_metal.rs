@@ -6,12 +6,12 @@ use super::{Objects, helm, run};
 
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
-fn the_admin_api_is_closed_where_the_port_is_exposed() {
+fn the_admin_api_is_closed_unless_it_is_opened() {
     for (controller, is_closed) in [
-        ("hostPort: {enabled: true}", false),
+        ("hostPort: {enabled: true}", true),
         ("hostNetwork: true", true),
         ("hostNetwork: true, remoteAdmin: true", false),
-        ("metrics: {enabled: true}", false),
+        ("metrics: {enabled: true}", true),
         ("metrics: {enabled: true, service: {type: NodePort}}", true),
         (
             "metrics: {enabled: true}, networkPolicy: {enabled: true}",

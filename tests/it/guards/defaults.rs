@@ -81,11 +81,11 @@ fn a_variant_meets_the_guard_and_passes_with_its_credentials() {
 
 #[test]
 fn a_variant_is_another_page_if_the_configuration_says_so() {
-    let web = Backend::echo();
+    let (web, other) = (Backend::echo(), Backend::echo());
     let guarded = |name, path| rule(name, path).own_annotation("auth-secret", "users");
     let elsewhere = Ingress::new("elsewhere", HOST).path("Prefix", "/elsewhere", "other");
     let gateway = setup(&web)
-        .service("other", &[web.address()])
+        .service("other", &[other.address()])
         .ingress(&rule("open", "/").path("Prefix", "/Spelled", "web"))
         .ingress(&guarded("spelled", "/spelled"))
         .ingress(&guarded("plain", "/off").own_annotation("guard-path-variants", "false"))
@@ -100,6 +100,33 @@ fn a_variant_is_another_page_if_the_configuration_says_so() {
     ] {
         assert_eq!(status(&gateway, path, ""), expected, "{path}");
     }
+}
+
+#[test]
+fn a_variant_stays_guarded_after_a_typo_and_under_another_name_of_the_server() {
+    let web = Backend::echo();
+    let guarded = |name: &str, service| {
+        let ingress = Ingress::new(name, HOST).path("Prefix", &format!("/{name}"), service);
+        ingress.own_annotation("auth-secret", "users")
+    };
+    let misspelled = guarded("class", "web").yaml();
+    let port = web.address().port();
+    let sites = format!(
+        "kind: Sites\nsites:\n  b.example: {port}\n  \
+         b.example/admin: {{to: '127.0.0.1:{port}', auth-secret: users}}\n"
+    );
+    let gateway = setup(&web)
+        .service("alias", &[web.address()])
+        .ingress(&rule("open", "/"))
+        .ingress(&guarded("alias", "alias"))
+        .ingress(&guarded("service", "wbe"))
+        .manifest(misspelled.replace("spec:", "spec:\n  ingressClassName: portculis"))
+        .named("sites.yaml", &sites)
+        .start();
+
+    let found = ["/", "/Alias", "/Service", "/Class"].map(|path| status(&gateway, path, ""));
+    assert_eq!(found, [200, 401, 401, 503]);
+    assert_eq!(gateway.client().get("b.example", "/Admin").status, 401);
 }
 
 #[test]
@@ -147,6 +174,22 @@ fn a_guard_that_nothing_enforces_closes_its_routes() {
             "nginx.ingress.kubernetes.io/whitelist-source-ranges: 10.0.0.1",
             [503, 503],
         ),
+        (
+            "portcullis.dev/auth-signin: https://login.example/",
+            [503, 503],
+        ),
+        (
+            "ingress.kubernetes.io/whitelist-source-range: 10.0.0.1",
+            [503, 503],
+        ),
+        (
+            "ingress.kubernetes.io/whitelist-source-range: 0.0.0.0/0",
+            [200, 200],
+        ),
+        (
+            "ingress.kubernetes.io/configuration-snippet: 'add_header A b;'",
+            [200, 200],
+        ),
         (TRAEFIK, [503, 200]),
         (&replaced, [200, 200]),
     ] {
@@ -164,8 +207,9 @@ fn a_guard_that_nothing_enforces_closes_its_routes() {
 fn an_older_open_rule_does_not_displace_a_guarded_one() {
     let web = Backend::echo();
     let guarded = rule("guarded", "/").own_annotation("auth-secret", "users");
+    let open = rule("open", "/").annotation("whitelist-source-range", "0.0.0.0/0");
     let gateway = setup(&web)
-        .ingress(&rule("open", "/").created("2020-01-01T00:00:00Z"))
+        .ingress(&open.created("2020-01-01T00:00:00Z"))
         .ingress(&guarded.created("2021-01-01T00:00:00Z"))
         .start();
     assert_eq!(status(&gateway, "/", ""), 401);
@@ -259,11 +303,12 @@ fn a_shared_issuer_needs_a_rule_that_names_its_clients() {
         ))
         .ingress(&github("anyone"))
         .ingress(&github("claim").own_annotation("jwt-required-claims", "repository"))
+        .ingress(&github("branch").own_annotation("jwt-required-claims", "ref = refs/heads/main"))
         .ingress(&github("ours").own_annotation("jwt-required-claims", "repository = a/b"))
         .start();
     assert_eq!(
-        ["/anyone", "/claim", "/ours"].map(|path| status(&gateway, path, "")),
-        [503, 503, 401]
+        ["/anyone", "/claim", "/branch", "/ours"].map(|path| status(&gateway, path, "")),
+        [503, 503, 503, 401]
     );
 }
 
@@ -295,14 +340,19 @@ fn a_crl_under_any_key_rejects_its_client_and_ends_its_stream() {
 
     let _bob = open(&bob);
     let list = ca.revocation_list(&[1]);
-    for data in [
-        json!({"ca.crt": ca.pem(), "ca.crl": list}),
-        json!({"ca.crt": ca.pem(), "revoked.pem": list}),
-        json!({"ca.crt": ca.pem() + &list}),
+    let der: String = list.lines().filter(|line| !line.contains('-')).collect();
+    for revoking in [
+        secret("ca", json!({"ca.crt": ca.pem(), "ca.crl": list})),
+        secret("ca", json!({"ca.crt": ca.pem(), "revoked.pem": list})),
+        secret("ca", json!({"ca.crt": ca.pem() + &list})),
+        clean.replace(
+            "\"kind\"",
+            &format!(r#""data": {{"revoked.der": "{der}"}}, "kind""#),
+        ),
     ] {
         let _ann = open(&ann);
         assert_eq!(web.open_connections(), 2);
-        gateway.until_applied(|| gateway.write("ca.yaml", &secret("ca", data.clone())));
+        gateway.until_applied(|| gateway.write("ca.yaml", &revoking));
         eventually("only one stream", || web.open_connections() == 1);
         assert_eq!(with_certificate(&gateway, &ann).get(HOST, "/").status, 400);
         gateway.until_applied(|| gateway.write("ca.yaml", &clean));

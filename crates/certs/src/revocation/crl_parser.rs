@@ -80,6 +80,17 @@ pub struct Extension<'a> {
     pub has_trailing_data: bool,
 }
 
+/// Returns whether `der` has the structure of a signed list.
+pub fn is_crl(der: &[u8]) -> bool {
+    let read = || {
+        let message = SequenceReader::from_sequence(der, Encoding::Lenient)?.any()?;
+        let (mut parser, _) = CrlParser::start(message.whole, Encoding::Lenient)?;
+        let is_dated = matches!(parser.dates()?.this_update.tag, UTC_TIME | GENERALIZED_TIME);
+        parser.finish().map(|_| is_dated)
+    };
+    read() == Ok(true)
+}
+
 impl<'a> CrlParser<'a> {
     /// Reads the header of `message`, the signed part of a list.
     pub fn start(

@@ -42,7 +42,7 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
             .chain(&host.location_route)
             .chain(&host.guest_location_routes)
         {
-            let mut messages = of_guards(host, route);
+            let mut messages = of_guards(snapshot, host, route);
             messages.extend(of_mesh(snapshot, route));
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));
@@ -84,9 +84,9 @@ fn annotations<'a>(store: &'a Store, route: &Route) -> Option<&'a RouteSet> {
     store.gateways().route(&key)?.annotated.as_deref()
 }
 
-fn of_guards(host: &HostConfig, route: &Route) -> Vec<&'static str> {
+fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'static str> {
     let mut found = Vec::new();
-    if stricter::guarded_variant(host, route).is_some() {
+    if stricter::guarded_variant(host, route, &snapshot.clusters).is_some() {
         found.push(
             "the guard also covers the path in another case, and with or without a final slash. If \
              that is a different page, give it a rule, or set guard-path-variants: \"false\"",
@@ -128,7 +128,7 @@ fn of_annotations(
     if stricter::verifies_auth_url(&set.effects, route) {
         found.push(
             "the server of auth-url needs a certificate from a public CA. For another CA, set \
-             auth-ca-secret",
+             auth-ca-secret, or for global-auth-url add it to the machine's roots",
         );
     }
     if let Some(tls) = &set.effects.backend.tls
@@ -149,7 +149,7 @@ fn of_annotations(
         .any(|it| it.is_for_whole_attributes())
     {
         found.push(
-            "auth-tls-match-cn must match whole attributes. To allow longer names, end it with .*",
+            "auth-tls-match-cn must match whole attributes. To allow longer names, end it with [^,]*",
         );
     }
     if required.secret.is_some()

@@ -1,6 +1,7 @@
 //! Conditions under which a route is guarded more strictly than in ingress-nginx and in version 0.6,
 //! although it has no diagnostic.
 
+use portcullis_snapshot::backends::clusters::ClusterMap;
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
 use portcullis_snapshot::routing::route_policy::VariantScope;
@@ -8,10 +9,20 @@ use portcullis_store::routes::effects::Effects;
 
 /// Returns a variant of the route's path that another rule matches, and that meets the route's guard
 /// by default.
-pub(crate) fn guarded_variant(host: &HostConfig, route: &Route) -> Option<String> {
-    // A rate limit only counts more requests, and a closed route has its own diagnostic.
-    let denies = route.guards().any(|guard| !matches!(guard, Guard::Rate(_)));
-    if route.policy.variants != VariantScope::OwnService || !denies || route.action.is_closed() {
+pub(crate) fn guarded_variant(
+    host: &HostConfig,
+    route: &Route,
+    clusters: &ClusterMap,
+) -> Option<String> {
+    if route.policy.variants != VariantScope::OwnService || route.action.is_closed() {
+        return None;
+    }
+    if let Some(path) = denied_location(host, route) {
+        return Some(path.to_uppercase());
+    }
+
+    // A rate limit only counts more requests.
+    if route.guards().all(|guard| matches!(guard, Guard::Rate(_))) {
         return None;
     }
 
@@ -23,8 +34,24 @@ pub(crate) fn guarded_variant(host: &HostConfig, route: &Route) -> Option<String
     let variants = [path.to_uppercase(), path.to_lowercase(), other_slash];
     variants.into_iter().find(|variant| {
         let serving = host.routes.find(variant);
-        serving.is_some_and(|other| other.action.forwards() && route.guards_variants_at(other))
+        serving.is_some_and(|other| {
+            other.action.forwards() && route.guards_variants_at(other, clusters)
+        })
     })
+}
+
+/// Returns the literal path of a `location` below the route that can deny a request.
+fn denied_location<'a>(host: &'a HostConfig, route: &'a Route) -> Option<&'a str> {
+    let snippets = [
+        host.snippet.as_ref(),
+        route.guest_server(),
+        route.policy.snippet.as_ref(),
+    ];
+    let locations = snippets.into_iter().flatten().flat_map(|it| &it.locations);
+    let denying = locations.filter(|location| location.snippet.may_deny());
+    denying
+        .filter_map(|location| location.literal_path())
+        .find(|path| path.starts_with(&*route.path) && *path != path.to_uppercase())
 }
 
 /// Returns whether the route's `auth-response-headers` are removed on a path that has no `auth-url`.

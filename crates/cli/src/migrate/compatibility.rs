@@ -104,6 +104,7 @@ impl<'a> CompatibilityChecker<'a> {
                 set,
                 routes,
                 store,
+                clusters: &snapshot.clusters,
                 settings: &snapshot.settings,
                 controller: self.controller,
             };

@@ -35,13 +35,19 @@ pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), Shar
 pub(crate) fn check_shared(issuer: &str, rules: &ClaimRules) -> Result<(), SharedIssuer> {
     check_tenants(issuer, rules)?;
 
-    // A rule without a value, or on a claim that the client chooses, admits strangers too.
-    let names_clients =
-        |rule: &ClaimRule| !rule.any_of.is_empty() && !["aud", "iss"].contains(&rule.name.as_str());
-    match vendors::example_rule_if_shared(issuer) {
-        Some(example) if !rules.0.iter().any(names_clients) => Err(SharedIssuer(example)),
-        _ => Ok(()),
+    let Some((example, identifying)) = vendors::identifying_claims_if_shared(issuer) else {
+        return Ok(());
+    };
+
+    // A rule without a value, or on a claim such as the branch, admits strangers too.
+    let names_clients = |rule: &ClaimRule| {
+        let mut claims = identifying.split(' ').chain(["sub"]);
+        !rule.any_of.is_empty() && claims.any(|claim| claim == rule.name)
+    };
+    if !rules.0.iter().any(names_clients) {
+        return Err(SharedIssuer(example));
     }
+    Ok(())
 }
 
 /// Returns the reason why probably no token can satisfy the rules.

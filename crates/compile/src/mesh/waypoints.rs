@@ -426,6 +426,23 @@ impl Waypoints {
     }
 }
 
+/// Returns whether `service` names a waypoint that works here, or that may be another
+/// implementation's.
+pub(crate) fn has_waypoint(store: &Store, settings: &Settings, service: &ObjectName) -> bool {
+    let Some(wanted) = named_waypoint(store, service).filter(|it| &*it.name != "none") else {
+        return false;
+    };
+
+    let mut own_classes = classes(store, settings);
+    let Some(gateway) = store.gateways().gateway(&wanted) else {
+        // A gateway that serves no waypoints may not be allowed to see them.
+        return own_classes.next().is_none();
+    };
+    own_classes
+        .find(|class| *class.metadata.name.name == gateway.class)
+        .is_none_or(|class| accept(gateway, class, settings).is_ok())
+}
+
 pub(crate) fn has_mesh_port(settings: &Settings) -> bool {
     settings.mesh_port.or(settings.hbone_port).is_some()
 }

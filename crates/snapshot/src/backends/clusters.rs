@@ -8,6 +8,7 @@ pub mod resolution;
 pub mod ring;
 mod rotation;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -103,6 +104,13 @@ pub struct ClusterMap(pub SharedMap<Arc<ClusterKey>, Arc<Cluster>>);
 impl ClusterMap {
     pub fn get(&self, key: &ClusterKey) -> Option<&Arc<Cluster>> {
         self.0.get(key)
+    }
+
+    /// Returns the servers of some backends. Those on this machine have one spelling for each port.
+    pub(crate) fn servers(&self, keys: &[&ClusterKey]) -> BTreeSet<Endpoint> {
+        let clusters = keys.iter().filter_map(|key| self.get(key));
+        let endpoints = clusters.flat_map(|cluster| &cluster.endpoints);
+        endpoints.map(|endpoint| endpoint.as_server()).collect()
     }
 
     /// Exports the state of each unhealthy endpoint, by endpoint ID, for the next generation.
@@ -487,6 +495,19 @@ impl Endpoint {
         match (self, other) {
             (Self::Resolved(own), Self::Resolved(other)) => own.address == other.address,
             _ => self == other,
+        }
+    }
+
+    fn as_server(&self) -> Self {
+        let Self::Name { host, port } = self else {
+            return self.clone();
+        };
+        match &**host {
+            "localhost" | "::1" => Self::Address((Ipv4Addr::LOCALHOST, *port).into()),
+            host => match host.parse() {
+                Ok(address) => Self::Address(SocketAddr::new(address, *port)),
+                Err(_) => self.clone(),
+            },
         }
     }
 

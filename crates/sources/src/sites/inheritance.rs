@@ -363,6 +363,9 @@ fn annotations(options: &SiteOptions) -> BTreeMap<String, String> {
         }
     }
 
+    if options.get("auth-url").is_some_and(|it| it.text.is_empty()) {
+        annotations.remove("auth-signin");
+    }
     match options.get("auth-secret") {
         Some(users) if users.text.is_empty() => _ = annotations.remove("auth-type"),
         Some(users) => {

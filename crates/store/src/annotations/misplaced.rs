@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity, Short};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
+use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
 
 use super::crl_urls;
 use super::mistakes::ObjectAnnotations;
@@ -256,7 +257,27 @@ fn guards<'a>(
     let given = annotations
         .iter()
         .filter(move |(key, value)| !is_off(value) && selected(key));
-    given.filter_map(move |(key, _)| Some((key.as_str(), guard_name(key, prefix)?)))
+    given.filter_map(move |(key, value)| {
+        let name = guard_name(key, prefix).filter(|name| !admits_everyone(name, value))?;
+        Some((key.as_str(), name))
+    })
+}
+
+/// Returns whether the guard `name` would deny no request with this value.
+fn admits_everyone(name: &str, value: &str) -> bool {
+    match name {
+        "allowlist-source-range" | "whitelist-source-range" => {
+            value.split(',').any(|range| range.trim() == "0.0.0.0/0")
+        }
+        "configuration-snippet" => {
+            let origin = SnippetOrigin::Annotation {
+                namespace: "",
+                variables: &[],
+            };
+            Snippet::parse(value, BlockContext::Route, origin).is_ok_and(|it| it.is_passive())
+        }
+        _ => false,
+    }
 }
 
 fn guard_name(key: &str, prefix: &str) -> Option<&'static str> {

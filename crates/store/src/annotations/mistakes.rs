@@ -129,9 +129,17 @@ impl<'a> ObjectAnnotations<'a> {
                 let message = format!(
                     "{option} has no effect without {guards}: set that, or remove the annotation."
                 );
+
+                // A sign-in page shows that the routes are not meant to be public.
+                let is_own = key.starts_with(OWN_PREFIX);
+                let effect = if is_own && option == "auth-signin" && !self.has_guard() {
+                    Effect::Unguarded
+                } else {
+                    Effect::Ignored
+                };
                 Some(
                     self.warning(key, Reason::IncompleteAnnotation, message)
-                        .with_effect(Effect::Ignored),
+                        .with_effect(effect),
                 )
             })
     }

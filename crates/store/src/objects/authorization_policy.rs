@@ -421,6 +421,22 @@ impl PolicyRule {
         self.from.is_empty() && self.when.iter().flatten().all(is_about_request)
     }
 
+    /// Returns whether the rule is about what a client outside the mesh has too.
+    pub fn reads_token_or_remote_ip(&self) -> bool {
+        let mut clauses = self.from.iter().chain(&self.when).flatten();
+        clauses.any(|clause| {
+            matches!(
+                clause.values,
+                ClauseValues::Http(
+                    _,
+                    HttpValues::RemoteIps(_)
+                        | HttpValues::TokenPrincipals(_)
+                        | HttpValues::Claim(..)
+                )
+            )
+        })
+    }
+
     /// Removes `spiffe://` from the principals that deny, which is how certificates and logs spell
     /// them. Elsewhere that would allow a client that Istio denies.
     fn drop_schemes(&mut self, action: PolicyAction) {

@@ -10,6 +10,14 @@ use crate::fixtures::manifests::Ingress;
 use crate::guards::tokens::Issuer;
 
 const ADMIN: &str = "to: [{operation: {paths: ['/admin*']}}]";
+const ENVOY: &str = "---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: envoy}
+spec:
+  gatewayClassName: istio-waypoint
+  listeners: [{name: mesh, port: 15008, protocol: HBONE}]
+";
 
 fn status(mesh: &Mesh, host: &str, path: &str) -> u16 {
     mesh.plain().get(host, path).status
@@ -92,6 +100,7 @@ fn a_label_selects_the_policies_of_a_service_that_apply_to_its_routes() {
         (LABEL, "false", [200, 200]),
         ("istio.io/use-waypoint: envoy", "", [200, 200]),
         ("istio.io/use-waypoint: envoy", "true", [403, 403]),
+        ("istio.io/use-waypoint: waypont", "", [503, 503]),
         ("a: b", "", [503, 503]),
         ("a: b", "false", [200, 200]),
     ] {
@@ -101,6 +110,7 @@ fn a_label_selects_the_policies_of_a_service_that_apply_to_its_routes() {
         };
         it.apply(&[
             WAYPOINT,
+            ENVOY,
             &it.api(&labels, "http"),
             &policies,
             &ingress.yaml(),

@@ -18,7 +18,7 @@ pub fn guarded_variants(case: &IngressCase<'_>) -> Option<String> {
     case.routes
         .iter()
         .find_map(|&IngressRoute { host, route, .. }| {
-            let variant = stricter::guarded_variant(host, route)?;
+            let variant = stricter::guarded_variant(host, route, case.clusters)?;
             Some(url(&host.pattern, host.has_tls, &variant))
         })
 }

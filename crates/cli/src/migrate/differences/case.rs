@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_compile::is_served;
 use portcullis_settings::Settings;
+use portcullis_snapshot::backends::clusters::ClusterMap;
 use portcullis_snippets::request_text::split_name;
 use portcullis_store::Store;
 use portcullis_store::objects::Ingress;
@@ -21,6 +22,7 @@ pub struct IngressCase<'a> {
     pub set: &'a RouteSet,
     pub routes: &'a [IngressRoute<'a>],
     pub store: &'a Store,
+    pub clusters: &'a ClusterMap,
     pub settings: &'a Settings,
     pub controller: &'a NginxController,
 }

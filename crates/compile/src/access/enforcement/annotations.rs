@@ -15,9 +15,10 @@ use crate::access::fail_closed::GuardTarget;
 /// Returns whether `diagnostic` is about such an annotation.
 pub(super) fn is_unread_guard(diagnostic: &Diagnostic) -> bool {
     let is_mistake = match diagnostic.reason {
-        Reason::MisplacedAnnotation | Reason::UnknownAnnotation | Reason::UnsupportedAnnotation => {
-            true
-        }
+        Reason::MisplacedAnnotation
+        | Reason::UnknownAnnotation
+        | Reason::UnsupportedAnnotation
+        | Reason::IncompleteAnnotation => true,
         // Charts for ingress-nginx write an empty annotation when no guard is wanted.
         Reason::EmptyAnnotation => key_of(diagnostic).starts_with(OWN_PREFIX),
         _ => false,
@@ -35,17 +36,21 @@ fn closes_routes(diagnostic: &Diagnostic, settings: &Settings) -> bool {
     if misplaced::is_of_other_controller(key, &settings.annotations_prefix) {
         return settings.has_strict_foreign_guards();
     }
-    diagnostic.reason != Reason::EmptyAnnotation || !is_supplied_by_setting(key, settings)
+    let is_missing = matches!(
+        diagnostic.reason,
+        Reason::EmptyAnnotation | Reason::IncompleteAnnotation
+    );
+    !is_missing || !is_supplied_by_setting(key, settings)
 }
 
-/// Returns whether a setting stands in for the annotation `key` if that is empty.
+/// Returns whether a setting supplies what the annotation `key` lacks.
 fn is_supplied_by_setting(key: &str, settings: &Settings) -> bool {
     match key.rsplit('/').next().unwrap_or_default() {
         "allowlist-source-range" | "whitelist-source-range" => {
             !settings.whitelist_source_range.is_empty()
         }
         "denylist-source-range" => !settings.denylist_source_range.is_empty(),
-        "auth-url" => settings.global_auth_url.is_some(),
+        "auth-url" | "auth-signin" => settings.global_auth_url.is_some(),
         "ssl-protocols" => true,
         _ => false,
     }

@@ -11,15 +11,14 @@ use portcullis_store::objects::foreign_policy::{
 };
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
-    AuthorizationPolicy, Kind, Metadata, ObjectName, PolicyAction, ServicePortRef,
+    AuthorizationPolicy, Kind, Metadata, ObjectName, PolicyAction, PolicyRule, ServicePortRef,
 };
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::{Dependency, EnforcementCheck, UnenforcedGuard};
 use crate::access::fail_closed::GuardTarget;
-use crate::mesh::waypoint_labels::{
-    INGRESS_USE_WAYPOINT, USE_WAYPOINT, ingress_uses_waypoint, named_waypoint,
-};
+use crate::mesh::waypoint_labels::{INGRESS_USE_WAYPOINT, USE_WAYPOINT, ingress_uses_waypoint};
+use crate::mesh::waypoints::has_waypoint;
 
 impl EnforcementCheck<'_> {
     /// Returns one unenforced guard for each served target of a policy for another implementation.
@@ -106,8 +105,8 @@ impl EnforcementCheck<'_> {
         gaps
     }
 
-    /// Returns one unenforced guard for each targeted Service that has routes but no waypoint, if a
-    /// waypoint could apply the policy to those routes.
+    /// Returns one unenforced guard for each targeted Service that has routes which no waypoint
+    /// applies the policy to.
     fn check_missing_waypoints(&mut self, policy: &AuthorizationPolicy) -> Vec<UnenforcedGuard> {
         let name = &policy.metadata.name;
         let can_deny =
@@ -122,30 +121,48 @@ impl EnforcementCheck<'_> {
 
             let key = (Kind::Service, service.clone());
             self.depend_on(Dependency::Object(key.clone()));
-            let has_waypoint =
-                named_waypoint(self.store, service).is_some_and(|it| &*it.name != "none");
-            let covers_routes = ingress_uses_waypoint(self.store, service).unwrap_or(can_deny);
-            if has_waypoint || !covers_routes || is_replaced(&policy.metadata) {
+            self.depend_on(Dependency::Listeners);
+            let label = ingress_uses_waypoint(self.store, service);
+            if !label.unwrap_or(can_deny) || is_replaced(&policy.metadata) {
                 continue;
             }
+            let Some(mut targets) = self.targets(&key, None) else {
+                continue;
+            };
 
-            if let Some(targets) = self.targets(&key, None) {
-                let message = format!(
+            let exempt = format!("exempt the routes with the label {INGRESS_USE_WAYPOINT}=false");
+            let has_waypoint = has_waypoint(self.store, self.settings, service);
+            let message = if !has_waypoint {
+                format!(
                     "Service {service} has no waypoint, so nothing enforces the policy for its \
-                     routes: set its {USE_WAYPOINT} label, replace the target with a selector, or \
-                     exempt the routes with the label {INGRESS_USE_WAYPOINT}=false."
-                );
-                let warning = Finding::warning(Reason::UnenforcedPolicy, message)
-                    .with_effect(Effect::Unguarded)
-                    .at(
-                        ObjectRef::new(Kind::AuthorizationPolicy, name),
-                        "spec.targetRefs",
-                    );
-                gaps.push(UnenforcedGuard::new(
-                    self.with_hosts(warning, &targets),
-                    targets,
-                ));
+                     routes: name a working one in its {USE_WAYPOINT} label, replace the target \
+                     with a selector, or {exempt}."
+                )
+            } else if label.is_none()
+                && policy
+                    .rules
+                    .iter()
+                    .any(PolicyRule::reads_token_or_remote_ip)
+            {
+                format!(
+                    "Rules on tokens and remote addresses do not apply to the routes to Service \
+                     {service}: label it with {INGRESS_USE_WAYPOINT}=true, or {exempt}."
+                )
+            } else {
+                continue;
+            };
+
+            let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
+            let warning = Finding::warning(Reason::UnenforcedPolicy, message)
+                .with_effect(Effect::Unguarded)
+                .at(object, "spec.targetRefs");
+            let warning = self.with_hosts(warning, &targets);
+
+            // As in Istio, the rules are for the clients of the waypoint.
+            if has_waypoint {
+                targets.clear();
             }
+            gaps.push(UnenforcedGuard::new(warning, targets));
         }
         gaps
     }

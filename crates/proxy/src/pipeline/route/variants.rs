@@ -12,7 +12,6 @@ use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::paths::variants::variants_for;
 use portcullis_snapshot::routing::route_policy::VariantScope;
-use portcullis_snippets::locations::{LocationBlock, LocationPath};
 
 use super::matching;
 use super::readings::rules;
@@ -39,7 +38,7 @@ pub fn to_route_by(view: &RouteView<'_>, route: Option<&Arc<Route>>) -> Option<S
         };
         let mut missing = other.guards().filter(|guard| !own.has_guard(*guard));
         other.owner.namespace == own.owner.namespace
-            && other.stands_before(own)
+            && other.stands_before(own, &snapshot.clusters)
             && missing.any(|guard| !matches!(guard, Guard::Addresses(_) | Guard::Rate(_)))
     };
     let mut variants = guarded(request, snapshot, request.path(), own).into_iter();
@@ -70,7 +69,7 @@ pub fn guarded(
             let mut rules = rules.flat_map(Route::with_alternatives);
             rules.any(|other| Arc::ptr_eq(other, rule))
         };
-        rule.guards_variants_at(serving)
+        rule.guards_variants_at(serving, &snapshot.clusters)
             && !own.is_some_and(|own| spells_more_exactly(own, rule, path))
             && !matches_path()
     };
@@ -103,7 +102,7 @@ fn of_denying_location(
     let locations = || snippets.iter().flatten().flat_map(|it| &it.locations);
 
     for location in locations() {
-        let Some(text) = literal_path(location) else {
+        let Some(text) = location.literal_path() else {
             continue;
         };
         if location.matches_literally(path) || own.policy.variants == VariantScope::None {
@@ -118,7 +117,7 @@ fn of_denying_location(
         // `location /files/ { deny all; }` leaves the page `/files` open.
         let only_adds_slash = variant.len() > path.len();
         let is_spelled_exactly = locations().any(|other| {
-            other.matches_literally(path) && literal_path(other).map(str::len) >= Some(text.len())
+            other.matches_literally(path) && other.literal_path().map(str::len) >= Some(text.len())
         });
         let (_, selected) = matching::find_path(view.request, view.snapshot, &variant);
         let keeps_route = selected.map(ptr::from_ref) == route.map(ptr::from_ref);
@@ -127,11 +126,4 @@ fn of_denying_location(
         }
     }
     None
-}
-
-fn literal_path(location: &LocationBlock) -> Option<&str> {
-    match &location.path {
-        LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => Some(path),
-        LocationPath::Pattern(_) => None,
-    }
 }

@@ -16,7 +16,7 @@ use crate::access::auth_filter::AuthService;
 use crate::access::authentication::AuthRule;
 use crate::access::client_addresses::SourceRanges;
 use crate::access::limits::Limits;
-use crate::backends::clusters::ClusterKey;
+use crate::backends::clusters::{ClusterKey, ClusterMap};
 use crate::routing::fail_closed::FailClosedCause;
 use crate::routing::paths::variants::PathSpellings;
 use crate::routing::paths::{PathMap, PathMatch};
@@ -192,7 +192,7 @@ impl Route {
 
     /// Returns whether this route has a guard that `serving` lacks, and that covers the variants of
     /// its path which `serving` forwards.
-    pub fn guards_variants_at(&self, serving: &Self) -> bool {
+    pub fn guards_variants_at(&self, serving: &Self, clusters: &ClusterMap) -> bool {
         let mut missing = self.guards().filter(|guard| !serving.has_guard(*guard));
         match self.policy.variants {
             VariantScope::None => false,
@@ -204,19 +204,31 @@ impl Route {
                     Guard::Script(snippet) => snippet.may_deny(),
                     _ => true,
                 };
-                missing.any(denies) && self.stands_before(serving)
+                missing.any(denies) && self.stands_before(serving, clusters)
             }
         }
     }
 
-    /// Returns whether this route guards a Service of `serving`. A fixed response names none, and
-    /// stands for those of its namespace.
-    pub fn stands_before(&self, serving: &Self) -> bool {
-        if let RouteAction::Respond(_) = self.action {
-            return self.owner.namespace == serving.owner.namespace;
-        }
+    /// Returns whether this route guards a Service of `serving`, or one of its servers.
+    pub fn stands_before(&self, serving: &Self, clusters: &ClusterMap) -> bool {
         let backends = serving.backends();
-        backends.iter().any(|key| self.is_in_front_of(&key.service))
+        if backends.iter().any(|key| self.is_in_front_of(&key.service)) {
+            return true;
+        }
+        if self.owner.namespace != serving.owner.namespace {
+            return false;
+        }
+
+        // A route whose servers are unknown, as after a typo, stands for those of its namespace.
+        match self.action {
+            RouteAction::Redirect(_) | RouteAction::NotFound => false,
+            RouteAction::Respond(_) | RouteAction::Fail => true,
+            RouteAction::Refuse(_) => self.withheld.is_empty(),
+            RouteAction::Forward(_) | RouteAction::Split(_) => {
+                let own = clusters.servers(&self.backends());
+                own.is_empty() || !own.is_disjoint(&clusters.servers(&backends))
+            }
+        }
     }
 
     pub fn has_guard(&self, guard: Guard<'_>) -> bool {
