@@ -138,7 +138,7 @@ fn targets_fail_closed_from_the_start_and_during_outages() {
 fn later_kinds_are_found_and_a_missing_permission_is_reported() {
     let (plane, _backend) = plane_with(&["wiki"]);
     apply_edited_rbac(&plane, "shop", |_| {});
-    let start = || Gateway::start(&kubeconfig(&plane, "shop"), &[]);
+    let start = || Gateway::start(&kubeconfig(&plane, "shop"), &["--strict-guards=false"]);
     let unwatched = |gateway: &Gateway| -> String {
         let all = gateway.general_diagnostics().into_iter();
         all.filter(|(_, reason, _)| reason == "NotWatched")

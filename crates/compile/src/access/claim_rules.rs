@@ -42,7 +42,7 @@ pub(crate) fn check_shared(issuer: &str, rules: &ClaimRules) -> Result<(), Share
     // A rule without a value, or on a claim such as the branch, admits strangers too.
     let names_clients = |rule: &ClaimRule| {
         let mut claims = identifying.split(' ').chain(["sub"]);
-        !rule.any_of.is_empty() && claims.any(|claim| claim == rule.name)
+        !rule.any_of.is_empty() && claims.any(|claim| claim == rule.name.as_str())
     };
     if !rules.0.iter().any(names_clients) {
         return Err(SharedIssuer(example));
