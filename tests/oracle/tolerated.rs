@@ -53,6 +53,7 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("RepeatedFields", repeated_fields),
     ("TrustedFieldsInSubrequests", trusted_fields_in_subrequests),
     ("SubrequestOfVisitor", subrequest_of_visitor),
+    ("IdentityHeadersOfHost", identity_headers_of_host),
     ("StricterLoginCache", stricter_login_cache),
     ("SignInOnlyForAuthUrl", sign_in_only_for_auth_url),
     ("SnippetRulesAddUp", snippet_rules_add_up),
@@ -168,6 +169,13 @@ fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
     };
     let one_is_kept = is_set && it.nginx.len() > 1 && it.portcullis.iter().eq(kept);
     cookies_are_joined || lines_are_kept || one_is_kept
+}
+
+fn identity_headers_of_host(it: &Difference<'_>, at: &Context<'_>) -> bool {
+    let is_for_login =
+        it.receiver == "login" && at.annotation("auth-response-headers").contains(it.part);
+    let is_copied = at.case.mentions(&format!("{} $http_x_user", it.part));
+    (is_for_login || is_copied) && it.portcullis.is_empty()
 }
 
 fn is_about_client(field: &str) -> bool {

@@ -92,7 +92,7 @@ fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'sta
              that is a different page, give it a rule, or set guard-path-variants: \"false\"",
         );
     }
-    if stricter::reserves_identity_headers(host, route) {
+    if stricter::reserves_identity_headers(route) {
         found.push(
             "clients can no longer send the headers in auth-response-headers to any path of the \
              host. If a public path needs one, use another name there",

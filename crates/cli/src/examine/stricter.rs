@@ -54,15 +54,10 @@ fn denied_location<'a>(host: &'a HostConfig, route: &'a Route) -> Option<&'a str
         .find(|path| path.starts_with(&*route.path) && *path != path.to_uppercase())
 }
 
-/// Returns whether the route's `auth-response-headers` are removed on a path that has no `auth-url`.
-pub(crate) fn reserves_identity_headers(host: &HostConfig, route: &Route) -> bool {
+/// Returns whether the route has `auth-response-headers`, which clients then cannot send.
+pub(crate) fn reserves_identity_headers(route: &Route) -> bool {
     let service = route.policy.authentication.service();
-    let is_public = |other: &Route| other.policy.authentication.service().is_none();
     service.is_some_and(|service| !service.response_fields.is_empty())
-        && host
-            .routes
-            .iter()
-            .any(|it| it.action.forwards() && is_public(it))
 }
 
 /// Returns whether the server of `auth-url` needs a certificate from a public CA.

@@ -62,9 +62,10 @@ pub(super) const INGRESS_DIFFERENCES: &[KnownDifference] = &[
     },
     KnownDifference {
         reason: "IdentityHeadersOfHost",
-        subject: "auth-response-headers beside a public path",
+        subject: "auth-response-headers",
         message: "These header fields are removed from the requests for all paths of the host. \
-                  ingress-nginx lets clients send them to a path without auth-url.",
+                  ingress-nginx lets clients send them to the auth service, to snippets, and to a \
+                  path without auth-url.",
         request: access::identity_headers_of_host,
     },
     KnownDifference {

@@ -24,7 +24,7 @@ pub fn guarded_variants(case: &IngressCase<'_>) -> Option<String> {
 }
 
 pub fn identity_headers_of_host(case: &IngressCase<'_>) -> Option<String> {
-    case.find_host(|served| stricter::reserves_identity_headers(served.host, served.route))
+    case.find_host(|served| stricter::reserves_identity_headers(served.route))
 }
 
 pub fn verified_auth_url(case: &IngressCase<'_>) -> Option<String> {
