@@ -122,6 +122,7 @@ fn a_variant_stays_guarded_after_a_typo_and_under_another_name_of_the_server() {
         .ingress(&guarded("service", "wbe"))
         .manifest(misspelled.replace("spec:", "spec:\n  ingressClassName: portculis"))
         .named("sites.yaml", &sites)
+        .setting("ssl-redirect: false")
         .start();
 
     let found = ["/", "/Alias", "/Service", "/Class"].map(|path| status(&gateway, path, ""));
