@@ -10,7 +10,7 @@ use crate::fixtures::manifests::Ingress;
 use crate::guards::tokens::Issuer;
 
 const ADMIN: &str = "to: [{operation: {paths: ['/admin*']}}]";
-const ENVOY: &str = "---
+pub(super) const ENVOY: &str = "---
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: {name: envoy}

@@ -379,7 +379,14 @@ fn ingress_cannot_bypass_a_required_waypoint_of_another_implementation() {
     for (value, expected) in [("true", 403), ("false", 200)] {
         let labels =
             format!("istio.io/use-waypoint: envoy, istio.io/ingress-use-waypoint: '{value}'");
-        it.apply(&[WAYPOINT, &it.api(&labels, "http"), &deny_admin(), &ingress]);
+        let api = it.api(&labels, "http");
+        it.apply(&[
+            WAYPOINT,
+            super::at_gateway::ENVOY,
+            &api,
+            &deny_admin(),
+            &ingress,
+        ]);
         assert_eq!(
             it.mesh.plain().get("api.example", "/admin").status,
             expected
