@@ -144,6 +144,13 @@ spec:
       annotations:
         summary: "{{ or $labels.pod $labels.instance }} receives no updates of {{ $labels.source }}"
         description: "The last known state is served, without new certificates and endpoints. For the reason, run `portcullis status`."
+    - alert: PortcullisManifestsRefused
+      expr: portcullis_manifests_refused_since_timestamp_seconds > 0
+      for: 5m
+      labels: { severity: warning }
+      annotations:
+        summary: "{{ or $labels.pod $labels.instance }} refuses its manifests because of {{ $labels.place }}"
+        description: "All edits are waiting since {{ $value | humanizeTimestamp }}. For the repair, run `portcullis problems`."
     - alert: PortcullisSettingsRejected
       expr: nginx_ingress_controller_config_last_reload_successful == 0
       for: 5m

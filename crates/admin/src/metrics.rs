@@ -233,8 +233,18 @@ fn write_sources(out: &mut Exposition, view: &View) {
     }
     let mut family = out.family(&family::WATCH_UP);
     for (name, source) in &sources {
-        let is_up = source.synced && source.last_error.is_none();
+        let is_up = source.synced && (source.last_error.is_none() || source.refused.is_some());
         family.add(&[name], u8::from(is_up));
+    }
+
+    let mut family = out.family(&family::MANIFESTS_REFUSED);
+    for source in sources.values() {
+        if let Some(refused) = &source.refused {
+            family.add(
+                &[&refused.place()],
+                source.since.0.unix().max(0).cast_unsigned(),
+            );
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 //! secrets, because every client of the port can read it.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
@@ -136,6 +137,25 @@ pub struct SourceStatus {
     /// When the objects were last up to date. Only set while they come from the cache in the state
     /// directory.
     pub stale_since: Option<Rfc3339Time>,
+    /// Set while the manifest folders are refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<RefusedEdits>,
+}
+
+/// The first error for which the manifest folders are refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct RefusedEdits {
+    pub file: Arc<PathBuf>,
+    pub line: Option<u64>,
+}
+
+impl RefusedEdits {
+    pub fn place(&self) -> String {
+        match self.line {
+            Some(line) => format!("{}:{line}", self.file.display()),
+            None => self.file.display().to_string(),
+        }
+    }
 }
 
 impl View {

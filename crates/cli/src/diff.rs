@@ -29,10 +29,10 @@ use super::table::{Cell, Column, TableLayout, TextTable};
 /// Predict what a running gateway does with a change of settings or manifests
 ///
 /// For each changed object, shows whether it would be applied, be refused, or close routes. Also
-/// shows the names that each new certificate would serve, or why it would be held.
+/// shows the paths that lose a guard, and the names that each new certificate would serve, or why it would be held.
 ///
 /// Exits with 0 if nothing changed or no change requires a restart, with 3 if a change requires a
-/// restart, and with 1 if the settings are invalid or a document can't be read.
+/// restart, and with 1 if the change is refused or closes a route.
 #[derive(Args, Clone, Debug)]
 pub struct DiffArgs {
     /// The old version: a settings file, a manifest, or a folder of manifests with an optional settings.yaml
@@ -86,7 +86,9 @@ impl DiffArgs {
         if let Some(error) = report.unreadable {
             return Err(error.into());
         }
-        Ok(if report.restart == 0 {
+        Ok(if report.fails() {
+            ExitCode::FAILURE
+        } else if report.restart == 0 {
             ExitCode::SUCCESS
         } else {
             ExitCode::from(RESTART_REQUIRING)
@@ -240,9 +242,18 @@ impl DiffReport {
         }
     }
 
+    /// Returns whether the change is refused, or closes a route that worked.
+    fn fails(&self) -> bool {
+        let is_failure = |row: &DiffRow| matches!(&row.item, ChangedItem::Object { verdict, .. } if verdict.is_refused());
+        self.prediction.is_refused
+            || self.prediction.closes_route()
+            || self.changes.iter().any(is_failure)
+    }
+
     /// Renders the report as text: the changes, their totals, and their consequences.
     fn to_table(&self) -> EscapedText {
         let Prediction {
+            opened,
             closed,
             removed,
             problems,
@@ -251,6 +262,7 @@ impl DiffReport {
         } = &self.prediction;
         let sections = [
             ("Closed after the change:", lines(closed)),
+            ("Opens, because it loses a guard:", lines(opened)),
             ("No longer routed:", lines(removed)),
             ("New problems:", lines(problems)),
             (
@@ -261,7 +273,10 @@ impl DiffReport {
 
         // The consequences are predicted separately from the list of changes, so both must be
         // empty.
-        if self.changes.is_empty() && sections.iter().all(|(_, lines)| lines.is_empty()) {
+        if self.changes.is_empty()
+            && !self.prediction.is_refused
+            && sections.iter().all(|(_, lines)| lines.is_empty())
+        {
             return EscapedText::from_line("No differences.");
         }
 
@@ -284,6 +299,9 @@ impl DiffReport {
             "{} dynamic, {} restart-requiring",
             self.dynamic, self.restart
         ));
+        if self.prediction.is_refused {
+            text.line("The new manifests are refused as a whole: run portcullis check on them.");
+        }
 
         for (heading, lines) in sections {
             if !lines.is_empty() {

@@ -48,7 +48,7 @@ pub(super) fn directory(paths: Vec<PathBuf>, settings: &Settings) -> DirectorySo
 
 /// Compiles the objects of `batch` once, and collects the problems of reading and compiling them.
 pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<OfflineGateway> {
-    // `Close` only carries the hosts and paths that fail closed for an invalid object. Neither it
+    // `Close` only carries the hosts and paths that fail closed for an unusable object. Neither it
     // nor a CA file counts as one of the user's objects.
     let objects = batch
         .events

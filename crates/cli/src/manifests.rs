@@ -102,7 +102,7 @@ pub(super) fn rename_files(batch: &mut Batch, temporary: &Path, shown: &Path) {
     {
         files.extend(found.file.as_mut().map(Arc::make_mut));
 
-        // This repair names the file with the first definition of a duplicate object.
+        // This repair names the file with the other definition of a duplicate object.
         if let Repair::Deduplicate(first) = &mut found.repair {
             files.push(Arc::make_mut(first));
         }

@@ -170,7 +170,7 @@ impl Control {
 
             tokio::select! {
                 // These events change what is served.
-                Some(batch) = self.inputs.batches.recv() => self.publish_batches(batch, tasks),
+                Some(batch) = self.inputs.batches.recv() => self.publish_batches(batch, tasks)?,
                 Some(reload) = tasks.reloads.recv() => self.reload(reload),
                 () = changed(Some(&mut tasks.zone)) => self.publish_zone(),
                 () = changed(tasks.issued.as_mut()) => {

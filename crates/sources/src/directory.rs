@@ -2,21 +2,22 @@
 //!
 //! It runs as a task on the control runtime. It checks the path of an event immediately, and
 //! collects the events that follow, so that a burst causes few batches. Every 30 seconds it checks
-//! file metadata, because some changes have no event. Invalid files, unreadable folders and missing
-//! roots keep their last good objects.
+//! file metadata, because some changes have no event. The manifests of all folders apply
+//! together or not at all.
 
 mod cache;
 pub mod content;
+mod definitions;
 mod diagnostics;
 mod endpoints;
 pub mod file_group;
 mod folders;
 mod misnamed_files;
 pub mod mounted;
-mod ownership;
 mod read;
 mod roots;
 mod schedule;
+mod stored_text;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -33,7 +34,7 @@ use portcullis_base::document::Element;
 use portcullis_store::manifest::documents_if;
 use tokio::sync::mpsc::Sender;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep, sleep_until};
 
 use super::{Batch, LastGood};
 use file_group::FileGroup;
@@ -45,8 +46,6 @@ const RESCAN: Duration = Duration::from_secs(30);
 /// After a batch, further changes are collected for this long. The pause doubles during a burst.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
-/// A slow disk delays a batch by at most this time.
-const MAX_CACHE_WAIT: Duration = Duration::from_secs(1);
 
 /// Folders of manifests and PEM pairs. A root may also be one file.
 pub struct DirectorySource {
@@ -59,7 +58,8 @@ pub struct DirectorySource {
 }
 
 impl DirectorySource {
-    /// Reads everything once, without watching.
+    /// Reads everything once, without watching. If the folders are refused, the batch says so, and
+    /// has the objects that could be read.
     pub fn read(self) -> Batch {
         self.scanned().take_batch().unwrap_or_default()
     }
@@ -87,6 +87,8 @@ impl DirectorySource {
         let mut tree = Tree::new(self.roots, &self.pem_namespace);
         tree.ca_reads_accounts = self.ca_reads_accounts;
         tree.scan(Instant::now());
+        tree.settle(Instant::now());
+        tree.apply_anyway();
         tree
     }
 
@@ -119,9 +121,9 @@ impl DirectorySource {
         }
     }
 
-    /// Sends all objects, then their changes, until the receiver is dropped. The objects of
-    /// `outdated` files stay in use until these files are valid again. `cache` is the folder that
-    /// keeps last good manifests across restarts.
+    /// Sends all objects, then their changes, until the receiver is dropped. `outdated` has the
+    /// accepted texts from the previous generation, and `cache` is the folder that keeps the accepted
+    /// configuration across stops.
     pub async fn run(
         self,
         outdated: Vec<LastGood>,
@@ -136,16 +138,14 @@ impl DirectorySource {
         // The first scan sends its objects in pieces, as it reads them.
         let outlet = batches.clone();
         tree = blocking(tree, move |tree| {
-            if let Some(folder) = cache {
-                tree.use_cache(folder);
-            }
-            tree.restore(&outdated, Instant::now());
+            tree.start_from(outdated, cache.as_deref());
             tree.scan_in_pieces(Instant::now(), |tree| {
                 if let Some(batch) = tree.take_batch() {
                     // A dropped receiver is detected below.
                     let _ = outlet.blocking_send(batch);
                 }
             });
+            tree.settle(Instant::now());
         })
         .await;
 
@@ -164,7 +164,6 @@ impl DirectorySource {
         // compete with that compile for a core. The second scan reads only the files that changed
         // before the watches started.
         tree = blocking(tree, |tree| tree.scan(Instant::now())).await;
-        tree.finish_start();
         follow_changes(tree, &inbox, &batches).await;
     }
 }
@@ -176,15 +175,6 @@ async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Bat
     let mut gather_until = Instant::now();
     loop {
         if let Some(batch) = tree.take_batch() {
-            // Once a manifest is reported as invalid (`outdated`), its last good version must
-            // survive a kill, so the batch waits for the write to the on-disk cache.
-            // `confirm_expedited` is `None` if there is no cache, or no deferred writes are left.
-            if batch.outdated.as_ref().is_some_and(|list| !list.is_empty())
-                && let Some(written) = tree.confirm_expedited()
-            {
-                let _ = timeout(MAX_CACHE_WAIT, written).await;
-            }
-
             if batches.send(batch).await.is_err() {
                 return;
             }
@@ -221,12 +211,6 @@ async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Bat
         // Full scans and large changes would block the control thread, so they get a blocking one.
         // Small changes are read right here.
         tree = if is_rescan || tree.is_expensive(&touched, Instant::now()) {
-            // A new version could crash this process, so the texts of the last good versions are
-            // passed on first, for the process that would replace it.
-            if let Some(batch) = tree.last_good_before(touched.paths.keys()) {
-                // A dropped receiver is detected above.
-                let _ = batches.send(batch).await;
-            }
             blocking(tree, move |tree| apply_changes(tree, touched, is_rescan)).await
         } else {
             apply_changes(&mut tree, touched, is_rescan);
@@ -274,6 +258,7 @@ fn apply_changes(tree: &mut Tree, touched: PendingEvents, rescan: bool) {
     } else if rescan {
         tree.rescan(now);
     }
+    tree.settle(now);
 }
 
 /// Makes `path` absolute. It does not resolve symbolic links, because their targets can change.

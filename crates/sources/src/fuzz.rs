@@ -3,16 +3,13 @@
 use std::collections::hash_map::RandomState;
 
 use portcullis_base::document::Element;
-use portcullis_store::objects::{DocumentExtent, Object, ReadyPolicy, policy_document};
+use portcullis_store::objects::{Object, ReadyPolicy, policy_document};
 use serde::Deserialize;
 
 use crate::directory::content::decode_manifest;
-use crate::refusals;
 
 /// Encoding a valid policy and decoding it again must return the same policy.
 pub fn manifests(bytes: &[u8]) {
-    // This is the path that is taken after a parser crash.
-    refusals::covered_by_text(&String::from_utf8_lossy(bytes), DocumentExtent::Abridged);
     for defined in decode_manifest(bytes, &RandomState::new()).objects {
         if let Object::ReadyPolicy(ReadyPolicy { policy, .. }) = defined.object {
             let written = policy_document::to_value(&policy);

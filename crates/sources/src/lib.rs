@@ -16,7 +16,7 @@ pub mod sites;
 
 pub use portcullis_base::object_status::ObjectStatus;
 pub use portcullis_store::batch::{
-    Batch, FileDiagnostics, LastGood, ObjectDiagnostics, SourceHealth, WatchState,
+    Batch, FileDiagnostics, FolderRefusal, LastGood, ObjectDiagnostics, SourceHealth, WatchState,
 };
 
 // Former names.

@@ -1,11 +1,6 @@
 //! Decodes objects under a [crash mark](portcullis_base::crash_marks), and finds the coverage of
-//! documents that are not decoded.
-//!
-//! For a text that cannot be parsed, `lenient` recovers its structure, and `expansion` turns that
-//! into documents.
+//! objects that are not decoded.
 
-mod expansion;
-mod lenient;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -13,12 +8,10 @@ use std::hash::Hash;
 
 use portcullis_base::crash_marks::{self, PROBATION, RefusedVersion, SizedVersion};
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
-use portcullis_store::near_misses::meant_kind;
 use portcullis_store::objects::{
-    Coverage, Covered, DecodedDocument, Diagnostics, DocumentExtent, DocumentSyntax, Element, Kind,
-    Object, ObjectName, ParseMode, Provenance, entries,
+    Coverage, DecodedDocument, Diagnostics, DocumentExtent, Element, Kind, Object, ObjectName,
+    Provenance, entries,
 };
-use zeroize::Zeroizing;
 
 /// An object that is refused without being decoded.
 pub(crate) struct UndecodedObject {
@@ -115,10 +108,7 @@ fn coverage_after_crash(
 }
 
 fn abridged_coverage(kind: Kind, element: &Element<'_>) -> Option<Coverage> {
-    match Covered::read(kind, element, "default", ParseMode::ABRIDGED)? {
-        Covered::Named(coverage) => Some(*coverage),
-        Covered::Unnamed(_) => None,
-    }
+    Coverage::read(kind, element, "default", DocumentExtent::Abridged)
 }
 
 /// Returns a document's kind and name, without decoding it.
@@ -174,71 +164,6 @@ fn object_version(kind: Kind, name: &ObjectName, element: &Element<'_>) -> Sized
 /// stand in for one.
 pub(crate) fn text_version(text: &str) -> SizedVersion {
     SizedVersion::of(text.as_bytes().get(..1024), |digest| text.hash(digest))
-}
-
-/// Returns the coverage of the objects in a text that is not parsed, because it is damaged, is too
-/// complex, or has crashed the parser.
-pub(crate) fn covered_by_text(text: &str, extent: DocumentExtent) -> Vec<Covered> {
-    let cleaned = cleaned(text);
-    let text = cleaned.as_ref().map_or(text, |cleaned| cleaned.as_str());
-
-    let mut all = Vec::new();
-    let nodes = lenient::nodes(text);
-    expansion::objects(&nodes, text.len(), |object| {
-        let reading = ParseMode {
-            syntax: DocumentSyntax::Damaged,
-            extent: object.extent(extent),
-        };
-        let implied = object.implied.map(|kind| ("", kind));
-        if let Some(kind) = meant_kind(&object.document, implied, reading.syntax) {
-            all.extend(Covered::read(kind, &object.document, "default", reading));
-        }
-    });
-    all
-}
-
-/// Passes a best-effort reading of a text that the parser rejects to `visit`. The result may only
-/// be used to decide what fails closed.
-pub(crate) fn read_damaged(text: &str, mut visit: impl FnMut(&Element<'_>)) {
-    let cleaned = cleaned(text);
-    let text = cleaned.as_ref().map_or(text, |cleaned| cleaned.as_str());
-    let nodes = lenient::nodes(text);
-    expansion::objects(&nodes, text.len(), |object| visit(&object.document));
-}
-
-/// Returns a copy without no-break spaces (pasted from a web page) and without merge conflict
-/// markers, so that both sides of a conflict count. Returns `None` if there are neither.
-fn cleaned(text: &str) -> Option<Zeroizing<String>> {
-    const NO_BREAK_SPACE: char = '\u{a0}';
-    const MARKS: [&str; 4] = ["<<<<<<<", "|||||||", "=======", ">>>>>>>"];
-    if !text.contains(NO_BREAK_SPACE) && !text.contains(MARKS[0]) {
-        return None;
-    }
-
-    // The copy is wiped, because it may be a Secret.
-    let mut copy = Zeroizing::new(String::with_capacity(text.len()));
-    for line in text.split_inclusive('\n') {
-        if !MARKS.iter().any(|mark| line.starts_with(mark)) {
-            copy.extend(
-                line.chars()
-                    .map(|c| if c == NO_BREAK_SPACE { ' ' } else { c }),
-            );
-        }
-    }
-    Some(copy)
-}
-
-/// Returns whether a line is neither blank nor a comment.
-pub(crate) fn is_content(line: &str) -> bool {
-    !matches!(line.trim().bytes().next(), None | Some(b'#'))
-}
-
-/// Returns a document's text without its `---` line.
-pub(crate) fn without_separator(text: &str) -> &str {
-    match text.split_once('\n') {
-        Some((first, rest)) if first.starts_with("---") => rest,
-        _ => text,
-    }
 }
 
 /// Describes a refusal. The caller adds the object.

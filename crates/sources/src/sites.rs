@@ -5,8 +5,8 @@
 //! (`docs/adr/0113-sites.md`). A document passes through `entries`, then `inheritance`, then
 //! [`SiteSpec`].
 
-pub(crate) mod entries;
-pub(crate) mod inheritance;
+pub mod entries;
+pub mod inheritance;
 mod location;
 mod target;
 #[cfg(test)]
@@ -19,8 +19,6 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::site_name;
 use portcullis_snapshot::backends::clusters::hash;
 use portcullis_store::annotations::OWN_PREFIX;
-use portcullis_store::manifest::ManifestDocument;
-use serde_json::{Value, json};
 
 pub use self::location::SiteLocation;
 pub use self::target::{SiteTarget, TargetTls};
@@ -81,8 +79,8 @@ impl SiteSpec {
             None => name.clone(),
         };
         if let SiteNaming::OfSites = names {
-            // The name includes the targets, so that a site's last good version does not follow
-            // another site to a new target.
+            // The name includes the targets, so that the last good version of a site that is over
+            // its budget does not follow another site to a new target.
             service += &format!("#{:08x}", hash(&[&self.target_urls()]) as u32);
         }
         let backend = self.targets.first().map(|target| {
@@ -136,26 +134,15 @@ impl SiteSpec {
             }
         }
 
-        // `stripped` is the path prefix that is removed from requests. The backend needs it to
-        // build its links.
+        // The backend needs the removed prefix to build its links.
         if !self.stripped.is_empty() {
+            defaults.push(("strip-prefix", self.stripped.clone()));
             defaults.push(("x-forwarded-prefix", self.stripped.clone()));
         }
 
         let mut all = self.annotations.clone();
         for (name, value) in defaults {
             all.entry(name.into()).or_insert(value);
-        }
-
-        // A snippet strips the prefix, because `rewrite-target` would turn all of the host's paths
-        // into regular expressions.
-        if !self.stripped.is_empty() {
-            let pattern = self.stripped.replace('.', "[.]");
-            let snippet = all.entry("configuration-snippet".into()).or_default();
-            if !snippet.is_empty() {
-                snippet.push('\n');
-            }
-            *snippet += &format!("rewrite ^{pattern}/?(.*) /$1 break;");
         }
         all
     }
@@ -207,27 +194,6 @@ fn ingress(
         ("metadata", metadata),
         ("spec", spec),
     ])
-}
-
-/// Splits a `Sites` document into one document per entry, each with its key and everything that it
-/// inherits. Returns `None` for a document of another kind.
-pub fn split(document: &ManifestDocument<'_>) -> Option<Vec<(String, Value)>> {
-    let mut all = Vec::new();
-    inheritance::resolve(entries::read(document)?.list, |entry| {
-        let options = entry.options.into_iter();
-        let options: BTreeMap<_, _> = options.map(|(name, it)| (name, it.text)).collect();
-        let alone = json!({"kind": "Sites", "sites": {&entry.key: options}});
-        all.push((entry.key, alone));
-    });
-    Some(all)
-}
-
-/// Returns a document's valid sites, or none for a document of another kind.
-pub fn in_document(document: &ManifestDocument<'_>) -> Vec<SiteSpec> {
-    let entries = entries::read(document).unwrap_or_default();
-    let mut sites = Vec::new();
-    inheritance::resolve(entries.list, |entry| sites.extend(entry.site.ok()));
-    sites
 }
 
 // Former names.

@@ -484,6 +484,10 @@ impl<'a> WrittenAnnotation<'a> {
             );
         }
 
+        if let Some((_, ours)) = WORDS_OF_OTHERS.iter().find(|(word, _)| *word == name) {
+            return format!("unknown annotation {}: did you mean {ours}?", quoted(name));
+        }
+
         // The nearest name can mean the opposite, as it does for `blacklist-source-range`.
         if spelling::is_invented_guard(self.key) {
             return format!(
@@ -503,6 +507,17 @@ impl<'a> WrittenAnnotation<'a> {
         format!("unknown annotation {}: correct or remove it.", quoted(name))
     }
 }
+
+/// What other servers call the most common guards.
+const WORDS_OF_OTHERS: [(&str, &str); 7] = [
+    ("allow", "allowlist-source-range"),
+    ("auth_basic", "auth-secret"),
+    ("basic-auth", "auth-secret"),
+    ("basic_auth", "auth-secret"),
+    ("basicauth", "auth-secret"),
+    ("deny", "denylist-source-range"),
+    ("password", "auth-secret"),
+];
 
 pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
     let is_switch = |key: &str| key.split_once('/') == Some((OWN_PREFIX, ISSUE_CERTIFICATE));

@@ -31,7 +31,7 @@ pub struct Batch {
     pub states: Vec<WatchState>,
     /// The new health of a source that has no watches.
     pub health: Option<SourceHealth>,
-    /// The last good versions of all unusable manifests, if this set has changed.
+    /// The accepted versions of all manifests whose files have another one, if this set has changed.
     pub outdated: Option<Vec<LastGood>>,
     /// If set, replaces the store's record of unreadable files.
     pub unreadable: Option<Unreadable>,
@@ -61,8 +61,8 @@ pub struct FileDiagnostics {
     pub diagnostics: Vec<Diagnostic>,
 }
 
-/// The last usable text of a manifest. Its objects are still served, and the next generation cannot
-/// read them from the file.
+/// The accepted text of a manifest, which the next generation cannot read from the file. It is empty
+/// for a file that has never been accepted.
 #[derive(Clone, Debug)]
 pub struct LastGood {
     pub path: PathBuf,
@@ -92,6 +92,18 @@ pub enum SourceHealth {
     Healthy,
     /// Objects may be outdated or missing, for this reason.
     Unhealthy(String),
+    Refused(FolderRefusal),
+}
+
+/// Why the manifest folders are refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FolderRefusal {
+    /// The errors, of which there is at least one. Each names its file.
+    pub errors: Vec<Diagnostic>,
+    /// The line of the first error.
+    pub line: Option<u64>,
+    /// An earlier configuration was accepted, and is served instead.
+    pub has_accepted: bool,
 }
 
 /// The state of one watch.

@@ -9,19 +9,17 @@
 //! their predecessor wait for the end of the batch, and are then admitted oldest first. Any that do
 //! not fit are retried when room is freed.
 //!
-//! A source can refuse a version too, and then sends its [`Coverage`] instead. Start reading at
+//! A source can refuse a version too, and then sends its [`Coverage`](crate::objects::Coverage) instead. Start reading at
 //! `submit_version` and `close`.
 
 mod closed;
 mod cost;
 mod coverage;
-mod duplicates;
 mod files;
 mod ledger;
 mod parents;
 mod removed;
 mod routes;
-mod unknown_hosts;
 mod version;
 
 use portcullis_base::crash_marks::{Blame, mark};
@@ -39,7 +37,7 @@ pub(crate) use self::version::ObjectVersion;
 use crate::Store;
 use crate::annotations::AnnotationOptions;
 use crate::ingress::translate;
-use crate::objects::{Coverage, Kind, Object};
+use crate::objects::{Kind, Object};
 use crate::routes::RouteSet;
 use crate::routes::gateway::ObjectKey;
 
@@ -57,20 +55,6 @@ pub fn is_over_budget(object: &Object) -> bool {
     let _mark = mark(kind, &object.metadata().name, Blame::Full);
     with_default_settings(object)
         .is_some_and(|mut version| version.measure().check_object().is_err())
-}
-
-/// Returns whether `old` would fail closed if a source refused `new`, because `new` adds a guard
-/// and all its paths are known. Like [`is_over_budget`], this assumes the default settings.
-pub fn adds_guard(new: &Object, old: &Object) -> bool {
-    let _mark = mark(new.kind(), &new.metadata().name, Blame::Full);
-    if Coverage::of_routes(new).is_none_or(|coverage| coverage.has_unknown_paths()) {
-        return false;
-    }
-
-    match (with_default_settings(new), with_default_settings(old)) {
-        (Some(new), Some(old)) => new.guard_added_to(&old).is_some(),
-        _ => !parents::listeners_with_further_guards(new, old).is_empty(),
-    }
 }
 
 /// Translates an Ingress or a route with the default settings. Returns `None` for other kinds.
@@ -339,15 +323,6 @@ impl Store {
         match version {
             ObjectVersion::Ingress(set) => self.set_routes(&key.1, Some(set)),
             ObjectVersion::Route(route) => self.set_gateway_route(&key, Some(route)),
-        }
-    }
-
-    /// Removes the fail-closed form of an object that has no good version.
-    fn uninstall(&mut self, key: &ObjectKey) {
-        match key.0 {
-            Kind::Ingress => self.set_routes(&key.1, None),
-            kind if kind.is_route() => self.set_gateway_route(key, None),
-            kind => self.gateways.remove(kind, &key.1, &mut self.changes),
         }
     }
 

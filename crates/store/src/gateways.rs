@@ -290,10 +290,6 @@ impl GatewayObjects {
         before != outcome
     }
 
-    pub(crate) fn all_routes(&self) -> impl Iterator<Item = &Arc<GatewayRoute>> {
-        self.routes.values().flat_map(ObjectTable::values)
-    }
-
     pub fn classes(&self) -> impl Iterator<Item = &GatewayClass> {
         self.classes.values()
     }

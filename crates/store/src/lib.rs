@@ -405,7 +405,6 @@ impl Store {
     pub fn take_changes(&mut self) -> Changes {
         self.translate_and_admit();
         self.close_covered();
-        self.close_duplicates();
         self.complete_chains();
         std::mem::take(&mut self.changes)
     }

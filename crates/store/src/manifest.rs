@@ -1,4 +1,4 @@
-//! The parser for the documents in a manifest. An invalid document does not affect the others.
+//! The parser for the documents in a manifest.
 //!
 //! The YAML parser's messages can quote Secrets, so errors use their own texts.
 
@@ -6,6 +6,7 @@ mod expansion;
 pub mod files;
 mod mistakes;
 mod plain;
+mod written;
 
 use std::path::Path;
 
@@ -19,6 +20,7 @@ use zeroize::Zeroizing;
 
 pub use expansion::Expansion;
 use mistakes::{has_misplaced_key, missing_separator, mistake_near};
+pub use written::with_written_scalars;
 
 /// A document and the number of its first line, starting at 1.
 pub struct ManifestDocument<'a> {

@@ -1,8 +1,6 @@
-//! Guesses what the author of a misspelled word or type meant.
+//! Finds what the author of a misspelled word or type probably meant, for messages.
 
-mod guess_kind;
 mod kinds;
 pub mod words;
 
-pub use self::guess_kind::meant_kind;
-pub use self::kinds::{intended_kind, untyped};
+pub use self::kinds::{intended_kind, is_damaged_kind, is_settings, untyped};

@@ -4,7 +4,7 @@
 //! for 10,000 Secrets.
 //!
 //! Start reading at `kinds`. It checks a document against its kind's table in `schema`, and calls
-//! the decoder. An object with `mistakes` is `invalid`, and has a `coverage`.
+//! the decoder. `mistakes` make an object invalid. One that cannot be used has a `coverage`.
 
 mod authorization_policy;
 pub mod backend_tls_policy;
@@ -20,7 +20,6 @@ pub mod gateway;
 mod gateway_route;
 mod ingress;
 mod ingress_class;
-mod invalid;
 mod kinds;
 mod label_selector;
 mod metadata;
@@ -57,9 +56,7 @@ pub use authorization_policy::{
 pub use backend_tls_policy::BackendTlsPolicy;
 pub use cluster_trust_bundle::ClusterTrustBundle;
 pub use config_map::ConfigMap;
-pub use coverage::{
-    Coverage, Covered, DocumentExtent, DocumentSyntax, ParseMode, Unnamed, has_coverage,
-};
+pub use coverage::{Coverage, DocumentExtent};
 use declare::objects;
 pub use endpoint_slice::{EndpointPort, EndpointSlice, SliceEndpoint};
 pub use field::{Diagnostics, Field};
@@ -69,9 +66,7 @@ pub use ingress::{
     Ingress, IngressBackend, IngressPath, IngressRule, IngressTls, TlsHost, TlsSecretName,
 };
 pub use ingress_class::IngressClass;
-pub use invalid::{Effective, InvalidVersion, effective};
 pub use kinds::{DecodedDocument, Provenance, Unknown};
-pub use mistakes::Errors;
 pub use namespace::Namespace;
 pub use peer_authentication::{MtlsMode, PeerAuthentication};
 pub use pod::Pod;
@@ -84,7 +79,6 @@ pub use ready_policy::ReadyPolicy;
 pub use reference_grant::ReferenceGrant;
 pub use request_authentication::RequestAuthentication;
 pub use schema::known_fields;
-pub(crate) use schema::recover_type;
 pub use secret::{
     ACCEPT as ACCEPT_CERTIFICATE, ACCEPT_ISSUER, Authorities, Completion, CredentialsError,
     FALLBACKS_TYPE, PairFields, REJECT_CERTIFICATE, Secret, SecretOrigin, TICKET_KEYS_TYPE,
@@ -152,22 +146,8 @@ impl Object {
     pub fn metadata(&self) -> &Metadata {
         self.identity().1
     }
-
-    /// Returns `false` for an invalid policy, which either denies access or is ignored.
-    fn is_served(&self) -> bool {
-        match self {
-            Self::AuthorizationPolicy(policy) => !policy.refused,
-            Self::PeerAuthentication(policy) => !policy.refused,
-            Self::RequestAuthentication(policy) => !policy.refused,
-            Self::UnreadablePolicy(..) => false,
-            _ => true,
-        }
-    }
 }
 
 // Former names.
 #[doc(hidden)]
-pub use self::{
-    DecodedDocument as Decoded, DocumentExtent as Extent, DocumentSyntax as Syntax,
-    InvalidVersion as Invalid, ParseMode as Reading, PolicyClause as Clause,
-};
+pub use self::{DecodedDocument as Decoded, PolicyClause as Clause};

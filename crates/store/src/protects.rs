@@ -255,12 +255,6 @@ impl<'a> GuardScopes<'a> {
             .map(|difference| difference.description)
     }
 
-    /// Returns whether `other` has all these guards, even if for different hosts and paths.
-    pub(crate) fn guards_are_subset_of(mut self, other: &Self) -> bool {
-        self.scopes.clear();
-        self.first_missing_from(other).is_none()
-    }
-
     /// Returns the first `limit` guards that the next version lacks. A path that is replaced with a
     /// shorter prefix keeps its guard. A path that is simply dropped does not, because an unguarded
     /// rule can lie between it and a prefix that both versions have.

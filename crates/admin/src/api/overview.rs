@@ -199,7 +199,16 @@ fn about_configuration(view: &View, survey: &HealthReport) -> Vec<SummaryClause>
         .sources
         .iter()
         .find(|source| source.stale_since.is_some() || source.last_error.is_some());
-    if let Some(source) = stale {
+    if let Some(source) = stale
+        && let Some(refused) = &source.refused
+    {
+        let since = source.since.0.to_rfc3339().unwrap_or_default();
+        let text = format!(
+            "edits are waiting since {since} for a repair of {}",
+            refused.place()
+        );
+        add("problems", &text);
+    } else if let Some(source) = stale {
         add(
             "gateway",
             &format!("changes of {} do not arrive", source.name),
@@ -215,12 +224,11 @@ fn about_configuration(view: &View, survey: &HealthReport) -> Vec<SummaryClause>
         add("gateway", &format!("{} requires a restart", setting.key));
     }
 
-    // Rejected settings already have their clause.
+    // These already have their clauses.
+    let told = [Reason::SettingsRejected, Reason::FolderRefused];
     let errors = other_diagnostics(survey, &view.diagnostics)
         .iter()
-        .filter(|found| {
-            found.severity == Severity::Error && found.reason != Reason::SettingsRejected
-        })
+        .filter(|found| found.severity == Severity::Error && !told.contains(&found.reason))
         .count();
     if errors > 0 {
         add(

@@ -119,6 +119,8 @@ families! {
         "1 once the source has been read completely.";
     SOURCE_STALE: Gauge "portcullis_source_stale" ["source"]
         "1 while objects come from the on-disk cache because the source has been unreachable since startup.";
+    MANIFESTS_REFUSED: Gauge "portcullis_manifests_refused_since_timestamp_seconds" ["place"]
+        "While the manifest folders are refused: since when, with the file and line of the first error.";
     WATCH_UP: Gauge "portcullis_watch_up" ["source"]
         "1 while the source reports changes.";
     DIAGNOSTICS: Gauge "portcullis_diagnostics" ["severity", "reason"]

@@ -58,12 +58,14 @@ impl PartialOrd for Reason {
 
 topics! {
     "Files and folders" {
-        Duplicate: "Two documents define the same object; the one that was running stays in use.",
+        Duplicate: "Two definitions of the same object, site or user differ.",
             "Rename or remove one.";
         DuplicateKey: "A YAML mapping repeats a key, often because `---` is missing.",
             "Separate the objects, or remove one key.";
-        EmptyFile: "A file that used to contain objects is now empty. Those objects stay in effect.",
+        EmptyFile: "A manifest is empty, perhaps because it was cut off.",
             "Restore the file's contents, or delete it.";
+        FolderRefused: "A manifest has an error, so the last accepted configuration serves and all edits wait.",
+            "Fix the file and line given in the message.";
         InvalidJson: "The file is not valid JSON.", "Fix the line given in the message.";
         InvalidYaml: "The file is not valid YAML.", "Fix the line given in the message.";
         MisnamedFile: "A file is skipped because of its name, such as `app.yml.txt`.", "Rename it.";
@@ -83,7 +85,7 @@ topics! {
             "Split the file, or remove what you don't need.";
         UnknownKind: "The gateway doesn't read objects of this kind. A warning or error means that you probably meant another kind.",
             "Fix `kind` and `apiVersion`, or ignore the message.";
-        Unreadable: "A file or folder can't be read. The objects last read from it stay in effect.",
+        Unreadable: "A file or folder can't be read.",
             "Fix the path or its permissions.";
         Unsteady: "A certificate and its key kept changing while they were being read.",
             "Nothing; the gateway reads them again.";
@@ -95,8 +97,8 @@ topics! {
         EmptyRule: "A rule has no paths, so it matches no request.", "Add a path.";
         EncodedTwice: "The PEM data in a Secret is base64-encoded one time too many.",
             "Use plain text in `stringData`, or base64 in `data`.";
-        GuardNotApplied: "An invalid edit adds or changes an access rule, so the object's routes fail closed (503).",
-            "Fix the error in the object or its file.";
+        GuardNotApplied: "A version that can't be used adds or changes an access rule, so the object's routes fail closed (503).",
+            "Fix the error in the object.";
         GuardRemoved: "A change in the last 24 hours removed an access rule from the object, or from one of its hosts or paths.",
             "If that was a mistake, restore the rule. Otherwise, nothing.";
         InvalidAddress: "A value is not an IP address or network.", "Fix it.";

@@ -31,7 +31,7 @@ pub enum Repair {
     UnblockOrder,
     /// Remove these parts of a snippet or template.
     Remove(Box<[NginxPart]>),
-    /// Rename or remove either this definition or the one in the given file, which is in use.
+    /// Rename or remove either this definition or the one in the given file.
     Deduplicate(Arc<PathBuf>),
     /// Resolve this API server error. Several watches can report the same one.
     RestoreWatch(Box<str>),

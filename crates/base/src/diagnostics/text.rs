@@ -94,7 +94,10 @@ fn advice(repair: &Repair) -> Option<String> {
         }
         Repair::ReplaceCertificate(replacement) => format!("; {}", how_to_replace(replacement)),
         Repair::Deduplicate(first) => {
-            format!("; {} is in use: rename or remove one", first.display())
+            format!(
+                "; the other one is {}: rename or remove one",
+                first.display()
+            )
         }
         _ => return None,
     })

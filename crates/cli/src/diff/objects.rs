@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use portcullis_base::names::object::{PASSWORD_FILE, site_name};
 use portcullis_base::text;
 use portcullis_sources::directory::content::SETTINGS_FILES;
-use portcullis_sources::sites;
+use portcullis_sources::sites::entries;
 use portcullis_store::manifest::files::FileListing;
 use portcullis_store::manifest::{documents, has_manifest_extension};
 use portcullis_store::objects::{Element, ObjectName, ReadyPolicy};
@@ -25,23 +25,9 @@ pub(super) struct ManifestFolder {
     pub errors: Vec<DiffError>,
     root: PathBuf,
     /// The definitions of each object. There are several only by mistake.
-    objects: BTreeMap<DocumentKey, Vec<ObjectDefinition>>,
+    objects: BTreeMap<DocumentKey, Vec<Json>>,
     /// PEM files by their relative path.
     pem: BTreeMap<String, Vec<u8>>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct ObjectDefinition {
-    /// The file's path, relative to the folder.
-    pub file: PathBuf,
-    pub document: Json,
-}
-
-/// Ignores the file, because moving a document to another file is not a change.
-impl PartialEq for ObjectDefinition {
-    fn eq(&self, other: &Self) -> bool {
-        self.document == other.document
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -109,7 +95,7 @@ impl ManifestFolder {
                 "apiVersion": "v1", "kind": "Secret", "metadata": {"name": name},
                 "stringData": {"auth": users},
             });
-            self.define(DocumentKey::in_default("Secret", &name), path, secret);
+            self.define(DocumentKey::in_default("Secret", &name), secret);
             return Ok(());
         }
 
@@ -117,14 +103,12 @@ impl ManifestFolder {
         if has_manifest_extension(path) || path == self.root {
             for document in documents(&text::read_to_string(path)?) {
                 // Each entry of a site file stands for an Ingress, so it is compared on its own.
-                let sites = sites::split(&document);
+                let sites = entries::read(&document);
                 let has_sites = sites.is_some();
-                for (key, site) in sites.unwrap_or_default() {
-                    self.define(
-                        DocumentKey::in_default("Ingress", &site_name(&key)),
-                        path,
-                        site,
-                    );
+                for entry in sites.unwrap_or_default().list {
+                    let key =
+                        DocumentKey::in_default("Ingress", &site_name(&entry.location.to_string()));
+                    self.define(key, json!(entries::to_document(&[entry])));
                 }
 
                 match document.content {
@@ -171,7 +155,7 @@ impl ManifestFolder {
             Ok(key) => {
                 let mut document = serde_json::to_value(element).unwrap_or_default();
                 drop_server_fields(&mut document);
-                self.define(key, file, document);
+                self.define(key, document);
             }
             Err(missing) => self.errors.push(DiffError::MissingField {
                 file: file.to_owned(),
@@ -180,10 +164,8 @@ impl ManifestFolder {
         }
     }
 
-    fn define(&mut self, key: DocumentKey, file: &Path, document: Json) {
-        let file = self.relative(file).to_owned();
-        let definitions = self.objects.entry(key).or_default();
-        definitions.push(ObjectDefinition { file, document });
+    fn define(&mut self, key: DocumentKey, document: Json) {
+        self.objects.entry(key).or_default().push(document);
     }
 
     /// Returns whether there is any object. A ConfigMap does not count, because a settings file can
@@ -192,7 +174,7 @@ impl ManifestFolder {
         self.objects.keys().any(|key| key.kind != "ConfigMap")
     }
 
-    pub fn definitions(&self, key: &DocumentKey) -> &[ObjectDefinition] {
+    pub fn definitions(&self, key: &DocumentKey) -> &[Json] {
         self.objects.get(key).map_or(&[], Vec::as_slice)
     }
 
@@ -202,12 +184,7 @@ impl ManifestFolder {
             namespace: name.namespace.to_string(),
             name: name.name.to_string(),
         };
-        let data = self
-            .definitions(&key)
-            .first()?
-            .document
-            .get("data")?
-            .as_object()?;
+        let data = self.definitions(&key).first()?.get("data")?.as_object()?;
         let entries = data
             .iter()
             .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
@@ -224,7 +201,7 @@ impl ManifestFolder {
                 if let Some(old) = old.first()
                     && let Some(new) = new.iter().find(|new| *new != old)
                 {
-                    changed_fields("", &old.document, &new.document, &mut fields);
+                    changed_fields("", old, new, &mut fields);
                 }
                 fields
             },

@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::RandomState;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Severity};
-use portcullis_sources::directory::content::decode_manifest;
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef};
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_sources::directory::content::decode_documents;
 use portcullis_sources::directory::file_group::FileGroup;
+use portcullis_sources::sites::SiteNaming;
 use serde::Serialize;
+use serde_json::Value as Json;
 
 use super::APPLIED;
-use super::objects::{
-    ChangeSubject, ManifestFolder, ObjectChangeKind, ObjectDefinition, first_three,
-};
+use super::objects::{ChangeSubject, ManifestFolder, ObjectChangeKind, first_three};
 use super::prediction::Prediction;
 use crate::examine::routes::ClientTarget;
 
@@ -49,12 +51,12 @@ pub(super) struct OutcomeIndex<'a> {
     kept: HashSet<ObjectRef>,
     /// The files that define the objects in `kept`.
     kept_files: HashSet<&'a Path>,
-    /// Files with an error, or whose previous content stays in use.
-    invalid_files: HashSet<&'a Path>,
+    /// The whole folder is refused, so that only data is applied.
+    is_refused: bool,
 }
 
 impl<'a> OutcomeIndex<'a> {
-    /// Indexes the refused objects, the invalid files and the failing routes of `prediction` by
+    /// Indexes the refused objects and the failing routes of `prediction` by
     /// their cause. An object is kept if its previous version stays in use, and a route is closed
     /// if its requests fail.
     pub fn new(prediction: &'a Prediction, new: &'a Path) -> Self {
@@ -63,16 +65,14 @@ impl<'a> OutcomeIndex<'a> {
             new,
             updated: &updates.applied,
             closed: HashMap::new(),
-            // For an invalid object, the source sends only its coverage: the hosts and paths that
+            // For an object that is too large, the source sends only its coverage: the hosts and paths that
             // must fail closed. Unless a usable version came with it, the previous one stays.
             kept: &updates.covered - &updates.applied,
-            invalid_files: HashSet::new(),
+            is_refused: prediction.is_refused,
             kept_files: HashSet::new(),
         };
 
         for found in &prediction.diagnostics {
-            let file = found.file.as_deref().map(PathBuf::as_path);
-
             // With both effects, the new version is not used: `Refused` means that its decoder
             // rejected it. The culprit is the object to correct, such as a Secret whose problem is
             // reported on its Ingress. A diagnostic about no object has none.
@@ -84,12 +84,6 @@ impl<'a> OutcomeIndex<'a> {
                     .kept_files
                     .extend(origin.map(|file| file.as_path()));
                 outcomes.kept.insert(culprit);
-            }
-
-            // A file whose previous content stays in use was not applied, whatever the diagnostic's
-            // severity.
-            if found.severity == Severity::Error || found.effect == Effect::KeptPrevious {
-                outcomes.invalid_files.extend(file);
             }
         }
 
@@ -116,18 +110,6 @@ impl<'a> OutcomeIndex<'a> {
             let targets = of_object.cloned().unwrap_or_default();
             if let Some(culprit) = culprit(found) {
                 outcomes.closed.entry(culprit).or_default().extend(targets);
-            }
-        }
-
-        // The store keeps a duplicate definition under a generated name, but the report uses the
-        // real one.
-        for (duplicate, original) in &updates.duplicates {
-            if let Some(targets) = outcomes.closed.remove(duplicate) {
-                outcomes
-                    .closed
-                    .entry(original.clone())
-                    .or_default()
-                    .extend(targets);
             }
         }
         outcomes
@@ -157,31 +139,26 @@ impl<'a> OutcomeIndex<'a> {
     }
 
     /// Returns the verdict for an object, given its old and new definitions.
-    fn object_verdict<'d>(
-        &self,
-        definitions: impl Iterator<Item = &'d ObjectDefinition>,
-    ) -> ChangeVerdict {
-        // Decoding shows which objects a document stands for, even if its kind is misspelled. An
-        // invalid object is known by its coverage: the hosts and paths that fail closed in its
-        // place.
+    fn object_verdict<'d>(&self, definitions: impl Iterator<Item = &'d Json>) -> ChangeVerdict {
         let mut ids = Vec::new();
         let mut is_read = false;
-        let mut is_in_invalid_file = false;
-        for ObjectDefinition { file, document } in definitions {
-            let content = decode_manifest(document.to_string().as_bytes(), &RandomState::new());
-            let valid = content.objects.iter().map(|defined| defined.id());
-            let covered = content.covered.iter().map(|(coverage, _)| coverage.id());
+        for document in definitions {
+            let content = decode_documents(document.to_string().as_bytes(), &RandomState::new());
+            let objects = content.definitions().map(|(id, ..)| id);
+            let sites = content
+                .sites
+                .iter()
+                .map(|it| SiteNaming::OfSites.of(&it.location));
+            let sites = sites.map(|name| (Kind::Ingress, ObjectName::new("default", name)));
             ids.extend(
-                valid
-                    .chain(covered)
+                objects
+                    .chain(sites)
                     .map(|(kind, name)| ObjectRef::new(kind, &name)),
             );
 
             // A document that is neither broken nor a known object has a kind that the gateway
-            // ignores. A broken one counts as read even if it names no object, so that it is
-            // reported as refused.
+            // ignores.
             is_read |= content.broken || !ids.is_empty();
-            is_in_invalid_file |= self.invalid_files.contains(&*self.new.join(file));
         }
 
         let closed: Vec<_> = ids.iter().filter_map(|id| self.closed.get(id)).collect();
@@ -191,9 +168,7 @@ impl<'a> OutcomeIndex<'a> {
             ChangeOutcome::Closes
         } else if !is_read {
             ChangeOutcome::Ignored
-        // `is_kept` means that the object is known to keep its previous version. If the file has an
-        // error and the source sent no update, the previous version stays too.
-        } else if is_kept || !is_updated && is_in_invalid_file {
+        } else if is_kept || self.is_refused && !is_updated {
             ChangeOutcome::Refused
         } else {
             ChangeOutcome::Applied
@@ -212,6 +187,10 @@ fn culprit(found: &Diagnostic) -> Option<ObjectRef> {
 }
 
 impl ChangeVerdict {
+    pub fn is_refused(&self) -> bool {
+        matches!(self.outcome, ChangeOutcome::Refused)
+    }
+
     pub fn effect(&self, change: ObjectChangeKind) -> String {
         match self.outcome {
             ChangeOutcome::Applied => APPLIED.into(),

@@ -1,27 +1,38 @@
 //! Simulates a start with the old manifests and then an edit to the new ones, using the gateway's
 //! own source, store and compiler.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
 
 use anyhow::Context;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_sources::Batch;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::RouteAction;
+use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_sources::origins::FileOrigins;
+use portcullis_sources::{Batch, SourceHealth};
 use portcullis_store::Event;
 use serde::Serialize;
 
 use super::certificates::{CertificateForecast, new_pairs, newly_served};
-use crate::examine::routes::{ClosedRoute, ExaminedRoute, Routes};
+use crate::examine::routes::{ClientTarget, ClosedRoute, ExaminedRoute, Routes};
 use crate::examine::{OfflineGateway, directory, examine_batch};
 use crate::manifests::rename_files;
 
 /// The consequences of an edit.
 #[derive(Default, Serialize)]
 pub(super) struct Prediction {
+    /// The new folder has an error, so the gateway would go on with the old one.
+    #[serde(rename = "refused", skip_serializing_if = "std::ops::Not::not")]
+    pub is_refused: bool,
+    /// The paths that lose a guard.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub opened: Vec<ExaminedRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub closed: Vec<ClosedRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -45,13 +56,22 @@ pub(super) struct Prediction {
 pub(super) struct StoreUpdates {
     /// The objects that were replaced or deleted.
     pub applied: HashSet<ObjectRef>,
-    /// The invalid objects, for which the source sent only their coverage.
+    /// The objects for which the source sent only their coverage.
     pub covered: HashSet<ObjectRef>,
-    /// Maps the generated name under which the store keeps a duplicate definition to the real name.
-    pub duplicates: HashMap<ObjectRef, ObjectRef>,
 }
 
 impl Prediction {
+    /// Manifests for a cluster have no endpoints, so a lack of them does not count.
+    pub fn closes_route(&self) -> bool {
+        self.closed
+            .iter()
+            .any(|it| it.reason != Reason::NoEndpoints)
+            || self
+                .problems
+                .iter()
+                .any(|it| it.effect.closes() && it.reason != Reason::NoEndpoints)
+    }
+
     /// Compiles `old`, applies the edit to `new`, and compares routes, problems and certificates.
     pub fn new(
         old: &Path,
@@ -61,6 +81,10 @@ impl Prediction {
     ) -> anyhow::Result<Self> {
         let [start, edit] = read_as_edit(old, new, &old_settings)
             .context("cannot create a temporary link: set TMPDIR to a writable folder")?;
+
+        // The health is only sent if it changes.
+        let health = edit.health.as_ref().or(start.health.as_ref());
+        let is_refused = matches!(health, Some(SourceHealth::Refused(_)));
 
         let mut gateway = examine_batch(start, old_settings)?;
         let old_snapshot = gateway.compiled.snapshot.clone();
@@ -91,9 +115,20 @@ impl Prediction {
             .iter()
             .filter(|found| found.severity > Severity::Info && !known.contains(found));
 
+        let opens = |route: &ExaminedRoute| match &route.target {
+            ClientTarget::Path { host, path } => {
+                lost_guard(&old_snapshot, &compiled.snapshot, host, path)
+            }
+            ClientTarget::Port(_) => false,
+        };
+        let mut removed = routes.removed_since(&old_routes);
+        removed.retain(|route| !opens(route));
+
         Ok(Self {
+            is_refused,
+            opened: old_routes.all().filter(|it| opens(it)).cloned().collect(),
             closed: routes.closed_since(&old_routes),
-            removed: routes.removed_since(&old_routes),
+            removed,
             problems: problems.cloned().collect(),
             certificates: CertificateForecast {
                 served: newly_served(&store, &old_snapshot, &compiled.snapshot, &new_pairs),
@@ -106,7 +141,33 @@ impl Prediction {
     }
 }
 
-/// Reads `old` and then `new` as two batches. The source keeps last good versions by path, so both
+/// Returns whether a request for `path` reaches a backend without a kind of guard that it had to pass.
+/// A guard whose value has changed is still there.
+fn lost_guard(before: &Snapshot, after: &Snapshot, host: &HostPattern, path: &str) -> bool {
+    let name = host.to_string();
+    [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
+        let [old, new] = [before, after].map(|snapshot| {
+            let mut hosts = snapshot.hosts_for(site, Some(&name));
+            hosts.find_map(|host| Some((host, host.routes.find(path)?)))
+        });
+        let (Some(old), Some(new)) = (old, new) else {
+            return false;
+        };
+
+        let [had, has] = [old, new].map(|(host, route)| {
+            let guards = host.guards_before(route).chain(route.guards());
+            let denying = guards.filter(|guard| match guard {
+                Guard::Script(snippet) => snippet.may_deny(),
+                Guard::Answer(action) => matches!(action, RouteAction::Respond(_)),
+                _ => guard.protects_backend() && !matches!(guard, Guard::Closed(_)),
+            });
+            denying.map(Guard::name).collect::<HashSet<_>>()
+        });
+        new.1.action.forwards() && !had.is_subset(&has)
+    })
+}
+
+/// Reads `old` and then `new` as two batches. The source keeps accepted versions by path, so both
 /// are read through one symbolic link.
 fn read_as_edit(old: &Path, new: &Path, settings: &Settings) -> io::Result<[Batch; 2]> {
     let old_target = std::path::absolute(old)?;
@@ -134,7 +195,7 @@ fn read_as_edit(old: &Path, new: &Path, settings: &Settings) -> io::Result<[Batc
 }
 
 impl StoreUpdates {
-    /// Sorts the objects in `events` by whether they were applied, invalid or duplicates.
+    /// Sorts the objects in `events` by whether they were applied.
     fn from_events(events: &[Event]) -> Self {
         let mut updates = Self::default();
         for event in events {
@@ -148,14 +209,7 @@ impl StoreUpdates {
                 }
                 Event::Close(coverage) => {
                     let (kind, name) = coverage.id();
-                    let id = ObjectRef::new(kind, &name);
-                    if let Some((_, original)) = coverage.duplicate_of() {
-                        updates
-                            .duplicates
-                            .insert(id, ObjectRef::new(kind, original));
-                    } else {
-                        updates.covered.insert(id);
-                    }
+                    updates.covered.insert(ObjectRef::new(kind, &name));
                 }
                 _ => {}
             }

@@ -122,6 +122,10 @@ impl Routes {
         self.all.insert(route.target.clone(), route);
     }
 
+    pub fn all(&self) -> impl Iterator<Item = &ExaminedRoute> {
+        self.all.values()
+    }
+
     pub fn closed(&self) -> impl Iterator<Item = &ClosedRoute> {
         self.closed.values()
     }

@@ -64,7 +64,7 @@ impl ControlInputs {
         }
     }
 
-    /// Starts the directory source. `last_good` stands in for the manifests that are invalid now.
+    /// Starts the directory source. `last_good` has the accepted texts that differ from their files.
     pub fn watch_folders(
         &mut self,
         source: DirectorySource,

@@ -22,7 +22,14 @@ use crate::supervisor::progress::GenerationProgress;
 
 impl Control {
     /// Publishes `first` and the batches that are queued behind it, with a single compile.
-    pub(super) fn publish_batches(&mut self, first: Batch, tasks: &mut Tasks) {
+    ///
+    /// # Errors
+    /// The manifests are refused at startup, and no accepted version is stored.
+    pub(super) fn publish_batches(
+        &mut self,
+        first: Batch,
+        tasks: &mut Tasks,
+    ) -> anyhow::Result<()> {
         let started = Instant::now();
         let revision_before = self.workers.shared.load().revision;
 
@@ -30,6 +37,7 @@ impl Control {
         while let Ok(next) = self.inputs.batches.try_recv() {
             self.apply_batch(next);
         }
+        self.inputs.sources.ensure_servable()?;
 
         // Until the initial list is complete, a missing ConfigMap may still arrive.
         if self.inputs.sources.synced {
@@ -41,6 +49,7 @@ impl Control {
             let micros = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
             self.reporting.admin.applied.observe(micros);
         }
+        Ok(())
     }
 
     /// Passes each part of `batch` to the component that handles it. Nothing is compiled yet.
@@ -69,7 +78,7 @@ impl Control {
             self.config.store.set_unreadable(unreadable);
         }
 
-        // The next generation needs the last good versions of manifests that are now invalid.
+        // The next generation needs the accepted versions of manifests that differ from their files.
         if let Some(manifests) = batch.outdated {
             self.handover.successor_state.set_manifests(manifests);
             self.handover.send_successor_state(&self.settings);

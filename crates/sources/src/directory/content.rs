@@ -1,11 +1,11 @@
 //! Decodes a file group into objects and diagnostics, without I/O.
 
-mod fragments;
 mod sites;
 
-use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
+use std::mem::take;
+use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::crash_marks::{self, RefusedVersion};
@@ -14,106 +14,123 @@ use portcullis_base::diagnostics::{
 };
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::KeyPairPart;
+use portcullis_store::Event;
 use portcullis_store::batch::SiteLines;
+use portcullis_store::budget::is_over_budget;
 use portcullis_store::manifest::documents_if;
 use portcullis_store::near_misses;
 use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{
-    Coverage, Covered, DecodedDocument, Diagnostics, DocumentExtent, Element, InvalidVersion, Kind,
-    Metadata, Object, ObjectName, PairFields, Provenance, ReadyPolicy, Secret, Unknown, Unnamed,
+    Coverage, DecodedDocument, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields,
+    Provenance, ReadyPolicy, Secret, Unknown,
 };
 use zeroize::Zeroizing;
 
+pub use self::sites::expand_sites;
 use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
 use super::file_group::FileGroup;
 use super::read::{GroupContents, ReadError};
+use crate::origins::at_line;
 use crate::refusals;
-use crate::sites::entries;
+use crate::sites::entries::{self, SiteEntry};
 
 /// The decoded content of one file group.
 #[derive(Default)]
 pub struct DecodedFiles {
+    /// The objects. Those of an invalid file are never served, and may be incomplete.
     pub objects: Vec<DefinedObject>,
-    /// Further definitions of objects that the same file already has.
-    pub repeated: Vec<DefinedObject>,
+    /// The coverage of objects that are too large or have caused a crash, each with a digest.
+    pub covered: Vec<(Coverage, u64)>,
+    /// The entries of site files. Their objects depend on other files.
+    pub sites: Vec<SiteEntry>,
+    pub site_lines: Vec<(ObjectName, SiteLines)>,
     /// Unsupported kinds, without duplicates and limited in number.
     pub unknown: Vec<Unknown>,
     pub diagnostics: Vec<Diagnostic>,
-    /// Whether a part is invalid. That part may contain any of the previous objects, so none of
-    /// them is deleted.
+    /// Whether a part is invalid.
     pub broken: bool,
-    /// Parts that crashed an earlier generation. They count as invalid.
+    /// Further definitions of objects that the same file already has, if they differ.
+    pub repeated: Vec<DefinedObject>,
+    pub error_line: Option<u64>,
+    /// Parts that crashed an earlier generation.
     pub refusals: Vec<RefusedVersion>,
-    /// The coverage of refused and unreadable objects, each with its document's digest.
-    pub covered: Vec<(Coverage, u64)>,
-    /// Like `covered`, for objects whose name is unreadable.
-    pub(crate) unnamed: Vec<(Unnamed, u64)>,
-    /// The line numbers of the manifest's sites.
-    pub sites: Vec<(ObjectName, SiteLines)>,
     /// Size of a manifest.
     pub bytes: usize,
-    /// Whether the file has neither an object nor a comment, as after a writer has truncated it.
-    pub empty: bool,
+    pub mentions_kind: bool,
+    pub is_deleted: bool,
     /// The text of a valid manifest, for the next generation. It is `None` if the manifest has only
-    /// Secrets, because certificates in use are passed on separately.
+    /// certificates, because those in use are passed on separately.
     pub text: Option<Arc<SecretText>>,
-    /// An edit has put an object over its budget, so `text` also has its last good version.
-    pub is_over_budget: bool,
+    /// `text` starts with the last good versions of objects that the store refuses.
+    pub has_older_objects: bool,
+    /// The versions that follow those in an accepted text. They can make routes fail closed.
+    pub unused_versions: Vec<Event>,
 }
 
 /// Names for a settings file in a folder of manifests, where `diff` reads it.
 pub const SETTINGS_FILES: [&str; 3] = ["settings.yaml", "settings.yml", "settings.json"];
 
 impl DecodedFiles {
-    /// Reports a settings file as such instead of as an invalid manifest.
-    pub fn admit_settings(&mut self) {
-        for diagnostic in self
-            .diagnostics
-            .iter_mut()
-            .filter(|diagnostic| diagnostic.reason == Reason::NotAnObject)
-        {
-            diagnostic.severity = Severity::Info;
-            diagnostic.reason = Reason::SettingsFile;
-            diagnostic.effect = Effect::Ignored;
-            diagnostic.detail =
-                "this is not a manifest; its settings apply only if you pass it to serve with \
-                 --settings"
-                    .into();
+    pub fn deleted() -> Self {
+        Self {
+            is_deleted: true,
+            ..Self::default()
         }
+    }
+
+    /// Returns the content of a settings file or a kustomization.
+    pub fn not_a_manifest(unit: &FileGroup) -> Self {
+        let is_settings = SETTINGS_FILES.iter().any(|name| unit.path.ends_with(name));
+        Self {
+            diagnostics: Vec::from_iter(is_settings.then(settings_notice)),
+            ..Self::default()
+        }
+    }
+
+    pub fn is_refused(&self) -> bool {
+        self.broken || !self.repeated.is_empty()
+    }
+
+    pub fn add_error(&mut self, error: Diagnostic, line: Option<u64>) {
+        self.broken = true;
+        self.error_line = self.error_line.or(line);
+        if self.diagnostics.len() < MAX_PER_FILE {
+            self.diagnostics.push(error);
+        }
+    }
+
+    /// Adds the result of [`expand_sites`].
+    pub fn add_generated(&mut self, mut generated: Self) {
+        self.objects.append(&mut generated.objects);
+        self.covered.append(&mut generated.covered);
+        self.site_lines = generated.site_lines;
+    }
+
+    /// Returns the ID, digest and line of each object.
+    pub fn definitions(&self) -> impl Iterator<Item = ((Kind, ObjectName), u64, Option<u64>)> {
+        let objects = self.objects.iter().map(|it| (it.id(), it.digest, Some(it.line)));
+        objects.chain(self.covered.iter().map(|(it, digest)| (it.id(), *digest, None)))
     }
 }
 
-/// An object with its document's digest.
+fn settings_notice() -> Diagnostic {
+    let message =
+        "this is not a manifest; its settings apply only if you pass it to serve with --settings";
+    Diagnostic::general(Severity::Info, "", Reason::SettingsFile, message)
+        .with_effect(Effect::Ignored)
+}
+
+/// An object with its document's digest and first line.
 pub struct DefinedObject {
     pub object: Object,
     pub digest: u64,
-    /// Set if `object` has only the valid parts of an invalid version.
-    pub invalid: Option<Box<InvalidVersion>>,
+    line: u64,
 }
 
 impl DefinedObject {
-    fn valid(object: Object, digest: u64) -> Self {
-        Self {
-            object,
-            digest,
-            invalid: None,
-        }
-    }
-
     pub fn id(&self) -> (Kind, ObjectName) {
         (self.object.kind(), self.object.metadata().name.clone())
-    }
-
-    /// Returns the requests that must fail closed if this version is not used, but has a guard that
-    /// the running version lacks.
-    pub(super) fn coverage(&self) -> Option<Coverage> {
-        let invalid = self.invalid.as_ref();
-        match invalid.and_then(|invalid| invalid.covers.as_ref()) {
-            Some(Covered::Named(coverage)) => Some((**coverage).clone()),
-            Some(Covered::Unnamed(_)) => None,
-            None => Coverage::of_routes(&self.object),
-        }
     }
 }
 
@@ -129,19 +146,42 @@ pub fn decode(
     }
 
     let [bytes, _] = contents;
-    if let Some(name) = unit.password_file() {
-        return sites::decode_passwords(name, bytes, hasher);
-    }
-
-    let mut content = decode_manifest(bytes, hasher);
-    let has_only_secrets = content
-        .objects
-        .iter()
-        .all(|defined| defined.object.kind() == Kind::Secret);
-    if !has_only_secrets && !content.broken {
+    let mut content = decode_file(unit, bytes, hasher);
+    let is_certificate =
+        |it: &DefinedObject| matches!(&it.object, Object::Secret(secret) if secret.pair.is_some());
+    let has_only_certificates = content.objects.iter().all(is_certificate)
+        && content.sites.is_empty()
+        && content.covered.is_empty();
+    if !has_only_certificates && !content.broken {
         let text = String::from_utf8_lossy(bytes).into_owned();
         content.text = Some(Arc::new(text.into()));
     }
+    content
+}
+
+fn decode_file(unit: &FileGroup, bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles {
+    match unit.password_file() {
+        Some(name) => sites::decode_passwords(name, bytes, hasher),
+        None => decode_documents(bytes, hasher),
+    }
+}
+
+/// Decodes the text that was accepted for a manifest. It may have no objects, or two versions of one.
+pub fn decode_accepted(unit: &FileGroup, text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
+    if is_empty(text) {
+        return DecodedFiles::default();
+    }
+    let mut content = decode_file(unit, text.as_bytes(), hasher);
+    content.text = Some(Arc::new(text.to_owned().into()));
+
+    let repeated = take(&mut content.repeated).into_iter().map(|it| it.object);
+    let mut unused = Vec::from_iter(repeated.filter(is_over_budget).map(Event::Apply));
+    let ids: HashSet<_> = content.objects.iter().map(DefinedObject::id).collect();
+    let covered = content.covered.extract_if(.., |(it, _)| ids.contains(&it.id()));
+    unused.extend(covered.map(|(coverage, _)| Event::Close(coverage)));
+
+    content.has_older_objects = !unused.is_empty();
+    content.unused_versions = unused;
     content
 }
 
@@ -189,7 +229,11 @@ fn decode_pair(
     DecodedFiles {
         broken: matches!(secret.pair, Some(Err(_))),
         diagnostics: secret.diagnostics(),
-        objects: vec![DefinedObject::valid(Object::Secret(secret), digest)],
+        objects: vec![DefinedObject {
+            object: Object::Secret(secret),
+            digest,
+            line: 1,
+        }],
         ..DecodedFiles::default()
     }
 }
@@ -219,8 +263,19 @@ pub fn unread(unit: &FileGroup, error: &ReadError, namespace: &Arc<str>) -> Diag
     }
 }
 
-/// Decodes a manifest. If it has invalid UTF-8 outside of comments, it is rejected as a whole.
+/// Decodes a manifest as if it were the only one.
 pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles {
+    let mut content = decode_documents(bytes, hasher);
+    for mut generated in expand_sites(&[(Path::new(""), &content.sites)], hasher) {
+        content.broken |= generated.broken;
+        content.diagnostics.append(&mut generated.diagnostics);
+        content.add_generated(generated);
+    }
+    content
+}
+
+/// Decodes a manifest. If it has invalid UTF-8 outside of comments, it is rejected as a whole.
+pub fn decode_documents(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return decode_text(text, hasher);
     }
@@ -238,105 +293,62 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles 
         return decode_text(&text, hasher);
     };
 
-    // No document is decoded. Only each one's coverage is extracted: the hosts, paths and access
-    // rules that it names, so that its protected routes fail closed.
     let mut manifest = ManifestDecoder::new(hasher);
-    let salvage = |_, text: &str| {
-        manifest.cover(refusals::covered_by_text(text, DocumentExtent::Whole), text);
-        None::<()>
-    };
-    documents_if(&text, salvage).for_each(drop);
-    manifest.reject_at(
-        FilePosition::Text {
-            line: line as u64 + 1,
-            column: None,
-        },
-        Reason::NotUtf8,
-        format!("line {}: the text is not UTF-8", line + 1),
-    );
+    let message = "the text is not UTF-8: restore or decrypt the file, or save it as UTF-8";
+    let line = line as u64 + 1;
+    manifest.reject_with(at_line(file_error(Reason::NotUtf8, message.into()), line), line);
     manifest.into_content()
 }
 
-/// Decodes each document of a manifest. A document that cannot be parsed yields an error and its
-/// coverage: the hosts, paths and access rules that it seems to name, which can then fail closed.
+/// Returns whether a text has neither an object nor a comment, as after a writer has truncated it.
+fn is_empty(text: &str) -> bool {
+    let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
+    words.all(|word| matches!(word, "---" | "null"))
+}
+
 fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
     let mut manifest = ManifestDecoder::new(hasher);
     manifest.content.bytes = text.len();
-
-    // A text with only separators and nulls is marked as empty, because a writer may only have
-    // truncated the file.
-    manifest.content.empty = text
-        .trim_start_matches('\u{feff}')
-        .split_whitespace()
-        .all(|word| matches!(word, "---" | "null"));
+    manifest.content.mentions_kind = text.contains("kind");
+    if is_empty(text) {
+        let message = "the file is empty: restore it, or delete it to remove its objects";
+        manifest.reject_with(file_error(Reason::EmptyFile, message.into()), 1);
+    }
 
     // This filter sees each document's text before it is parsed, and skips a document that has
     // crashed an earlier process.
     let mut refused = Vec::new();
-    let current = Cell::new("");
-    let filter = |line, text| {
-        current.set(text);
-        match admit(text) {
-            Ok(mark) => Some(mark),
-            Err(refusal) => {
-                refused.push((line, text, refusal));
-                None
-            }
-        }
-    };
-
-    let mut previous = None;
-    let mut documents = documents_if(text, filter).enumerate().peekable();
-    while let Some((index, document)) = documents.next() {
+    let filter = |line, text| admit(text).map_err(|refusal| refused.push((line, refusal))).ok();
+    for (index, document) in documents_if(text, filter).enumerate() {
         manifest.current.document = index;
-        manifest.is_rejected = false;
-
-        // A site file lists hosts and their targets. It is not an object, so it is joined in its
-        // own way after a stray `---`.
+        manifest.text = document.text;
         if let Some(mut entries) = entries::read(&document) {
-            while let Some((_, rest)) = documents.next_if(|(_, it)| entries::is_continuation(it)) {
-                entries = entries::read_continuation(entries, &rest);
+            manifest.content.sites.append(&mut entries.list);
+            for mistake in entries.mistakes {
+                manifest.reject_site(mistake);
             }
-            manifest.decode_sites(entries);
-            previous = None;
             continue;
         }
 
-        let start = manifest.start(document.text);
         match document.content {
+            Ok(element) if index == 0 && near_misses::is_settings(&element) => {
+                manifest.diagnostics.push(settings_notice());
+            }
             Ok(mut element) => {
                 // A top-level document is in no list, so no type is implied and its depth is 0.
                 manifest.decode(document.line, &element, None, 0);
                 element.wipe();
             }
-            // The document exceeds the parser's limits, so its coverage is read from an abridged
-            // text.
-            Err(fault) if fault.reason == Reason::TooComplex => {
-                manifest.refuse_outline(
-                    current.get(),
-                    None,
-                    file_error(fault.reason, fault.to_string()).with_position(fault.position()),
-                );
-            }
             Err(fault) => {
-                let covered = refusals::covered_by_text(current.get(), DocumentExtent::Whole);
-                manifest.cover(covered, current.get());
-                manifest.reject_at(fault.position(), fault.reason, fault.to_string());
+                let error = file_error(fault.reason, fault.to_string());
+                manifest.reject_with(error.with_position(fault.position()), fault.line);
             }
-        }
-
-        // A stray `---` may have split one object into this document and the previous one.
-        if let Some(previous) = previous.replace(start)
-            && manifest.is_rejected
-        {
-            manifest.join(previous, start);
         }
     }
 
-    // The filter borrows `refused` for as long as the iterator exists.
-    drop(documents);
-    for (line, text, refusal) in refused {
-        manifest.refuse_text(line, text, refusal);
+    for (line, refusal) in refused {
+        manifest.reject_with(at_line(refusals::diagnostic(&refusal), line), line);
+        manifest.content.refusals.push(refusal);
     }
     manifest.into_content()
 }
@@ -344,10 +356,7 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
 /// Sets a crash mark for a document's text while it is parsed. Fails if that text is refused after
 /// a crash.
 fn admit(text: &str) -> Result<Option<crash_marks::CrashMark>, RefusedVersion> {
-    // Compiled policies are never refused here: they have no `apiVersion`, and no coverage that
-    // could fail closed in their place.
-    let may_refuse = text.len() >= MIN_REFUSED_TEXT && text.contains("apiVersion");
-    if !may_refuse {
+    if text.len() < MIN_REFUSED_TEXT {
         return Ok(None);
     }
     crash_marks::admit_text(refusals::text_version(text)).map(Some)
@@ -355,7 +364,7 @@ fn admit(text: &str) -> Result<Option<crash_marks::CrashMark>, RefusedVersion> {
 
 /// Documents below this size in bytes are always parsed. A refusal is more precise after parsing,
 /// when the object is known.
-pub const MIN_REFUSED_TEXT: usize = 16 << 10;
+const MIN_REFUSED_TEXT: usize = 16 << 10;
 
 /// Collects the objects and the problems of one manifest, document by document.
 struct ManifestDecoder<'a, H> {
@@ -366,11 +375,12 @@ struct ManifestDecoder<'a, H> {
     unknown: HashSet<Unknown>,
     /// Number of objects of unsupported kinds beyond the limit.
     more_unknown: usize,
-    seen: HashSet<(Kind, ObjectName)>,
+    /// The digest of each object.
+    seen: HashMap<(Kind, ObjectName), u64>,
     /// The document or list item that is being decoded.
     current: DefinitionIndex,
-    /// Whether the current document could not be identified.
-    is_rejected: bool,
+    /// The text of the current document.
+    text: &'a str,
     hasher: &'a H,
 }
 
@@ -383,29 +393,14 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
             diagnostics,
             unknown: HashSet::new(),
             more_unknown: 0,
-            seen: HashSet::new(),
+            seen: HashMap::new(),
             current: DefinitionIndex::default(),
-            is_rejected: false,
+            text: "",
             hasher,
         }
     }
 
     fn into_content(mut self) -> DecodedFiles {
-        // Neither of two definitions is known to be the original, so the edit that adds one is
-        // refused.
-        let repeated: HashSet<_> = self
-            .content
-            .repeated
-            .iter()
-            .map(DefinedObject::id)
-            .collect();
-        for defined in &mut self.content.objects {
-            if repeated.contains(&defined.id()) {
-                let invalid = defined.invalid.get_or_insert_default();
-                invalid.errors.add_for_whole_document();
-            }
-        }
-
         // `more_unknown` counts the objects whose kinds exceeded the limit of reports per file.
         if self.more_unknown > 0 {
             let message = format!(
@@ -420,47 +415,6 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         DecodedFiles {
             diagnostics: self.diagnostics.into_list(),
             ..self.content
-        }
-    }
-
-    fn refuse_text(&mut self, line: u64, text: &str, refusal: RefusedVersion) {
-        let mut diagnostic = refusals::diagnostic(&refusal);
-        diagnostic.detail = format!("document at line {line}: {}", diagnostic.detail).into();
-        self.refuse_outline(text, Some(refusal), diagnostic);
-    }
-
-    fn refuse_outline(
-        &mut self,
-        text: &str,
-        refusal: Option<RefusedVersion>,
-        mut diagnostic: Diagnostic,
-    ) {
-        diagnostic.effect = Effect::Refused;
-        let covered = refusals::covered_by_text(text, DocumentExtent::Abridged);
-        if let [Covered::Named(coverage)] = &covered[..] {
-            let (kind, name) = coverage.id();
-            diagnostic.object = Some(ObjectRef::new(kind, &name));
-        }
-        self.cover(covered, text);
-        self.refuse(refusal, diagnostic);
-    }
-
-    fn refuse(&mut self, refusal: Option<RefusedVersion>, diagnostic: Diagnostic) {
-        self.diagnostics.push(diagnostic);
-        self.content.broken = true;
-        self.content.refusals.extend(refusal);
-    }
-
-    /// Records the coverage of a document that is not used. `document` is its text or its element.
-    fn cover(&mut self, covered: impl IntoIterator<Item = Covered>, document: impl Hash) {
-        self.content.broken = true;
-        // The digest differs from the object's, so that the object is applied when a refusal ends.
-        let digest = self.hasher.hash_one(("refused", document));
-        for covered in covered {
-            match covered {
-                Covered::Named(coverage) => self.content.covered.push((*coverage, digest)),
-                Covered::Unnamed(unnamed) => self.content.unnamed.push((unnamed, digest)),
-            }
         }
     }
 
@@ -495,8 +449,7 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
                     other.shape()
                 ),
             };
-            self.cover_mistyped(element, list);
-            self.reject(Reason::NotAnObject, message);
+            self.reject(line, Reason::NotAnObject, message);
             return;
         };
 
@@ -514,8 +467,7 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
                     "line {line}: a List with its items is expected here, at most \
                      {MAX_LIST_DEPTH} deep"
                 );
-                self.cover_mistyped(element, None);
-                self.reject(Reason::NotAnObject, message);
+                self.reject(line, Reason::NotAnObject, message);
             }
             // Older manifests use Endpoints, which are read as EndpointSlices.
             _ if (api_version, kind) == ("v1", "Endpoints") => {
@@ -528,27 +480,21 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
     }
 
     /// Reports a document that cannot be identified, for example because it is truncated.
-    fn reject(&mut self, reason: Reason, message: String) {
-        self.reject_at(self.position(), reason, message);
+    fn reject(&mut self, line: u64, reason: Reason, message: String) {
+        self.reject_with(file_error(reason, message).with_position(self.position()), line);
     }
 
-    fn reject_at(&mut self, position: FilePosition, reason: Reason, message: String) {
-        self.diagnostics.push(
-            file_error(reason, message)
-                .with_effect(Effect::Refused)
-                .with_position(position),
-        );
-        self.is_rejected = true;
+    fn reject_with(&mut self, error: Diagnostic, line: u64) {
+        self.diagnostics.push(error.with_effect(Effect::Refused));
         self.content.broken = true;
+        self.content.error_line.get_or_insert(line);
     }
 
     fn position(&self) -> FilePosition {
         FilePosition::Definition(self.current.clone())
     }
 
-    /// Decodes an object of the given type, and records the object or its unknown kind. Of an
-    /// invalid object, the `sound` parts are recorded. If it has none, only its coverage is: the
-    /// hosts and paths that may have to fail closed.
+    /// Decodes an object of the given type, and records the object, its coverage or its unknown kind.
     fn decode_object(&mut self, line: u64, api_version: &str, kind: &str, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
         let decoded = refusals::decode(
@@ -558,90 +504,55 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
             element,
             &mut diagnostics,
         );
-        let (sound, invalid) = match decoded {
-            Ok(DecodedDocument::Valid(object)) => (Some(object), None),
-            Ok(DecodedDocument::Invalid(mut invalid)) => (invalid.sound.take(), Some(invalid)),
+        let (mut object, is_valid) = match decoded {
+            Ok(DecodedDocument::Valid(object)) => (Some(object), true),
             Ok(DecodedDocument::Unknown(unknown)) => {
                 return self.skip_unknown(line, unknown, element);
             }
-            // This version has crashed an earlier process, or is too large to decode.
+            Ok(invalid) => (invalid.sound(), false),
+            // This version has crashed an earlier process, or is too large to decode. That affects
+            // only the object, as in a cluster.
             Err(refused) => {
-                self.cover(refused.covers.map(Box::new).map(Covered::Named), element);
-                let diagnostic = refused.diagnostic.with_position(self.position());
-                return self.refuse(refused.refusal, diagnostic);
+                // The digest differs from the object's, so that it is applied when a refusal ends.
+                let digest = self.hasher.hash_one(("refused", element));
+                self.content.covered.extend(refused.covers.map(|it| (it, digest)));
+                self.content.refusals.extend(refused.refusal);
+                return self.diagnostics.push(refused.diagnostic.with_position(self.position()));
             }
         };
 
-        let objects_before = self.content.objects.len();
-        if let Some(mut object) = sound {
-            // Only files may list a pod's policies. In a cluster, anyone who can annotate the pod
-            // could choose them.
-            if let Object::Pod(pod) = &mut object {
-                pod.read_listed(element, &mut diagnostics);
-            }
-            let digest = self.hasher.hash_one(element);
-            let mut defined = DefinedObject {
-                object,
-                digest,
-                invalid,
-            };
-            // These problems are only reported if the version is refused. Its name then refers to
-            // the running version, so they need a position.
-            for problem in defined
-                .invalid
-                .iter_mut()
-                .flat_map(|invalid| &mut invalid.problems)
-            {
-                problem.position = Some(Box::new(self.position()));
-            }
-            self.define(line, defined);
-        } else {
-            self.cover(invalid.and_then(|invalid| invalid.covers), element);
+        // Only files may list a pod's policies. In a cluster, anyone who can annotate the pod could
+        // choose them.
+        if let Some(Object::Pod(pod)) = &mut object {
+            pod.read_listed(element, &mut diagnostics);
         }
-        self.report(line, diagnostics, objects_before);
+        self.add(line, element, object, is_valid, diagnostics);
     }
 
-    /// Handles a document of an unsupported kind: a damaged or misspelled kind is reported as a
-    /// mistake, a foreign policy is recorded, and any other kind is listed once.
+    /// Handles a document of an unsupported kind: a misspelled kind is an error, a foreign policy is
+    /// recorded, and any other kind is listed once.
     fn skip_unknown(&mut self, line: u64, unknown: Unknown, element: &Element<'_>) {
         let Unknown { api_version, kind } = &unknown;
+        let advice = near_misses::intended_kind(api_version, kind);
+        let in_document = |text: &str| format!("document at line {line}: {text}");
 
-        // `is_ours` means that the type seems to be a misspelling of a supported one. The hosts and
-        // paths that the document names have then been recorded, so that they can fail closed.
-        let is_ours = self.cover_mistyped(element, Some((api_version, kind)));
-        let warning = unknown_kind_warning(line, api_version, kind);
-
-        // The document was meant as a supported object, so it is rejected, which keeps the file's
-        // previous objects. That is so if it resembles one but there is no `warning` that names the
-        // intended kind (see below), or if it is a misspelled `List` or is cut off within its kind.
-        if is_ours && warning.is_none() || fragments::has_damaged_kind(api_version, kind, element) {
-            let kind = quoted(kind);
-            let message =
-                format!("document at line {line}: the kind {kind} is misspelled or cut off");
-            self.reject(Reason::NotAnObject, message);
+        if near_misses::is_damaged_kind(api_version, kind, element) {
+            let (reason, message) = match advice {
+                Some(advice) => (Reason::UnknownKind, advice),
+                None => (Reason::NotAnObject, format!("the kind {} is misspelled or cut off", quoted(kind))),
+            };
+            self.reject(line, reason, in_document(&message));
         } else if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
-            // A misspelled policy of a supported kind blocks an edit, so its last version stays.
-            if let Some(mut warning) = warning {
-                warning.severity = Severity::Error;
-                self.diagnostics
-                    .push(warning.with_position(self.position()));
-            }
-
             // Another implementation's policy is not enforced, so the routes that it targets may
             // have to fail closed.
-            let object = Object::ForeignPolicy(policy.into());
-            self.define(
-                line,
-                DefinedObject::valid(object, self.hasher.hash_one(element)),
-            );
-        } else if let Some(mut warning) = warning {
-            // A misspelled supported type is an error, so it counts as an invalid object, which
-            // blocks an edit and can make routes fail closed.
-            if is_ours {
-                warning.severity = Severity::Error;
-            }
-            self.diagnostics
-                .push(warning.with_position(self.position()));
+            self.define(line, element, Object::ForeignPolicy(policy.into()));
+        } else if ForeignPolicy::has_lost_targets(api_version, kind, element) {
+            let message = "the policy has no target: correct spec.targetRefs";
+            self.reject(line, Reason::MissingField, in_document(message));
+        } else if let Some(advice) = advice {
+            let message = in_document(&advice);
+            let warning = Diagnostic::general(Severity::Warning, "", Reason::UnknownKind, message);
+            self.diagnostics.push(warning.with_position(self.position()));
         } else if self.unknown.contains(&unknown) {
             // Each kind is reported once.
         } else if self.unknown.len() >= MAX_PER_FILE {
@@ -654,23 +565,30 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
 
     fn decode_ready_policy(&mut self, line: u64, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
-        let objects_before = self.content.objects.len();
-        match ReadyPolicy::decode(element, &mut diagnostics) {
-            Some(object) => self.define(
-                line,
-                DefinedObject::valid(object, self.hasher.hash_one(element)),
-            ),
-            // The invalid document may be any of the file's previous policies, so all of them stay.
-            None => self.content.broken = true,
-        }
-        self.report(line, diagnostics, objects_before);
+        let object = ReadyPolicy::decode(element, &mut diagnostics);
+        let is_valid = matches!(&object, Some(Object::ReadyPolicy(policy)) if !policy.refused);
+        self.add(line, element, object, is_valid, diagnostics);
     }
 
-    fn report(&mut self, line: u64, diagnostics: Diagnostics, objects_before: usize) {
-        // A name identifies only the definition in use, not an unusable one or a duplicate.
-        let is_in_use = self.content.objects.len() > objects_before;
+    /// Records what could be decoded of a document, and its diagnostics.
+    fn add(
+        &mut self,
+        line: u64,
+        element: &Element<'_>,
+        object: Option<Object>,
+        is_valid: bool,
+        diagnostics: Diagnostics,
+    ) {
+        let is_first = object.is_some_and(|object| self.define(line, element, object));
+        self.content.broken |= !is_valid;
         for mut diagnostic in diagnostics.into_list() {
-            if !is_in_use {
+            if !is_valid && diagnostic.severity == Severity::Error {
+                let line = line + lines_before(&diagnostic.field, self.text);
+                self.content.error_line.get_or_insert(line);
+            }
+
+            // A name identifies only the first definition.
+            if !is_first {
                 diagnostic = diagnostic.with_position(self.position());
             }
             if diagnostic.object.is_none() {
@@ -681,35 +599,42 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         }
     }
 
-    fn define(&mut self, line: u64, defined: DefinedObject) {
-        let id = defined.id();
-        if !self.seen.insert(id.clone()) {
-            let message =
-                format!("the document at line {line} defines it again: rename or remove one");
-            let object = ObjectRef::new(id.0, &id.1);
-            self.diagnostics.push(
-                Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message)
-                    .with_effect(Effect::Ignored)
-                    .with_position(self.position()),
-            );
-            self.content.repeated.push(defined);
-            return;
+    /// Records an object. Returns whether this is its first definition.
+    fn define(&mut self, line: u64, element: &Element<'_>, object: Object) -> bool {
+        let digest = self.hasher.hash_one(element);
+        let defined = DefinedObject { object, digest, line };
+        let (kind, name) = defined.id();
+        match self.seen.insert(defined.id(), digest) {
+            None => {
+                self.content.objects.push(defined);
+                return true;
+            }
+            Some(earlier) if earlier == digest => return false,
+            Some(_) => {}
         }
-        self.content.objects.push(defined);
+
+        let message = format!("the document at line {line} defines it again: rename or remove one");
+        let object = ObjectRef::new(kind, &name);
+        let error = Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message);
+        self.diagnostics.push(error.with_effect(Effect::Refused).with_position(self.position()));
+        self.content.error_line.get_or_insert(line);
+        self.content.repeated.push(defined);
+        false
     }
 }
 
-/// Returns a warning if the kind is probably misspelled.
-fn unknown_kind_warning(line: u64, api_version: &str, kind: &str) -> Option<Diagnostic> {
-    let message = near_misses::intended_kind(api_version, kind)?;
-    Some(Diagnostic {
-        severity: Severity::Warning,
-        ..file_error(
-            Reason::UnknownKind,
-            format!("document at line {line}: {message}"),
-        )
-    })
+/// Returns the number of lines of a document before the last key of `field`, if only one line has that
+/// key. Otherwise the document's first line must do.
+fn lines_before(field: &str, document: &str) -> u64 {
+    let key = format!("{}:", field.rsplit('.').next().unwrap_or_default());
+    let starts_with_key = |line: &str| line.trim_start_matches([' ', '-']).starts_with(&key);
+    let mut found = document.lines().zip(0..).filter(|(line, _)| starts_with_key(line));
+    match (found.next(), found.next()) {
+        (Some((_, index)), None) => index,
+        _ => 0,
+    }
 }
+
 /// Maximum depth of nested lists.
 const MAX_LIST_DEPTH: usize = 4;
 

@@ -619,10 +619,7 @@ fn identity(metadata: &fs::Metadata) -> FolderInode {
 fn unreadable(error: &io::Error) -> Diagnostic {
     file_error(
         Reason::Unreadable,
-        format!(
-            "it cannot be read, so its last known objects stay in use: {}",
-            with_advice(error)
-        ),
+        format!("it cannot be read: {}", with_advice(error)),
     )
     .with_effect(Effect::KeptPrevious)
 }

@@ -15,8 +15,9 @@ use super::file_group::RankedFileGroup;
 const RETRIES: [Duration; 3] = [
     Duration::from_millis(200),
     Duration::from_secs(1),
-    Duration::from_secs(5),
+    LAST_RETRY,
 ];
+pub const LAST_RETRY: Duration = Duration::from_secs(5);
 /// A file must be missing for this long to count as deleted, because editors often delete and
 /// re-create a file.
 const SETTLE: Duration = Duration::from_millis(100);
@@ -109,6 +110,10 @@ impl CheckSchedule {
     /// Returns whether the files of `place` were missing at the last check.
     pub fn is_missing(&self, place: &Arc<RankedFileGroup>) -> bool {
         self.gone.contains_key(place)
+    }
+
+    pub fn has_missing_manifest(&self) -> bool {
+        self.gone.keys().any(|place| place.unit.is_manifest())
     }
 
     /// Schedules another attempt to read `place`. Returns whether it is the first.

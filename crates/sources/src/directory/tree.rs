@@ -2,23 +2,23 @@
 //! block. [`Directory`](super::Directory) calls them for events and timers, and sends the result of
 //! [`Tree::take_batch`].
 //!
-//! Invariant: the versions in `objects` match the receiver's, and an invalid or unreadable file
-//! group keeps its last good objects.
+//! Invariant: the versions in `objects` belong to one accepted configuration, apart from data. An
+//! edit of a manifest goes from `readings` through `acceptance` to `objects`.
 
+mod acceptance;
 mod batches;
-mod duplicates;
-mod edits;
 mod objects;
 mod over_budget;
 mod pairing;
 mod parallel;
+mod readings;
 mod rescan;
 mod restoring;
 #[cfg(test)]
 mod tests;
 mod trust_files;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -29,26 +29,29 @@ use ahash::AHashMap;
 use portcullis_base::crash_marks::RefusedVersion;
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason};
 use portcullis_base::few::Few;
+use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
 use portcullis_store::batch::SiteLines;
 use portcullis_store::objects::{Kind, ObjectName, Unknown};
 use portcullis_store::{Event, Unreadable};
 
+use self::acceptance::Versions;
 use self::pairing::GroupRead;
+use self::restoring::EarlierVersions;
 use super::cache::ManifestCache;
-use super::content::{self, DecodedFiles, SETTINGS_FILES};
+use super::content::{self, DecodedFiles};
+use super::definitions::{Definition, Definitions};
 use super::diagnostics::{Reported, file_error};
 use super::file_group::{FileGroup, RankedFileGroup, is_hidden, is_volume};
 use super::folders::{Folders, WatchMode};
 use super::misnamed_files::misnamed;
-use super::ownership::OwnerTable;
 use super::read::{self, Stamps, found};
 use super::roots::SourceRoots;
 use super::schedule::{CheckSchedule, ReadAttempts};
 use super::unpaired_files::UnpairedFiles;
 use super::watch::{FolderWatcher, PendingEvents, WatchError};
-use crate::SourceHealth;
 use crate::origins::ObjectOrigin;
+use crate::{FolderRefusal, SourceHealth};
 
 /// Files per batch in the first scan.
 const FILES_PER_BATCH: usize = 500;
@@ -63,10 +66,13 @@ type ObjectId = (Kind, ObjectName);
 #[derive(Default)]
 struct LoadedGroup {
     stamps: Stamps,
-    /// Digest of the files; `None` while they are invalid.
+    /// Digest of the files as they were last read, or `None` if they must be decoded again.
     digest: Option<u64>,
-    /// Last valid text of a manifest.
+    /// The accepted text of a manifest.
     text: Option<Arc<SecretText>>,
+    /// See [`DecodedFiles::has_older_objects`].
+    has_older_objects: bool,
+    /// The accepted objects, with their digests.
     objects: Few<(ObjectId, u64)>,
     /// This is `None` for most files, which have nothing to report.
     findings: Option<Box<GroupProblems>>,
@@ -74,27 +80,13 @@ struct LoadedGroup {
 
 #[derive(Default)]
 struct GroupProblems {
-    /// Digest of an invalid manifest. A retry does not parse the same bytes again.
-    invalid_digest: Option<u64>,
-    /// See [`DecodedFiles::is_over_budget`].
-    is_over_budget: bool,
-    /// The invalid objects, or `None` if all are valid.
-    flawed: Option<edits::InvalidObjects>,
     unknown: Vec<Unknown>,
     diagnostics: Vec<Diagnostic>,
 }
 
 impl LoadedGroup {
-    /// Returns whether objects are in use that the next generation cannot read from the file.
-    fn is_outdated(&self) -> bool {
-        self.digest.is_none() || self.findings().is_over_budget
-    }
-
     fn findings(&self) -> &GroupProblems {
         static NONE: GroupProblems = GroupProblems {
-            invalid_digest: None,
-            is_over_budget: false,
-            flawed: None,
             unknown: Vec::new(),
             diagnostics: Vec::new(),
         };
@@ -134,11 +126,26 @@ pub struct Tree {
     trust_files: AHashMap<Arc<RankedFileGroup>, u64>,
     /// The values are boxed, because up to half of the map's slots are empty.
     units: AHashMap<Arc<RankedFileGroup>, Box<LoadedGroup>>,
-    objects: OwnerTable<ObjectId, RankedFileGroup>,
-    /// The objects that each manifest provided to the previous process. It is empty after the first
-    /// scan.
-    provided_before: AHashMap<Arc<RankedFileGroup>, duplicates::Provided>,
-    unknown: OwnerTable<Unknown, RankedFileGroup>,
+    objects: Definitions<ObjectId>,
+    /// The definitions that the store has.
+    in_use: AHashMap<ObjectId, Definition>,
+    unknown: Definitions<Unknown>,
+    site_files: Definitions<HostPattern>,
+    site_hosts: AHashMap<Arc<RankedFileGroup>, BTreeSet<HostPattern>>,
+
+    /// The manifests that may differ from their accepted versions.
+    waiting: Versions,
+    is_unsettled: bool,
+    has_accepted: bool,
+    refusal: Option<FolderRefusal>,
+    /// The errors of waiting manifests that depend on other files.
+    shared_errors: BTreeMap<Arc<RankedFileGroup>, Vec<Diagnostic>>,
+    known_folder_errors: Vec<Diagnostic>,
+    /// This is empty after the first scan.
+    earlier: EarlierVersions,
+    /// The manifests whose accepted text the on-disk cache lacks.
+    unsaved: BTreeSet<Arc<RankedFileGroup>>,
+
     /// The versions that are refused after a crash, for the file groups that have any.
     refusals: AHashMap<Arc<RankedFileGroup>, Vec<RefusedVersion>>,
     /// The invalid or unused file groups, each with the Secrets that it may have defined in an
@@ -161,8 +168,7 @@ pub struct Tree {
     dirty: BTreeSet<Arc<RankedFileGroup>>,
     /// File groups that must be decoded again.
     again: Vec<Arc<RankedFileGroup>>,
-    /// Whether the list of last good manifests may have changed, because a file became unusable or
-    /// usable again.
+    /// Whether the accepted texts that the next generation needs may have changed.
     outdated: bool,
     reported: Reported,
 }
@@ -218,9 +224,11 @@ impl Tree {
             self.check_all(&others, CheckReason::IfChanged, now);
             piece(self);
         }
-        self.restore_unlisted(now);
-        self.provided_before = AHashMap::new();
-        self.synced = true;
+        if !self.synced {
+            self.finish_restoring();
+            self.synced = true;
+            self.check_all(&[], CheckReason::Again, now);
+        }
         self.finish_pass(now);
     }
 
@@ -394,6 +402,7 @@ impl Tree {
         self.units.contains_key(place)
             && !self.schedule.is_invalid(place)
             && !self.schedule.is_missing(place)
+            && !self.is_deleted(place)
     }
 
     /// Handles the deletion or renaming of `path`. It can still be a folder: if two folders swap
@@ -529,8 +538,7 @@ impl Tree {
                     diagnostics: diagnostic.into_iter().collect(),
                     ..DecodedFiles::default()
                 };
-                // There are no contents to compare with later, so the digest is a placeholder.
-                self.apply(place, content, stamps, 0, now);
+                self.receive(place, content, stamps, None, now);
 
                 // Only the previous process knew whether this is an unrelated file, or a damaged
                 // pair whose certificate it has passed on.
@@ -556,29 +564,21 @@ impl Tree {
 
         // `Again` means that a file group on which this one depends has changed, so even unchanged
         // bytes are decoded.
+        // So is a version that has caused a crash, because that refusal can end.
         if check != CheckReason::Again
+            && !self.refusals.contains_key(place)
             && let Some(known) = self.units.get_mut(place)
+            && known.digest == Some(digest)
         {
-            // Only the metadata has changed.
-            if known.digest == Some(digest) {
-                known.stamps = stamps;
-                return;
-            }
-
-            // The same bytes would be invalid again, unless the reason was a refusal after a crash,
-            // which can end. New stamps mean that the file was written again, so it goes through
-            // decoding, which records them.
-            let is_still_invalid = known.findings().invalid_digest == Some(digest)
-                && known.stamps == stamps
-                && !self.refusals.contains_key(place);
-            if is_still_invalid {
+            known.stamps = stamps;
+            if self.schedule.is_invalid(place) {
                 self.schedule.retry(place, ReadAttempts::Limited, now);
-                return;
             }
+            return;
         }
 
         let content = content::decode(unit, &contents, &self.namespace, &self.hasher);
-        self.apply_read(place, content, stamps, digest, now);
+        self.receive(place, content, stamps, Some(digest), now);
     }
 
     /// Returns the stamps of a file group that must be read. Otherwise it records that the group is
@@ -611,35 +611,6 @@ impl Tree {
         None
     }
 
-    /// Like [`apply`](Self::apply), for files that were just read from their folder.
-    fn apply_read(
-        &mut self,
-        place: &Arc<RankedFileGroup>,
-        mut content: DecodedFiles,
-        stamps: Stamps,
-        digest: u64,
-        now: Instant,
-    ) {
-        if self.is_settings_file(&place.unit.path) {
-            content.admit_settings();
-        }
-
-        self.refuse_new_errors(place, &mut content, now);
-        let is_valid = !content.broken && !content.empty && place.unit.is_manifest();
-        if is_valid {
-            self.keep_versions_within_budget(place, &mut content, now);
-        }
-        let valid = is_valid.then(|| content.text.as_deref().map_or("", |text| &**text));
-        self.restore_cached(place, valid, now);
-
-        let refusals = std::mem::take(&mut content.refusals);
-        self.apply(place, content, stamps, digest, now);
-        if is_valid {
-            self.store_text(place);
-        }
-        self.set_refusals(place, refusals, now);
-    }
-
     /// Returns whether `place` is a root or in a known folder. Other folders have no watch, so a
     /// deletion would be missed.
     fn is_tracked(&self, place: &RankedFileGroup) -> bool {
@@ -649,19 +620,6 @@ impl Tree {
             .parent()
             .is_some_and(|folder| self.folders.contains(folder));
         is_in_known_folder || unit.files().any(|file| file == self.roots.path(*root))
-    }
-
-    /// Returns whether `path` has the name of a settings file and is directly in a root.
-    fn is_settings_file(&self, path: &Path) -> bool {
-        let named = path
-            .file_name()
-            .is_some_and(|name| SETTINGS_FILES.iter().any(|settings| name == *settings));
-        named
-            && self
-                .roots
-                .paths()
-                .iter()
-                .any(|root| path.parent() == Some(root))
     }
 }
 

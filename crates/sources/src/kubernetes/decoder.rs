@@ -8,7 +8,7 @@ use portcullis_kube::ApiObject;
 use portcullis_store::Event;
 use portcullis_store::budget::is_over_budget;
 use portcullis_store::objects::{
-    Coverage, Covered, DecodedDocument, Diagnostics, Kind, ObjectName, Provenance,
+    Coverage, DecodedDocument, Diagnostics, Kind, ObjectName, Provenance,
 };
 
 use super::WatchedResource;
@@ -64,10 +64,7 @@ impl TargetDecoder {
             ),
         };
 
-        // An invalid object gets no status if it has no `sound` parts, which are those that could
-        // still be served.
-        let is_unusable =
-            matches!(&decoded, Ok(DecodedDocument::Invalid(invalid)) if invalid.sound.is_none());
+        let is_unusable = matches!(decoded, Ok(DecodedDocument::Unusable(_)));
         let has_status = self.has_status && !is_unusable;
 
         let name = match decoded {
@@ -88,16 +85,15 @@ impl TargetDecoder {
             }
             // An invalid object is not deleted: its last good version may stay in use. The store
             // decides that from its coverage: the hosts, paths and access rules that it names.
-            Ok(DecodedDocument::Invalid(invalid)) => {
-                if let Some(Covered::Named(coverage)) = invalid.covers {
-                    self.close(delta, *coverage, object);
+            Ok(DecodedDocument::Unusable(coverage)) => {
+                if let Some(coverage) = coverage {
+                    self.close(delta, coverage, object);
                 }
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
-            // A watch only delivers the supported kind that it requested, so there is nothing to
-            // apply.
-            Ok(DecodedDocument::Unknown(_)) => object.name.clone(),
+            // A watch only delivers the supported kind that it requested, and no object from a file.
+            Ok(DecodedDocument::Unknown(_) | DecodedDocument::Invalid(_)) => object.name.clone(),
             // This version has crashed an earlier process, or is too large to decode.
             Err(refused) => {
                 // A refusal after a crash can end, and the object is then decoded again.

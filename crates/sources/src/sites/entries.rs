@@ -1,120 +1,104 @@
-//! Reads the entries of a `Sites` document as they are written, each with its line and its
-//! mistakes.
+//! Reads the entries of a `Sites` document as they are written, each with its line.
 //!
-//! A key with the wrong indentation is an error, but still counts where it was meant. Otherwise a
-//! site would be served without its guard.
-//!
-//! `options` reads the options of one entry. `damaged` takes over if the parsed document is missing
-//! or misleading, and `anchors` tells it what an alias stands for.
-
-mod anchors;
-mod damaged;
-mod options;
+//! Only the shape is checked here. Options become annotations, and are judged as such.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use ahash::{AHashMap, AHashSet};
+use ahash::AHashMap;
 use portcullis_base::diagnostics::{Reason, quoted};
-use portcullis_store::manifest::ManifestDocument;
+use portcullis_store::annotations::{NGINX_PREFIX, OWN_PREFIX, rows};
+use portcullis_store::manifest::{ManifestDocument, with_written_scalars};
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::objects::Element;
 
-use self::anchors::{Anchors, anchors_in};
-pub use self::damaged::{is_continuation, read_continuation};
-pub use self::options::TARGET_OPTIONS;
-use self::options::{UNREADABLE, annotation_text, is_misspelled_option, is_option, option_name};
-use super::SiteTarget;
+use super::SiteLocation;
+
+/// The options that describe the target, like the flags of `portcullis proxy`.
+pub const TARGET_OPTIONS: [&str; 6] = [
+    "to",
+    "strip-prefix",
+    "preserve-host",
+    "target-ca",
+    "target-fingerprint",
+    "target-name",
+];
 
 /// An option's value as annotation text, and its line.
 #[derive(Clone)]
 pub struct OptionValue {
-    pub text: String,
+    pub text: Arc<str>,
     pub line: u64,
 }
 
-pub type SiteOptions = BTreeMap<String, OptionValue>;
+pub type SiteOptions = BTreeMap<Arc<str>, OptionValue>;
 
 #[derive(Clone)]
+pub struct SiteEntry {
+    pub location: SiteLocation,
+    pub line: u64,
+    pub options: SiteOptions,
+}
+
 pub struct SiteMistake {
-    /// The option's name, or empty if the mistake is in the key or concerns the whole entry.
+    /// The site's key, or empty for a mistake outside of entries.
+    pub site: String,
+    /// The option's name, or empty if the mistake concerns the whole entry.
     pub option: String,
     pub line: u64,
     pub reason: Reason,
     pub message: String,
-    /// Whether the entry only suffers from a mistake that is somewhere else.
-    is_consequence: bool,
-}
-
-#[derive(Clone)]
-pub struct SiteEntry {
-    pub key: String,
-    pub line: u64,
-    pub options: SiteOptions,
-    pub mistakes: Vec<SiteMistake>,
 }
 
 /// The content of a document.
 #[derive(Default)]
 pub struct SiteEntries {
     pub list: Vec<SiteEntry>,
-    /// The mistakes outside of entries.
     pub mistakes: Vec<SiteMistake>,
 }
 
-impl SiteMistake {
-    pub fn new(option: &str, line: u64, reason: Reason, message: impl Into<String>) -> Self {
-        Self {
+impl SiteEntry {
+    /// Creates a mistake in `option`, or in the whole entry if that is empty.
+    pub fn mistake(&self, option: &str, reason: Reason, message: impl Into<String>) -> SiteMistake {
+        SiteMistake {
+            site: self.location.to_string(),
             option: option.into(),
-            line,
+            line: self.options.get(option).map_or(self.line, |it| it.line),
             reason,
             message: message.into(),
-            is_consequence: false,
         }
+    }
+
+    pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.options.iter().map(|(name, it)| (&**name, &*it.text))
     }
 }
 
-/// Reads a `Sites` document, even if its kind is misspelled or its YAML is broken. Returns `None`
-/// for a document of another kind.
+/// Reads a `Sites` document. Returns `None` for a document of another kind, or with a syntax error.
 pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
-    if !is_meant_as_sites(document) {
+    let element = document.content.as_ref().ok()?;
+    let is_site_file = match element.get_str("kind") {
+        // A document with a `spec` is a Kubernetes object whose kind only resembles `Sites`.
+        Some(kind) => nearest(kind.trim(), ["Sites"]).is_some() && element.get("spec").is_none(),
+        None => element.get("sites").is_some(),
+    };
+    if !is_site_file {
         return None;
     }
 
+    let written = with_written_scalars(document.text, element);
     let mut reader = SitesReader::new(document);
-    let fault = match &document.content {
-        Ok(element) => {
-            reader.add_document(element);
-            reader.layout_fault(element, document.text)
-        }
-        Err(fault) => Some(SiteMistake::new(
-            "",
-            fault.line,
-            fault.reason,
-            fault.problem,
-        )),
-    };
-    if let Some(fault) = fault {
-        reader.read_by_lines(fault);
-    }
-    Some(reader.finish())
+    reader.add_document(written.as_ref().unwrap_or(element));
+    Some(reader.entries)
 }
 
-fn is_meant_as_sites(document: &ManifestDocument<'_>) -> bool {
-    match &document.content {
-        Ok(element) => match element.get_str("kind") {
-            // A document with a `spec` is a Kubernetes object whose kind only resembles `Sites`.
-            Some(kind) => {
-                nearest(kind.trim(), ["Sites"]).is_some() && element.get("spec").is_none()
-            }
-            None => element.get("sites").is_some(),
-        },
-        // A document over the parser's limits must not be parsed again entry by entry.
-        Err(fault) if fault.reason == Reason::TooComplex => false,
-        Err(_) => {
-            let mut lines = document.text.lines();
-            lines.any(|line| line.starts_with("sites:") || line.starts_with("kind: Sites"))
-        }
-    }
+/// Returns a document that has only `entries`.
+pub fn to_document(entries: &[SiteEntry]) -> Element<'_> {
+    let sites = entries.iter().map(|entry| {
+        let options = entry.texts().map(|(name, text)| (name.into(), Element::text(text)));
+        (entry.location.to_string().into(), Element::Map(options.collect()))
+    });
+    Element::map([("kind", Element::text("Sites")), ("sites", Element::Map(sites.collect()))])
 }
 
 struct SitesReader<'a> {
@@ -122,157 +106,103 @@ struct SitesReader<'a> {
     first_line: u64,
     /// The index of the first line that starts with each key.
     by_key: AHashMap<&'a str, usize>,
-    /// The hosts of the keys that have a path.
-    hosts_with_paths: AHashSet<&'a str>,
-    anchor_names: AHashSet<&'a str>,
     entries: SiteEntries,
-    /// Misplaced options before the first entry, which may be meant for every entry.
-    for_all: SiteOptions,
-    /// The first misplaced option after an entry, which is a reason to read the lines instead.
-    misplaced: Option<SiteMistake>,
-    /// The anchors so far, while the document is read by its lines.
-    anchors: Anchors,
 }
 
 impl<'a> SitesReader<'a> {
     fn new(document: &ManifestDocument<'a>) -> Self {
         let lines: Vec<_> = document.text.lines().collect();
         let keys = lines.iter().map(|line| leading_key(line)).enumerate();
-        let by_key: AHashMap<_, _> = keys.rev().map(|(index, key)| (key, index)).collect();
-        let paths = by_key.keys().filter_map(|key| key.split_once('/'));
         Self {
-            hosts_with_paths: paths.map(|(host, _)| host).collect(),
-            anchor_names: anchors_in(document.text).collect(),
-            by_key,
+            by_key: keys.rev().map(|(index, key)| (key, index)).collect(),
             lines,
             first_line: document.line,
             entries: SiteEntries::default(),
-            for_all: SiteOptions::new(),
-            misplaced: None,
-            anchors: Anchors::default(),
         }
-    }
-
-    fn finish(mut self) -> SiteEntries {
-        for (name, written) in self.for_all {
-            for entry in &mut self.entries.list {
-                entry.mistakes.push(misplaced_option(&name, written.line));
-                entry.options.insert(name.clone(), written.clone());
-            }
-        }
-        self.entries
     }
 
     fn add_document(&mut self, document: &Element<'_>) {
+        const EXPECTED: &str = "expected sites: and below it lines such as example.com: 3000";
+
         for (key, value) in members(document) {
-            match key {
-                "sites" if matches!(value, Element::Map(_)) => self.add_entries(value, None),
-                "sites" | "site" => {
-                    let message = "expected sites: and below it lines such as example.com: 3000";
-                    let line = self.line_of(key, None);
-                    let mistake = SiteMistake::new("", line, Reason::WrongType, message);
-                    self.entries.mistakes.push(mistake);
-                    for item in value.items_at([]).iter().chain([value]) {
-                        self.add_entries(item, None);
+            let line = self.line_of(key);
+            match (key, value) {
+                ("sites", Element::Map(_) | Element::Null) => {
+                    for (key, value) in members(value) {
+                        self.add_entry(key, value);
                     }
                 }
+                ("sites" | "site", _) => self.reject("", line, Reason::WrongType, EXPECTED),
                 // Keys with `x-` hold anchors, as in a Compose file.
                 _ if ["kind", "apiVersion"].contains(&key) || key.starts_with("x-") => {}
-                _ => self.add_misplaced(key, value, None),
+                _ => self.reject("", line, Reason::UnknownField, misplaced(key)),
             }
         }
-    }
 
-    fn add_entries(&mut self, entries: &Element<'_>, index: Option<usize>) {
-        for (key, value) in members(entries) {
-            if is_option(key) {
-                self.add_misplaced(key, value, index);
-            } else {
-                self.add_entry(key, value, index);
-            }
-        }
-    }
-
-    /// Records a key with the wrong indentation as a mistake, and applies it where it was probably
-    /// meant.
-    fn add_misplaced(&mut self, key: &str, value: &Element<'_>, index: Option<usize>) {
-        let line = self.line_of(key, index);
-        if !is_option(key) {
-            let position = self.entries.list.len();
-            self.add_entry(key, value, index);
-            let message = "check the indentation: a site belongs directly under sites";
-            let mistake = SiteMistake::new("", line, Reason::UnknownField, message);
-            self.entries.list[position].mistakes = vec![mistake];
-            return;
+        let is_cut_off = members(document).all(|(key, _)| key != "sites");
+        if is_cut_off && self.entries.mistakes.is_empty() {
+            self.reject("", self.first_line, Reason::MissingField, EXPECTED);
         }
 
-        let name = option_name(key).split(':').next().unwrap_or_default();
-        let text = annotation_text(name, value).unwrap_or(UNREADABLE.into());
-        let options = match self.entries.list.last_mut() {
-            Some(entry) => {
-                entry.mistakes.push(misplaced_option(name, line));
-                self.misplaced.get_or_insert(misplaced_option(name, line));
-                &mut entry.options
-            }
-            None => &mut self.for_all,
-        };
-        options.insert(name.into(), OptionValue { text, line });
+        // YAML reads `<<: &name` as an empty merge, which would drop the options that were meant.
+        let is_anchor = |line: &&str| line.trim_start().starts_with("<<: &");
+        if let Some(index) = self.lines.iter().position(is_anchor) {
+            let message = "write * instead of & to use an anchor";
+            self.reject("", self.first_line + index as u64, Reason::WrongType, message);
+        }
     }
 
     /// Adds the entry for one site. Its value is either a target or a map of options.
-    fn add_entry(&mut self, key: &str, value: &Element<'_>, index: Option<usize>) {
-        let line = self.line_of(key, index);
-        let mut entry = SiteEntry::new(key, line);
-        // A key that lacks its colon swallows the name of the first option.
-        if let Some((_, rest)) = key.split_once([' ', '{']) {
-            entry.assume_guards_in(rest, line);
+    fn add_entry(&mut self, key: &str, value: &Element<'_>) {
+        let line = self.line_of(key);
+        if is_option(key) || key == "sites" {
+            return self.reject("", line, Reason::UnknownField, misplaced(key));
         }
+        let location = match SiteLocation::parse(key) {
+            Ok(location) => location,
+            Err(message) => return self.reject(key, line, Reason::InvalidHost, message),
+        };
 
-        let mut nested = Vec::new();
-        let options: Vec<_> = match value {
+        let mut entry = SiteEntry {
+            location,
+            line,
+            options: SiteOptions::new(),
+        };
+        let options = match value {
             Element::Map(_) => members(value).collect(),
-            Element::Null => Vec::new(),
-            Element::String(name) if self.is_bare_alias(name) => {
-                let message = format!("write * before {} to use that anchor", quoted(name));
-                let mistake = SiteMistake::new("", line, Reason::WrongType, message);
-                entry.mistakes.push(mistake);
-                entry.assume_some_guard(line);
-                Vec::new()
+            Element::Null => {
+                let message = "the site is empty: add a target, or indent its options";
+                return self.reject(key, line, Reason::MissingField, message);
             }
             target => vec![("to", target)],
         };
         for (key, value) in options {
+            let name = option_name(key);
             let line = self.line_of_option(key, line);
-
-            // A key that looks like a host or a path is another site, indented too far.
-            if self.is_site(key) && !is_misspelled_option(key, value) {
-                nested.push((key, value, (line - self.first_line) as usize));
-            } else {
-                entry.add_option(option_name(key), value, line);
-            }
+            let text = option_text(name, value).unwrap_or_else(|(reason, message)| {
+                let mistake = entry.mistake(name, reason, message);
+                self.entries.mistakes.push(SiteMistake { line, ..mistake });
+                String::new()
+            });
+            let text = text.into();
+            entry.options.insert(name.into(), OptionValue { text, line });
         }
-
         self.entries.list.push(entry);
-        for (key, value, index) in nested {
-            self.add_misplaced(key, value, Some(index));
-        }
     }
 
-    /// Returns whether a site's value is an alias without its `*`.
-    fn is_bare_alias(&self, value: &str) -> bool {
-        self.anchor_names.contains(value) && SiteTarget::parse(value).is_err()
+    fn reject(&mut self, site: &str, line: u64, reason: Reason, message: impl Into<String>) {
+        self.entries.mistakes.push(SiteMistake {
+            site: site.into(),
+            option: String::new(),
+            line,
+            reason,
+            message: message.into(),
+        });
     }
 
-    /// Returns whether a key in the place of an option looks like a host or a path.
-    fn is_site(&self, key: &str) -> bool {
-        (key.contains(['.', '/']) || self.hosts_with_paths.contains(key)) && !is_option(key)
-    }
-
-    /// Returns the line number of `key`. `index` is the position of its line, if that is known.
-    fn line_of(&self, key: &str, index: Option<usize>) -> u64 {
-        let found = self.by_key.get(key).or(self.by_key.get(leading_key(key)));
-        let index = index.or(found.copied());
-        self.first_line + index.unwrap_or_default() as u64
+    fn line_of(&self, key: &str) -> u64 {
+        let index = self.by_key.get(key).or(self.by_key.get(leading_key(key)));
+        self.first_line + index.copied().unwrap_or_default() as u64
     }
 
     /// Returns the line number of an option among the lines nested under `entry`, or else the
@@ -287,23 +217,86 @@ impl<'a> SitesReader<'a> {
     }
 }
 
-impl SiteEntry {
-    fn new(key: &str, line: u64) -> Self {
-        Self {
-            key: key.into(),
-            line,
-            options: SiteOptions::new(),
-            mistakes: Vec::new(),
-        }
+/// Returns the message for a key with the wrong indentation.
+fn misplaced(key: &str) -> String {
+    let place = match key {
+        "sites" => return "the file has this heading already: remove the line".into(),
+        _ if is_option(key) || key == "<<" => "a site",
+        _ => "sites",
+    };
+    format!("check the indentation: {} belongs directly under {place}", quoted(key))
+}
+
+fn option_names() -> impl Iterator<Item = &'static str> {
+    TARGET_OPTIONS.into_iter().chain(rows().map(|row| row.name))
+}
+
+/// Returns whether `key` is an option, possibly misspelled, and not a host.
+fn is_option(key: &str) -> bool {
+    let name = option_name(key);
+    !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
+}
+
+/// Strips the annotation prefix, because an annotation may be pasted with it.
+fn option_name(key: &str) -> &str {
+    match key.split_once('/') {
+        Some((OWN_PREFIX | NGINX_PREFIX, name)) if !name.contains('/') => name,
+        _ => key,
     }
 }
 
-fn misplaced_option(name: &str, line: u64) -> SiteMistake {
-    let message = format!(
-        "check the indentation: {} belongs under a site",
-        quoted(name)
-    );
-    SiteMistake::new(name, line, Reason::UnknownField, message)
+/// Returns the annotation text of an option, or what is wrong with its shape.
+fn option_text(name: &str, value: &Element<'_>) -> Result<String, (Reason, String)> {
+    let unknown = |message: String| Err((Reason::UnknownField, message));
+    if name.contains([' ', ':', '<']) {
+        return unknown("write a colon and a space between an option and its value".into());
+    }
+    if name.contains(['.', '/']) {
+        return match name.rsplit('/').next().filter(|it| is_option(it)) {
+            Some(meant) => unknown(format!("unknown option; did you mean {meant}?")),
+            None => unknown(misplaced(name)),
+        };
+    }
+    if let Some(meant) = nearest(name, TARGET_OPTIONS).filter(|meant| *meant != name) {
+        return unknown(format!("unknown option; did you mean {meant}?"));
+    }
+
+    // A lost value must not remove an inherited guard.
+    let text = scalars(name, value).ok_or_else(|| {
+        let message = format!("expected a value, found {}; to unset it, write \"\"", value.shape());
+        (Reason::WrongType, message)
+    })?;
+
+    // YAML has several words for a switch, and an annotation only one pair.
+    let is_on = match &*text.to_ascii_lowercase() {
+        "true" | "on" | "yes" | "y" => true,
+        "false" | "off" | "no" | "n" => false,
+        _ => return Ok(text),
+    };
+    let expects = |word| rows().any(|row| row.name == name && row.expects.contains(word));
+    Ok(if expects("`on`") {
+        if is_on { "on" } else { "off" }.into()
+    } else if expects("`true`") || ["strip-prefix", "preserve-host"].contains(&name) {
+        is_on.to_string()
+    } else {
+        text
+    })
+}
+
+/// Joins the scalars in `value`. Returns `None` if it has anything else.
+fn scalars(name: &str, value: &Element<'_>) -> Option<String> {
+    match value {
+        Element::String(text) => Some(text.to_string()),
+        Element::Integer(number) => Some(number.to_string()),
+        Element::Number(bits) => Some(f64::from_bits(*bits).to_string()),
+        Element::Bool(is_true) => Some(is_true.to_string()),
+        Element::List(items) if !items.is_empty() => {
+            let texts: Option<Vec<_>> = items.iter().map(|item| scalars(name, item)).collect();
+            // Targets are separated by line breaks, because a socket path can contain a comma.
+            Some(texts?.join(if name == "to" { "\n" } else { "," }))
+        }
+        Element::List(_) | Element::Map(_) | Element::Null => None,
+    }
 }
 
 fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e Element<'e>)> {
@@ -316,12 +309,6 @@ fn members<'e>(element: &'e Element<'_>) -> impl Iterator<Item = (&'e str, &'e E
 
 fn indentation(line: &str) -> usize {
     line.len() - line.trim_start().len()
-}
-
-/// Returns the words of a line, without its brackets, commas and comment.
-fn words(line: &str) -> impl Iterator<Item = &str> {
-    let all = line.split(|c: char| c.is_whitespace() || ",{}[]".contains(c));
-    all.take_while(|word| !word.starts_with('#'))
 }
 
 /// Returns the key with which `text` starts, without quotes.

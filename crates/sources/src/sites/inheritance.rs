@@ -1,22 +1,35 @@
-//! Turns entries into sites. A path inherits from the entries for its parent paths, because a
-//! password on `example.com` is expected to cover `example.com/api`.
+//! Turns entries into sites. A path inherits from the entries for its parent paths, in any file,
+//! because a password on `example.com` is expected to cover `example.com/api`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::iter::successors;
+use std::path::Path;
 
 use portcullis_base::diagnostics::Reason;
-use portcullis_base::document::Element;
-use portcullis_base::names::object::{PASSWORD_FILE, is_subdomain, site_name};
-use portcullis_store::annotations::rows;
+use portcullis_base::names::object::{PASSWORD_FILE, is_subdomain};
+use portcullis_snippets::syntax::directives;
+use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
+use portcullis_store::annotations::{Annotation, rows};
+use portcullis_store::batch::SiteLines;
 
-use super::entries::{OptionValue, SiteEntry, SiteMistake, SiteOptions, TARGET_OPTIONS};
-use super::{SiteLocation, SiteSpec, SiteTarget, TargetTls, ingress};
+use super::entries::{SiteEntry, SiteMistake, SiteOptions, TARGET_OPTIONS};
+use super::{SiteLocation, SiteSpec, SiteTarget, TargetTls};
 
-/// A deliberately invalid host name, so that the paths fail closed on all hosts that it may stand
-/// for.
-const UNKNOWN_HOST: &str = "?";
-/// The maximum number of sites that one invalid key can stand for.
-const MAX_GUESSES: usize = 16;
+/// The bytes that each path may inherit without counting towards [`MAX_INHERITED`].
+const FREELY_INHERITED: usize = 1 << 10;
+/// The limit for the inherited bytes of one host, and of one file. Each path gets its own copy.
+const MAX_INHERITED: usize = 4 << 20;
+const SNIPPET: &str = "configuration-snippet";
+
+/// The options that turn a guard on, each with the start of the names of its other options.
+const GUARD_FAMILIES: [(&str, &str); 6] = [
+    ("api-key-secret", "api-key-"),
+    ("auth-secret", "auth-type"),
+    ("auth-tls-secret", "auth-tls-"),
+    ("jwt-issuer", "jwt-"),
+    ("jwt-issuers", "jwt-"),
+    ("oidc-issuer", "oidc-"),
+];
 
 /// Pairs of names for the same annotation. A path that sets one name overrides the other too.
 const SYNONYMS: [[&str; 2]; 2] = [
@@ -34,9 +47,8 @@ const RESPONSES: [&str; 4] = [
 
 /// Options that a path does not inherit: rewrites, redirects, and options that already apply to the
 /// whole host.
-const NOT_INHERITED: [&str; 10] = [
+const NOT_INHERITED: [&str; 9] = [
     "app-root",
-    "fixed-response-content-type",
     "from-to-www-redirect",
     "permanent-redirect-code",
     "rewrite-target",
@@ -47,296 +59,268 @@ const NOT_INHERITED: [&str; 10] = [
     "x-forwarded-prefix",
 ];
 
-/// An entry with everything that it inherits.
-pub struct ResolvedEntry {
-    /// The canonical location, or else the key as it is written.
-    pub key: String,
-    pub line: u64,
-    pub options: SiteOptions,
-    /// The site, or for an invalid entry an Ingress that describes its coverage.
-    pub site: Result<SiteSpec, Element<'static>>,
-    /// Empty for an entry that only inherits a mistake.
-    pub mistakes: Vec<SiteMistake>,
+/// A site with everything that it inherits.
+pub struct ResolvedSite {
+    pub site: SiteSpec,
+    pub lines: SiteLines,
 }
 
-/// Applies inheritance to all entries, and lets sites with the same host and targets share a
-/// Service. Each result goes to `visit` at once, so that they are not all in memory together.
-pub fn resolve(entries: Vec<SiteEntry>, mut visit: impl FnMut(ResolvedEntry)) {
-    let (mut by_location, unplaced) = locate(entries);
-    for (prefix, entry) in unplaced {
-        assume_hosts(&entry, &prefix, &mut by_location);
-        visit(invalid(entry, UNKNOWN_HOST, &prefix));
-    }
-
-    let mut services = BTreeMap::new();
-    for (location, entry) in &by_location {
-        let above = successors(Some(location.clone()), SiteLocation::parent);
-        let mut chain: Vec<_> = above
-            .filter_map(|it| by_location.get_key_value(&it))
-            .collect();
-        chain.reverse();
-
-        let mut entry = inherit(location, entry, &chain);
-        if let Ok(site) = &mut entry.site {
-            let first = services.entry((&location.host, site.target_urls()));
-            let first = *first.or_insert(location);
-            site.shares_service_of = (first != location).then(|| first.clone());
-        }
-        visit(entry);
-    }
-}
-
-/// Returns the entries by location, and separately the entries whose host is unreadable, each with
-/// its prefix.
-fn locate(
-    entries: Vec<SiteEntry>,
-) -> (BTreeMap<SiteLocation, SiteEntry>, Vec<(String, SiteEntry)>) {
+/// Applies inheritance to the entries of all `files`, and lets sites with the same host and targets
+/// share a Service. Each result goes to `visit` at once, with the index of its file, so that they are
+/// not all in memory together.
+pub fn resolve(
+    files: &[(&Path, &[SiteEntry])],
+    mut visit: impl FnMut(usize, Result<ResolvedSite, SiteMistake>),
+) {
     let mut by_location = BTreeMap::new();
-    let mut unplaced = Vec::new();
-    let mut previous = None;
-    for mut entry in entries {
-        let message = match SiteLocation::parse(&entry.key) {
-            Ok(location) => {
-                previous = Some(location.clone());
-                add(&mut by_location, location, entry);
-                continue;
+    for (file, (_, entries)) in files.iter().enumerate() {
+        for entry in *entries {
+            let (other, first) = *by_location.entry(&entry.location).or_insert((file, entry));
+            if !first.texts().eq(entry.texts()) {
+                let place = match other == file {
+                    true => format!("line {}", first.line),
+                    false => files[other].0.display().to_string(),
+                };
+                let message = format!("{place} has the same site: merge the two");
+                visit(file, Err(entry.mistake("", Reason::Duplicate, message)));
             }
-            Err(message) => message,
-        };
-
-        // In an entry that is already invalid, the unreadable host is probably a result of that
-        // mistake.
-        if entry.mistakes.is_empty() {
-            let mistake = SiteMistake::new("", entry.line, Reason::InvalidHost, message);
-            entry.mistakes.push(mistake);
         }
+    }
 
-        // The intended locations are guessed, so that they fail closed instead of being served
-        // without this entry's access rules. An `Err` guess is a path prefix on a host that cannot
-        // be read.
-        let mut locations = SiteLocation::guess(&entry.key, previous.as_ref());
-        locations.truncate(MAX_GUESSES);
+    let all = Vec::from_iter(by_location.into_values());
+    let mut inherited_by_file = vec![0; files.len()];
+    for of_host in all.chunk_by(|(_, a), (_, b)| a.location.host == b.location.host) {
+        let is_one_file = of_host.array_windows().all(|[a, b]| a.0 == b.0);
+        let mut inherited_by_host = 0;
+        let mut services = BTreeMap::new();
+        let mut resolved = BTreeMap::new();
 
-        // Without any guess, the entry counts as a whole unknown host.
-        if locations.is_empty() {
-            locations.push(Err(String::new()));
-        }
+        // A parent sorts before the paths below it.
+        for &(file, entry) in of_host {
+            let mut above = successors(entry.location.parent(), SiteLocation::parent);
+            let parent = above.find_map(|location| resolved.get(&location));
+            let size = parent.map_or(0, size_of_options).saturating_sub(FREELY_INHERITED);
+            inherited_by_host += size;
+            inherited_by_file[file] += size;
+            if size > 0 && inherited_by_host.max(inherited_by_file[file]) > MAX_INHERITED {
+                let message = "the paths inherit more than 4 MiB of options in all: shorten those \
+                               of the host, or write one Ingress with all paths";
+                visit(file, Err(entry.mistake("", Reason::TooComplex, message)));
+                break;
+            }
 
-        for location in locations {
-            match location {
-                Ok(location) => {
-                    previous = Some(location.clone());
-                    add(&mut by_location, location, entry.clone());
+            let whole = inherit(entry, parent);
+            match site(&whole) {
+                Ok(mut site) => {
+                    let first = *services.entry(site.target_urls()).or_insert(&entry.location);
+                    site.shares_service_of = (*first != entry.location).then(|| first.clone());
+                    let lines = lines(&whole, entry, is_one_file);
+                    visit(file, Ok(ResolvedSite { site, lines }));
                 }
-                Err(prefix) => unplaced.push((prefix, entry.clone())),
+                // An inherited mistake is reported only at the entry that has it.
+                Err(mistake) if mistake.option.is_empty() || entry.has(&mistake.option) => {
+                    visit(file, Err(mistake));
+                }
+                Err(_) => {}
             }
-        }
-    }
-    (by_location, unplaced)
-}
-
-fn add(
-    by_location: &mut BTreeMap<SiteLocation, SiteEntry>,
-    location: SiteLocation,
-    mut entry: SiteEntry,
-) {
-    entry.key = location.to_string();
-    let Some(first) = by_location.get_mut(&location) else {
-        by_location.insert(location, entry);
-        return;
-    };
-
-    if entry.mistakes.is_empty() {
-        let message = format!("line {} has the same site: merge the two", first.line);
-        let mistake = SiteMistake::new("", entry.line, Reason::Duplicate, message);
-        entry.mistakes.push(mistake);
-    }
-    // Either of the two may be the one with the guard.
-    first.mistakes.append(&mut entry.mistakes);
-    first.options.append(&mut entry.options);
-}
-
-/// Applies an entry with an unreadable host to the hosts that it may be meant for, if it may be a
-/// guard. These are the hosts that have entries below `prefix`, but none for `prefix` itself. Their
-/// entries must not be served without the guard.
-fn assume_hosts(
-    entry: &SiteEntry,
-    prefix: &str,
-    by_location: &mut BTreeMap<SiteLocation, SiteEntry>,
-) {
-    let is_harmless = |name: &String| {
-        TARGET_OPTIONS.contains(&&**name) || rows().any(|row| row.name == name && !row.is_guard())
-    };
-    if entry.options.keys().all(is_harmless) {
-        return;
-    }
-
-    let above = by_location
-        .keys()
-        .flat_map(|location| successors(location.parent(), SiteLocation::parent));
-    let meant: BTreeSet<_> = above.filter(|above| above.prefix == prefix).collect();
-    for location in meant {
-        if !by_location.contains_key(&location) {
-            add(by_location, location, entry.clone());
+            resolved.insert(entry.location.clone(), whole);
         }
     }
 }
 
-/// Merges the options along `chain`, which leads from the host's entry down to `entry` itself, and
-/// builds the site.
-fn inherit(
-    location: &SiteLocation,
-    entry: &SiteEntry,
-    chain: &[(&SiteLocation, &SiteEntry)],
-) -> ResolvedEntry {
-    let mut options = SiteOptions::new();
-    let mut stripped = "";
-    for (location, entry) in chain {
-        // Rewrites, redirects and fixed responses describe only the location that sets them, so a
-        // path does not inherit them. Options that already apply to the whole host need no copy.
-        options
-            .retain(|name, _| !NOT_INHERITED.contains(&&**name) && !RESPONSES.contains(&&**name));
-        // Options for a target, such as its CA, do not apply to a different target.
-        if entry.options.contains_key("to") {
-            options.retain(|name, _| !TARGET_OPTIONS.contains(&&**name));
-        }
+fn size_of_options(entry: &SiteEntry) -> usize {
+    entry.texts().map(|(name, text)| name.len() + text.len()).sum()
+}
 
-        // These are two names for one annotation, so setting either overrides both.
-        for names in SYNONYMS {
-            if names.iter().any(|name| entry.options.contains_key(*name)) {
-                options.retain(|name, _| !names.contains(&&**name));
-            }
-        }
+/// Returns the lines of a site. Those of inherited options only help if they are in the same file.
+fn lines(whole: &SiteEntry, own: &SiteEntry, is_one_file: bool) -> SiteLines {
+    let options = if is_one_file { whole } else { own }.options.iter();
+    SiteLines {
+        entry: own.line,
+        options: options.map(|(name, it)| (name.to_string(), it.line)).collect(),
+    }
+}
 
-        // The prefix to strip is that of the entry that sets the option, even for the paths below
-        // it.
-        if entry.options.contains_key("strip-prefix") {
-            stripped = &location.prefix;
-        }
-        options.extend(entry.options.clone());
+impl SiteEntry {
+    fn has(&self, option: &str) -> bool {
+        self.options.contains_key(option)
     }
 
-    let mut inherited = SiteEntry {
-        key: entry.key.clone(),
+    /// Returns the value of an option, unless it is empty.
+    fn text(&self, option: &str) -> Option<&str> {
+        let text = &*self.options.get(option)?.text;
+        (!text.is_empty()).then_some(text)
+    }
+}
+
+fn row(name: &str) -> Option<&'static Annotation> {
+    rows().find(|row| row.name == name)
+}
+
+/// Returns `entry` with the options that it inherits from `parent`, which has inherited its own.
+fn inherit(entry: &SiteEntry, parent: Option<&SiteEntry>) -> SiteEntry {
+    let inherited = parent.map(|it| passed_on(it, entry)).unwrap_or_default();
+    let mut options = inherited.clone();
+
+    let mut own = entry.options.clone();
+    for (name, value) in &entry.options {
+        let is_unset = value.text.is_empty();
+        let is_replaced = |other: &str| match is_unset {
+            true => goes_with(name, other),
+            false => is_same_option(name, other),
+        };
+        options.retain(|other, _| !is_replaced(other));
+
+        // With nothing to unset, `""` is an empty guard, as from a template whose value is missing.
+        let is_needed = || inherited.keys().any(|other| is_replaced(other));
+        if is_unset && (is_needed() || !row(name).is_some_and(Annotation::is_guard)) {
+            own.remove(name);
+        }
+    }
+
+    // An option of a guard that is still there, such as a burst, must stay.
+    options.retain(|name, _| {
+        let guards = row(name).map_or(&[][..], Annotation::option_of);
+        let is_unset = |guard: &&str| entry.has(guard) && entry.text(guard).is_none();
+        let is_kept = |guard: &&str| inherited.contains_key(*guard) && !is_unset(guard);
+        !guards.iter().any(is_unset) || guards.iter().any(|it| *it != "auth-type" && is_kept(it))
+    });
+
+    if let (Some(snippet), Some(outer)) = (own.get_mut(SNIPPET), inherited.get(SNIPPET))
+        && access_lines(&snippet.text).is_empty()
+    {
+        snippet.text = format!("{}\n{}", snippet.text, inherited_lines(&outer.text)).into();
+    }
+
+    // `satisfy: any` would let the inherited guards replace the path's own.
+    let adds_guard = entry.texts().any(|(name, text)| match name {
+        SNIPPET => !access_lines(text).is_empty(),
+        _ => !text.is_empty() && row(name).is_some_and(Annotation::hides_backend),
+    });
+    if adds_guard {
+        options.remove("satisfy");
+    }
+
+    // The prefix to strip is that of the entry that sets the option, even for the paths below it.
+    if let Some(switch) = own.get_mut("strip-prefix").filter(|it| &*it.text == "true") {
+        switch.text = format!("{}/", entry.location.prefix).into();
+    }
+
+    options.extend(own);
+    SiteEntry {
+        location: entry.location.clone(),
         line: entry.line,
         options,
-        mistakes: entry.mistakes.clone(),
-    };
-    let refuse = |entry| invalid(entry, &location.host.to_string(), &location.prefix);
-
-    // A mistake in this entry or a parent may have been meant as a guard, so the site fails closed.
-    if chain.iter().any(|(_, entry)| !entry.mistakes.is_empty()) {
-        return refuse(inherited);
-    }
-
-    match site(location, &inherited, stripped) {
-        Ok(site) => ResolvedEntry {
-            key: inherited.key,
-            line: inherited.line,
-            options: inherited.options,
-            site: Ok(site),
-            mistakes: Vec::new(),
-        },
-        Err(mistake) => {
-            // An inherited mistake is reported only at the entry that has it. A mistake without an
-            // option, such as a missing target, is about this entry as a whole.
-            let is_own = mistake.option.is_empty() || entry.options.contains_key(&mistake.option);
-            inherited.mistakes.extend(is_own.then_some(mistake));
-            refuse(inherited)
-        }
     }
 }
 
-fn invalid(entry: SiteEntry, host: &str, prefix: &str) -> ResolvedEntry {
-    let name = site_name(&entry.key);
-    let covered = ingress(&name, host, prefix, annotations(&entry.options), None);
-    ResolvedEntry {
-        key: entry.key,
-        line: entry.line,
-        options: entry.options,
-        site: Err(covered),
-        mistakes: entry.mistakes,
+/// Returns the options of `parent` that `entry` starts with.
+fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
+    // A fixed 4xx response is a guard. On a whole host, it is only the answer for paths without a
+    // target of their own.
+    let status = parent.text("fixed-response-status").unwrap_or_default();
+    let denies = status.starts_with('4')
+        && (!parent.location.prefix.is_empty() || !entry.has("to"))
+        && !RESPONSES.iter().any(|name| entry.has(name) && *name != "fixed-response-body");
+
+    let mut options = parent.options.clone();
+    options.retain(|name, _| match &**name {
+        name if name.starts_with("fixed-response-") => denies,
+        // Options for a target, such as its CA, do not apply to a different target.
+        name if TARGET_OPTIONS.contains(&name) => !entry.has("to"),
+        name => !NOT_INHERITED.contains(&name) && !RESPONSES.contains(&name),
+    });
+    options
+}
+
+fn is_same_option(name: &str, other: &str) -> bool {
+    name == other || SYNONYMS.iter().any(|it| it.contains(&name) && it.contains(&other))
+}
+
+/// Returns whether unsetting the option `name` unsets `other`.
+fn goes_with(name: &str, other: &str) -> bool {
+    let mut families = GUARD_FAMILIES.iter();
+    is_same_option(name, other)
+        || families.any(|(guard, start)| *guard == name && other.starts_with(start))
+}
+
+/// Returns the `allow` and `deny` lines of a snippet.
+fn access_lines(snippet: &str) -> String {
+    let all = directives(snippet).unwrap_or_default().into_iter();
+    all.filter(|it| ["allow", "deny"].contains(&&*it.name))
+        .map(|it| format!("{} {};\n", it.name, it.arguments.join(" ")))
+        .collect()
+}
+
+/// Returns what a path's snippet inherits from `snippet`. An invalid one may have been meant to deny,
+/// so it closes the path as it closes its own site.
+fn inherited_lines(snippet: &str) -> String {
+    let origin = SnippetOrigin::Annotation {
+        namespace: "default",
+        variables: &Snippet::variables_in(snippet),
+    };
+    match Snippet::parse(snippet, BlockContext::Route, origin) {
+        Ok(_) => access_lines(snippet),
+        Err(_) => snippet.into(),
     }
 }
 
-/// Validates an entry's options and builds its site. `stripped` is the prefix of the entry that has
-/// `strip-prefix`.
-fn site(
-    location: &SiteLocation,
-    entry: &SiteEntry,
-    stripped: &str,
-) -> Result<SiteSpec, SiteMistake> {
-    // An empty value unsets an inherited option.
-    let option = |name: &str| entry.options.get(name).filter(|it| !it.text.is_empty());
-    let text = |name: &str| option(name).map(|written| written.text.clone());
-    let switch = |name: &str| match option(name) {
-        None => Ok(false),
-        Some(OptionValue { text, line }) => text.parse().map_err(|_| {
-            SiteMistake::new(name, *line, Reason::WrongType, "expected true or false")
-        }),
-    };
+/// Validates the options of an entry that has inherited its parent's, and builds its site.
+fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
+    let not_a_switch = |name| entry.mistake(name, Reason::WrongType, "expected true or false");
 
-    let targets = match option("to") {
-        Some(written) => targets(&written.text).map_err(|message| {
-            SiteMistake::new("to", written.line, Reason::InvalidValue, message)
-        })?,
+    let targets = match entry.text("to") {
+        Some(text) => targets(text).map_err(|it| entry.mistake("to", Reason::InvalidValue, it))?,
         // An option such as a redirect produces the response itself, and needs no target.
-        None if RESPONSES.iter().any(|name| option(name).is_some()) => Vec::new(),
+        None if RESPONSES.iter().any(|name| entry.text(name).is_some()) => Vec::new(),
         None => {
             let message = "the site has no target: add one, as in to: 3000";
-            return Err(SiteMistake::new(
-                "",
-                entry.line,
-                Reason::MissingField,
-                message,
-            ));
+            return Err(entry.mistake("", Reason::MissingField, message));
         }
     };
 
     // These options show that the operator expects TLS. Without an `https://` target, ignoring them
     // would send requests unencrypted.
     for name in ["target-ca", "target-fingerprint", "target-name"] {
-        if let Some(OptionValue { line, .. }) = option(name)
-            && !targets.iter().any(|target| target.https)
-        {
+        if entry.text(name).is_some() && !targets.iter().any(|target| target.https) {
             let message = "the option requires a target with https://";
-            return Err(SiteMistake::new(name, *line, Reason::InvalidValue, message));
+            return Err(entry.mistake(name, Reason::InvalidValue, message));
         }
     }
 
     // A password file becomes a Secret with the file's name, so that must be a valid object name.
     // Without the file extension, the value names an ordinary Secret.
-    if let Some(OptionValue { text, line }) = option("auth-secret")
-        && text.ends_with(PASSWORD_FILE)
-        && !is_subdomain(text.trim_start_matches("./"))
-    {
+    let file = |name| Some(entry.text(name)?.trim_start_matches("./"));
+    if file("auth-secret").is_some_and(|it| it.ends_with(PASSWORD_FILE) && !is_subdomain(it)) {
         let message = "expected the name of a file in the folder, in lower case and without a \
                        path, such as users.htpasswd";
-        return Err(SiteMistake::new(
-            "auth-secret",
-            *line,
-            Reason::InvalidName,
-            message,
-        ));
+        return Err(entry.mistake("auth-secret", Reason::InvalidName, message));
     }
 
+    let options = entry.texts().filter(|(name, _)| !TARGET_OPTIONS.contains(name));
+    let mut annotations = BTreeMap::from_iter(options.map(|(a, b)| (a.to_owned(), b.to_owned())));
+    if let Some(users) = file("auth-secret") {
+        annotations.insert("auth-secret".into(), users.into());
+        annotations.entry("auth-type".into()).or_insert("basic".into());
+    }
+
+    let preserve_host = entry.text("preserve-host").unwrap_or("false").parse();
+    let stripped = match entry.text("strip-prefix").unwrap_or("false") {
+        "false" => Some(""),
+        text => text.strip_suffix('/').filter(|it| entry.location.prefix.starts_with(it)),
+    };
     Ok(SiteSpec {
-        location: location.clone(),
+        location: entry.location.clone(),
         targets,
         shares_service_of: None,
         target_tls: TargetTls {
-            ca: text("target-ca").map(|file| file.trim_start_matches("./").into()),
-            fingerprints: text("target-fingerprint"),
-            name: text("target-name"),
-            preserve_host: switch("preserve-host")?,
+            ca: file("target-ca").map(Into::into),
+            fingerprints: entry.text("target-fingerprint").map(Into::into),
+            name: entry.text("target-name").map(Into::into),
+            preserve_host: preserve_host.map_err(|_| not_a_switch("preserve-host"))?,
         },
-        stripped: if switch("strip-prefix")? {
-            stripped
-        } else {
-            ""
-        }
-        .into(),
-        annotations: annotations(&entry.options),
+        stripped: stripped.ok_or_else(|| not_a_switch("strip-prefix"))?.into(),
+        annotations,
     })
 }
 
@@ -353,29 +337,4 @@ fn targets(text: &str) -> Result<Vec<SiteTarget>, String> {
         }
     }
     Ok(targets)
-}
-
-fn annotations(options: &SiteOptions) -> BTreeMap<String, String> {
-    let mut annotations = BTreeMap::new();
-    for (name, OptionValue { text, .. }) in options {
-        if !TARGET_OPTIONS.contains(&&**name) && !text.is_empty() {
-            annotations.insert(name.clone(), text.clone());
-        }
-    }
-
-    if options.get("auth-url").is_some_and(|it| it.text.is_empty()) {
-        annotations.remove("auth-signin");
-    }
-    match options.get("auth-secret") {
-        Some(users) if users.text.is_empty() => _ = annotations.remove("auth-type"),
-        Some(users) => {
-            let file = users.text.trim_start_matches("./");
-            annotations.insert("auth-secret".into(), file.into());
-            annotations
-                .entry("auth-type".into())
-                .or_insert("basic".into());
-        }
-        None => {}
-    }
-    annotations
 }

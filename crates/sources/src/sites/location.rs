@@ -36,33 +36,6 @@ impl SiteLocation {
         Ok(Self { host, prefix })
     }
 
-    /// Guesses what an invalid key means: it may have a port, a glob or several sites, or omit the
-    /// host of the `previous` site. An `Err` item is a prefix on a host that cannot be read.
-    pub(super) fn guess(key: &str, previous: Option<&Self>) -> Vec<Result<Self, String>> {
-        let key = key.split('{').next().unwrap_or_default().replace('\\', "/");
-        let mut all = Vec::new();
-        for word in key.split([' ', ',']).filter(|word| !word.is_empty()) {
-            let (host, prefix) = split(word);
-            let plain = prefix.split(|c: char| !c.is_ascii() || c != '/' && !is_plain(c as u8));
-            let segments = plain.take(1).flat_map(|prefix| prefix.split('/'));
-            let prefix = segments
-                .filter(|segment| !matches!(*segment, "" | "." | ".."))
-                .flat_map(|segment| ["/", segment])
-                .collect();
-
-            // A colon can precede a port, or be a stray one before the host.
-            let host = match host.split(':').find(|part| !part.is_empty()) {
-                None => previous.map(|previous| previous.host.clone()),
-                Some(host) => parse_host(host).ok(),
-            };
-            all.push(match host {
-                Some(host) => Ok(Self { host, prefix }),
-                None => Err(prefix),
-            });
-        }
-        all
-    }
-
     /// Returns the location with one path segment less, or `None` for a whole host.
     pub(super) fn parent(&self) -> Option<Self> {
         let (prefix, _) = self.prefix.rsplit_once('/')?;

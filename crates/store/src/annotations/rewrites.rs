@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
+use portcullis_snapshot::routing::path_change::PathChange;
 use portcullis_snapshot::routing::rewrites::{PathTarget, Template, TemplateError, UrlTarget};
 use portcullis_snippets::request_text::RequestText;
 
@@ -34,6 +35,14 @@ const TARGET: ValueReader<RewriteTarget> = ValueReader {
 const TEMPLATE: ValueReader<Template> = ValueReader {
     expects: "a path, optionally with `$1` to `$9` for groups",
     read: |value| Ok(Template::parse_with_own(value.text, value.variables)?),
+};
+
+const PREFIX: ValueReader<PathChange> = ValueReader {
+    expects: "a path",
+    read: |value| match value.text.starts_with('/') {
+        true => Ok(PathChange::of_prefix(value.text, "")),
+        false => Err(InvalidValue::Value),
+    },
 };
 
 enum VirtualHost {
@@ -147,6 +156,10 @@ pub const ROWS: &[Annotation] = annotations! {
             RewriteTarget::Url(url) => stated.route.rewriting.redirect = Some(Arc::new(url)),
         },
         CLOSES_BOTH_SYNTAXES, "none", "/$2";
+    /// Removes this prefix from the path that the backend gets, and changes nothing else. All paths of
+    /// the object must start with it. `rewrite-target` takes precedence.
+    "strip-prefix": PREFIX => |stated, change| stated.route.rewriting.path = Some(change),
+        OnInvalid::Closes, "none", "/shop";
     /// Sets the `X-Forwarded-Prefix` header for the backend. `$1` to `$9` are the path's capture
     /// groups.
     "x-forwarded-prefix": TEMPLATE => |stated, prefix| stated.route.rewriting.prefix = Some(Arc::new(prefix)),

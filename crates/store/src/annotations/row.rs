@@ -202,6 +202,19 @@ impl Annotation {
         self.is_guard() || self.access.is_some() && matches!(self.on_invalid, OnInvalid::Closes)
     }
 
+    /// Returns whether this is a guard that keeps some clients from the backend.
+    pub fn hides_backend(&self) -> bool {
+        self.guard_class().is_some_and(GuardClass::hides_backend)
+    }
+
+    /// Returns the guards of which this is an option.
+    pub fn option_of(&self) -> &'static [&'static str] {
+        match self.access {
+            Some(AccessRole::OptionOf(guards)) => guards,
+            _ => &[],
+        }
+    }
+
     pub(crate) fn guard_class(&self) -> Option<GuardClass> {
         match self.access? {
             AccessRole::Guard(class) => Some(class),

@@ -11,20 +11,13 @@ use crate::objects::{Coverage, Kind, Object};
 use crate::routes::gateway::ObjectKey;
 
 impl Store {
-    /// Handles the coverage of a version that a source has refused. Ingresses, routes and
-    /// duplicates are deferred to the end of the batch. Other kinds fail closed at once, unless
+    /// Handles the coverage of a version that a source has refused. Ingresses and routes
+    /// are deferred to the end of the batch. Other kinds fail closed at once, unless
     /// their last good version can stay.
     pub(crate) fn put_coverage(&mut self, coverage: Coverage) {
         let key = coverage.id();
-        if coverage.duplicate_of().is_some() {
-            self.touch_diagnostics(&key);
-            self.ledger.duplicates.insert(key, coverage);
-            return;
-        }
-
         if key.0 == Kind::Ingress || key.0.is_route() {
             // The last good version may come later in the batch, or be queued until the batch ends.
-            self.ledger.with_unknown_hosts.remove(&key);
             self.ledger.closing.insert(key, coverage);
             return;
         }
@@ -32,16 +25,6 @@ impl Store {
         match coverage.into_object() {
             parent @ (Object::Gateway(_) | Object::ListenerSet(_)) => self.close_parent(parent),
             Object::BackendTlsPolicy(_) if self.has_good_tls_policy(&key) => {}
-            pod @ Object::Pod(_) => {
-                // Policies apply to an address through its Pod, so the coverage stands in for the
-                // Pod. It never replaces a good version.
-                if self.pods.get(&key.1).is_none()
-                    || self.ledger.without_good_version.contains(&key)
-                {
-                    self.put(pod);
-                    self.ledger.without_good_version.insert(key);
-                }
-            }
             // This is a mesh policy. Its table keeps the last good version, if there is one.
             denial => self.put(denial),
         }
@@ -58,12 +41,7 @@ impl Store {
     /// refused. Its object keeps the last good version unless that lacks one of these guards, and
     /// otherwise fails closed.
     pub(crate) fn close_covered(&mut self) {
-        let mut closing = std::mem::take(&mut self.ledger.closing);
-        // Coverages with an unreadable host borrow the hosts of their namespace, which may have
-        // changed.
-        if !self.changes.ingresses.is_empty() || !self.changes.gateway_objects.is_empty() {
-            closing.append(&mut self.ledger.with_unknown_hosts);
-        }
+        let closing = std::mem::take(&mut self.ledger.closing);
         if closing.is_empty() {
             return;
         }
@@ -84,17 +62,6 @@ impl Store {
             self.ledger.take_waiting(&key);
 
             let last_good = self.last_good(&key);
-
-            // A guard is unplaced if its host or parent cannot be read. Without a last good version
-            // to supply them, they are assumed from the other objects in the namespace.
-            if last_good.is_none() && coverage.has_unplaced_guard() {
-                // The hosts are assumed again after each change, because the ones assumed earlier
-                // may no longer be candidates.
-                self.ledger
-                    .with_unknown_hosts
-                    .insert(key.clone(), coverage.clone());
-                self.uninstall(&key);
-            }
             if let Some(refused) = self.translate_coverage(coverage, last_good.as_ref()) {
                 self.close(&refused);
             }
@@ -105,9 +72,7 @@ impl Store {
             let refusal = is_displaced.then(|| ObjectRefusal {
                 reason: Reason::GuardNotApplied,
                 field: "",
-                message: "The newest version cannot be used. Correct the error in the object or \
-                          its file."
-                    .into(),
+                message: "The newest version cannot be used. Correct the object.".into(),
             });
             self.set_refusal(&key, refusal);
         }
@@ -118,24 +83,11 @@ impl Store {
 
     /// Translates a coverage (the hosts, paths and access rules that an invalid object names) into
     /// a version, and fills in the parts that cannot be read. Returns `None` if it covers nothing.
-    pub(super) fn translate_coverage(
+    fn translate_coverage(
         &self,
-        mut coverage: Coverage,
+        coverage: Coverage,
         last_good: Option<&ObjectVersion>,
     ) -> Option<ObjectVersion> {
-        let names_host = coverage.has_hosts();
-
-        // Unreadable hosts are taken from the last good version. Without one, a guard (access rule)
-        // whose host or parent is unreadable may be meant for any in the namespace. `names_host`
-        // describes the document as written, and `has_hosts` includes the assumed hosts.
-        match last_good {
-            Some(ObjectVersion::Route(old)) if !names_host => {
-                coverage.assume_hosts(old.hostnames())
-            }
-            None if coverage.has_unplaced_guard() => self.assume_hosts_and_parents(&mut coverage),
-            _ => {}
-        }
-
         let has_hosts = coverage.has_hosts();
         let has_unknown_paths = coverage.has_unknown_paths();
         let mut version = match coverage.into_object() {
@@ -149,17 +101,17 @@ impl Store {
                 ObjectVersion::Ingress(set.into())
             }
             // A route without hostnames would match all hosts of its listeners, so one whose
-            // hostnames are unreadable covers nothing.
-            Object::GatewayRoute(route) if has_hosts => {
-                ObjectVersion::Route(self.translate_route(*route).into())
+            // hostnames are unreadable covers only those of its last good version.
+            Object::GatewayRoute(mut object) => {
+                match last_good {
+                    _ if has_hosts => {}
+                    Some(ObjectVersion::Route(old)) => object.route.add_hostnames(old.hostnames()),
+                    _ => return None,
+                }
+                ObjectVersion::Route(self.translate_route(*object).into())
             }
             _ => return None,
         };
-
-        // Hosts that are only assumed must not get this object's certificates or host-wide options.
-        if !names_host && last_good.is_none() {
-            version.limit_to_paths();
-        }
 
         // If the paths cannot be listed, all of the namespace's paths on these hosts fail closed.
         if has_unknown_paths {

@@ -25,15 +25,10 @@ pub(crate) struct BudgetLedger {
     pub(super) patterns: SharedPatterns,
     /// Coverages that wait for the end of the batch, when their last good version is known.
     pub(super) closing: BTreeMap<ObjectKey, Coverage>,
-    /// Coverages with a guard for an unreadable host or parent. They borrow the hosts and parents
-    /// in their namespace.
-    pub(super) with_unknown_hosts: BTreeMap<ObjectKey, Coverage>,
-    /// Coverages of duplicate definitions, which are compared with the definition in use.
-    pub(super) duplicates: BTreeMap<ObjectKey, Coverage>,
     pub(super) displaced: HashMap<ObjectKey, Displaced>,
     /// Guards that earlier versions had and the newest one lacks, most recently removed first.
     pub(super) removed_guards: HashMap<ObjectKey, Vec<RemovedGuard>>,
-    /// Gateways, ListenerSets and Pods without a good version.
+    /// Gateways and ListenerSets without a good version.
     pub(super) without_good_version: BTreeSet<ObjectKey>,
 }
 
@@ -72,8 +67,6 @@ impl BudgetLedger {
 
     pub fn forget_coverage(&mut self, key: &ObjectKey) {
         self.closing.remove(key);
-        self.with_unknown_hosts.remove(key);
-        self.duplicates.remove(key);
         self.without_good_version.remove(key);
     }
 

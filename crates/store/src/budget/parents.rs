@@ -51,7 +51,7 @@ impl Store {
     }
 
     /// Stores a refused object that has no good version. All its listeners fail closed.
-    pub(super) fn put_closed_parent(&mut self, key: ObjectKey, mut refused: Object) {
+    fn put_closed_parent(&mut self, key: ObjectKey, mut refused: Object) {
         if let Some(listeners) = listeners_mut(&mut refused) {
             *listeners = listeners
                 .iter()
@@ -115,16 +115,6 @@ fn close_unguarded_listeners(old: &Object, refused: &Object) -> Vec<Arc<Listener
     listeners
 }
 
-/// Returns the listeners of `new` that have a guard that `old` lacks.
-pub(super) fn listeners_with_further_guards(new: &Object, old: &Object) -> ListenerSpecs {
-    let is_for_all = has_further_annotation(new, old);
-    let listeners = parts(new).0.iter().take(MAX_LISTENERS);
-    listeners
-        .filter(|listener| is_for_all || has_further_guard(listener, new, old))
-        .cloned()
-        .collect()
-}
-
 /// Returns whether a listener of `new` has a guard that `old` lacks for the same host and port.
 fn has_further_guard(listener: &ListenerSpec, new: &Object, old: &Object) -> bool {
     let (known, old_frontend) = parts(old);
@@ -184,7 +174,7 @@ fn parts(object: &Object) -> (&[Arc<ListenerSpec>], Option<&FrontendTls>) {
     }
 }
 
-pub(super) fn listeners_mut(object: &mut Object) -> Option<&mut ListenerSpecs> {
+fn listeners_mut(object: &mut Object) -> Option<&mut ListenerSpecs> {
     match object {
         Object::Gateway(gateway) => Some(&mut gateway.listeners),
         Object::ListenerSet(set) => Some(&mut set.listeners),

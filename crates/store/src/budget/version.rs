@@ -13,10 +13,10 @@ use super::cost::{BudgetMeasure, Cost};
 use super::{closed, routes};
 use crate::changes::GuardedPath;
 use crate::protects::GuardScopes;
-use crate::routes::effects::{Effects, HostEffects};
+use crate::routes::effects::Effects;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::routes::path_patterns::{PathPatterns, SharedPatterns};
-use crate::routes::{CanaryRole, Class, RouteOwner, RouteSet, TlsBindings};
+use crate::routes::{CanaryRole, Class, RouteOwner, RouteSet};
 
 /// The maximum number of a deleted object's paths that are remembered for warnings about its
 /// guards.
@@ -153,21 +153,6 @@ impl ObjectVersion {
     /// Returns `false` for the coverage of an Ingress whose hosts cannot be read.
     pub(super) fn has_hosts(&self) -> bool {
         !matches!(self, Self::Ingress(set) if set.hosts.is_empty())
-    }
-
-    /// Drops the certificates and host-wide options, for a version whose hosts are only assumed.
-    pub(super) fn limit_to_paths(&mut self) {
-        let set = match self {
-            Self::Ingress(set) => Some(set),
-            Self::Route(route) => Arc::make_mut(route).annotated.as_mut(),
-        };
-        if let Some(set) = set.map(Arc::make_mut) {
-            set.tls = TlsBindings::default();
-            set.host_effects = Arc::new(HostEffects {
-                paths: set.host_effects.paths,
-                ..HostEffects::default()
-            });
-        }
     }
 
     /// Extends the fail-closed form to all of the namespace's paths on its hosts.

@@ -48,6 +48,32 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
         return Some(format!("{}: retype the kind with ASCII letters", ignored()));
     }
 
+    let (meant, version) = meant_kind(api_version, kind)?;
+    Some(format!(
+        "{}: did you mean kind {meant} with apiVersion {version}?",
+        ignored()
+    ))
+}
+
+/// Returns whether a document of an unknown kind is meant as one that the gateway reads.
+pub fn is_damaged_kind(api_version: &str, kind: &str, document: &Element<'_>) -> bool {
+    // Experimental kinds have the names of standard ones, with an `X` in front.
+    if meant_kind(api_version, kind).is_some_and(|(meant, _)| meant != "Endpoints") {
+        return !api_version.contains("x-k8s.io/");
+    }
+
+    // In these API versions, no other kind has rules, or lacks a name.
+    let mut known = Kind::with_api().filter(|known| known.is_read_in(api_version));
+    let is_nameless = document.text_at(["metadata", "name"]).is_none();
+    known.any(|known| {
+        let is_cut_off = known.as_str().starts_with(kind);
+        !kind.is_ascii()
+            || document.at(["spec", "rules"]).is_some()
+            || is_nameless && (is_cut_off || document.get("items").is_some())
+    })
+}
+
+fn meant_kind(api_version: &str, kind: &str) -> Option<(&'static str, &'static str)> {
     let by_plural = Kind::with_api()
         .find(|known| known.plural().eq_ignore_ascii_case(kind))
         .map(Kind::as_str);
@@ -61,12 +87,13 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
     let is_ours = !given.contains('.')
         || given.ends_with("k8s.io")
         || nearest(given, [group(version)]).is_some();
-    is_ours.then(|| {
-        format!(
-            "{}: did you mean kind {meant} with apiVersion {version}?",
-            ignored()
-        )
-    })
+    is_ours.then_some((meant, version))
+}
+
+/// Returns whether every key of `document` is the name of a setting.
+pub fn is_settings(document: &Element<'_>) -> bool {
+    matches!(document, Element::Map(entries)
+        if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()))
 }
 
 fn group(api_version: &str) -> &str {
@@ -89,14 +116,6 @@ pub fn untyped(document: &Element<'_>) -> String {
                     quoted(key)
                 );
             }
-        }
-
-        // If every key is the name of a setting, this is the settings file. An empty mapping would
-        // pass that test without being one.
-        if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
-            return "the document has settings, not an object: move the file out of the folder, \
-                    and pass it with --settings FILE"
-                .into();
         }
     }
 

@@ -32,18 +32,6 @@ pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
         .then(|| format!("the object exceeds the limit of {limit} entries in its lists: split it"))
 }
 
-/// Returns whether the copy that is needed to correct misspelled keys would take too much memory.
-/// An Ingress is copied up to its full limit, because a misspelled key does not make it fail
-/// closed.
-pub(super) fn is_too_large_to_recover(kind: Kind, object: &Element<'_>) -> bool {
-    match kind {
-        Kind::Ingress => excess(kind, object).is_some(),
-        _ => object
-            .get("spec")
-            .is_some_and(|spec| entries(spec) > MAX_ENTRIES),
-    }
-}
-
 /// Counts the items in all lists, except strings.
 fn entries(element: &Element<'_>) -> usize {
     match element {

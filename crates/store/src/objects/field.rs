@@ -2,7 +2,6 @@
 //! [`Diagnostics`]. Messages quote at most a short, escaped part of the input.
 
 use std::fmt;
-use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
@@ -248,23 +247,8 @@ impl<'a> Field<'a> {
         matches!(self.element, Element::Integer(_) | Element::Number(_))
     }
 
-    /// Returns the mapping or list that contains this field.
-    pub(super) fn parent(&self) -> Option<&Field<'a>> {
-        self.parent
-    }
-
     pub(super) fn is_item(&self) -> bool {
         matches!(self.step, FieldStep::Item(_))
-    }
-
-    /// Hashes the path without its indexes.
-    pub(super) fn hash_keys(&self, hasher: &mut impl Hasher) {
-        if let FieldStep::Key(key) = self.step {
-            key.hash(hasher);
-        }
-        if let Some(parent) = self.parent {
-            parent.hash_keys(hasher);
-        }
     }
 }
 
@@ -379,7 +363,7 @@ impl Diagnostics {
     }
 
     /// Corrects the effect of the errors with this reason since `mark`.
-    pub(super) fn revise_reason(&mut self, mark: DiagnosticsMark, reason: Reason, effect: Effect) {
+    fn revise_reason(&mut self, mark: DiagnosticsMark, reason: Reason, effect: Effect) {
         for found in self.since(mark) {
             if found.severity == Severity::Error && found.reason == reason {
                 found.set_effect(effect);
@@ -428,23 +412,6 @@ impl Diagnostics {
         mistakes
     }
 
-    /// Returns the diagnostics for an edit that is refused because of these `mistakes`.
-    pub(super) fn reasons_for_refusal(&self, mistakes: &Mistakes) -> Vec<Diagnostic> {
-        let mut reasons = Vec::new();
-        for (field, finding) in mistakes.reasons() {
-            reasons.push(
-                finding
-                    .clone()
-                    .located(self.object.clone(), field.to_owned()),
-            );
-        }
-        if let Some(last) = reasons.last_mut() {
-            last.detail
-                .append("; this version of the object is not used");
-        }
-        reasons
-    }
-
     /// Updates the errors since `start` to say that no part of the object is served. `denial` is
     /// the stand-in for an invalid policy.
     pub(super) fn refuse(&mut self, start: DiagnosticsMark, denial: Option<&Object>) {
@@ -462,15 +429,12 @@ impl Diagnostics {
                 // Only one of the conflicting targets fails closed.
                 self.revise_reason(start, Reason::ConflictingTargets, Effect::Unstated);
             }
-            None => {
-                self.set_effect_since(start, Effect::Refused);
-                self.explain_unusable_object(start);
-            }
+            None => self.set_effect_since(start, Effect::Refused),
         }
     }
 
     /// Appends a note to the last error that the whole object is unusable.
-    fn explain_unusable_object(&mut self, start: DiagnosticsMark) {
+    pub(super) fn explain_unusable_object(&mut self, start: DiagnosticsMark) {
         let Some(kind) = self.object.as_ref().map(|object| object.kind) else {
             return;
         };

@@ -14,9 +14,9 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reaso
 use portcullis_snapshot::backends::clusters::hash;
 
 use super::label_selector::LabelSelector;
-use super::schema;
 use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::annotations::REPLACED;
+use crate::near_misses::words::nearest;
 
 /// The labels that Istio's `selector` uses to select a Gateway's pods.
 const GATEWAY_LABELS: [&str; 2] = [
@@ -107,17 +107,14 @@ impl ForeignPolicy {
     /// Like [`Self::read`], for a manifest of an unknown kind. Returns `None` if it is not a
     /// policy.
     pub fn recognize(api_version: &str, kind: &str, document: &Element<'_>) -> Option<Self> {
-        let mut policy = Self::read(api_version, kind, document);
-        // Policies of a known kind always have targets, so the key must be misspelled or misplaced.
-        if policy.targets.is_empty() && kinds::is_known(&policy.group, kind) {
-            let meant = schema::recover_targets(document);
-            policy.targets = read_targets(kind, &policy.name.namespace, &meant);
-            // Without a readable `spec`, nothing shows that the policy is harmless.
-            if document.get("spec").is_none() {
-                policy.purpose = PolicyPurpose::Guard;
-            }
-        }
+        let policy = Self::read(api_version, kind, document);
         (!policy.targets.is_empty() && !kinds::is_harmless(kind)).then_some(policy)
+    }
+
+    /// Returns whether a document that is not recognized is a policy of a well-known kind, with a
+    /// mistake in its targets.
+    pub fn has_lost_targets(api_version: &str, kind: &str, document: &Element<'_>) -> bool {
+        kinds::is_known(group_of(api_version), kind) && mentions_targets(document)
     }
 
     /// Returns the policy's name for use in a message.
@@ -179,6 +176,15 @@ pub fn qualified_name(api_version: &str, kind: &str, name: &ObjectName) -> Objec
         qualified = format!("{:016x}", hash(&[&qualified]));
     }
     ObjectName::new(name.namespace.clone(), qualified)
+}
+
+fn mentions_targets(element: &Element<'_>) -> bool {
+    let Element::Map(entries) = element else {
+        return element.items_at([]).iter().any(mentions_targets);
+    };
+    entries.iter().any(|(key, value)| {
+        nearest(key, ["targetRef", "targetSelectors"]).is_some() || mentions_targets(value)
+    })
 }
 
 fn group_of(api_version: &str) -> &str {

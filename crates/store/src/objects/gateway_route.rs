@@ -184,12 +184,6 @@ impl RouteObject {
                 .any(|host| decode_hostname(&host, &mut Diagnostics::new()).is_none())
     }
 
-    pub(super) fn has_unreadable_parent(object: &Field<'_>) -> bool {
-        let spec = object.member("spec");
-        let parents = spec.member("parentRefs");
-        list(&parents).any(|parent| decode_parent(&parent, &mut Diagnostics::new()).is_none())
-    }
-
     /// Returns the route with its annotations read again, so that they can use the `shared`
     /// variables from other snippets.
     pub(crate) fn with_variables(&self, shared: &[Box<str>]) -> GatewayRoute {

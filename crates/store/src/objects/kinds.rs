@@ -1,14 +1,13 @@
 //! Decoding of a document according to its `apiVersion` and `kind`. All kinds go through this
 //! module.
 
-use portcullis_base::diagnostics::{Effect, Reason, quoted};
+use portcullis_base::diagnostics::{Reason, quoted};
 
-use super::coverage::{Covered, ParseMode};
 use super::field::DiagnosticsMark;
 use super::mistakes::Mistakes;
 use super::schema;
 use super::{
-    Diagnostics, DocumentSyntax, Element, Field, InvalidVersion, Kind, Metadata, Object, entries,
+    Coverage, Diagnostics, DocumentExtent, Element, Field, Kind, Metadata, Object, entries,
     near_misses, written_hosts,
 };
 
@@ -17,17 +16,21 @@ pub enum DecodedDocument {
     /// The object is valid. It can still have unsupported parts, each of which fails closed on its
     /// own.
     Valid(Object),
-    /// An API server would reject the object, or nothing in it can be used.
-    Invalid(Box<InvalidVersion>),
+    /// The document is from a file, and has an error. The value has the parts that could be read, so
+    /// that commands can report their problems too. For a policy, it is the denying form.
+    Invalid(Option<Object>),
+    /// An API server has accepted the document, but nothing in it can be used.
+    Unusable(Option<Coverage>),
     Unknown(Unknown),
 }
 
 impl DecodedDocument {
-    /// Returns what is served if the object has no earlier version.
+    /// Returns the object, or what could be read of it.
     pub fn sound(self) -> Option<Object> {
         match self {
             Self::Valid(object) => Some(object),
-            Self::Invalid(invalid) => invalid.sound,
+            Self::Invalid(parts) => parts,
+            Self::Unusable(coverage) => coverage?.into_denial(),
             Self::Unknown(_) => None,
         }
     }
@@ -61,8 +64,7 @@ impl Provenance<'_> {
 }
 
 impl Object {
-    /// Decodes a document from a file. The diagnostics describe what happens to it if the object
-    /// has no earlier version.
+    /// Decodes a document from a file.
     pub fn decode(
         api_version: &str,
         kind: &str,
@@ -94,8 +96,7 @@ impl Object {
             provenance,
         };
 
-        // The kind is known, but other API versions can have different fields. Such a document is
-        // invalid rather than unknown, so that its requests can still fail closed.
+        // The kind is known, but other API versions can have different fields.
         let sound = if known.is_read_in(api_version) {
             document.decode_valid_parts(diagnostics)
         } else {
@@ -169,37 +170,20 @@ impl TypedDocument<'_> {
             return None;
         }
 
-        let shape = schema::for_kind(self.kind);
-        schema::check(shape, &Field::root(self.element), &mut mistakes);
-
-        // If a selecting field such as `host` is misspelled, ignoring it would make the object
-        // apply to more than its author meant. A corrected copy is decoded in that case, unless it
-        // would take too much memory. An object from an API server needs none: its unknown fields
-        // are newer than our schema, not misspelled.
-        let mut corrected = None;
-        if self.provenance == Provenance::ApiServer {
+        // The unknown fields of an object from an API server are newer than the schema.
+        let is_typed_by_hand = self.provenance != Provenance::ApiServer;
+        schema::check(self.kind, self.element, is_typed_by_hand, &mut mistakes);
+        if !is_typed_by_hand {
             mistakes.trust_api_server();
-        } else if mistakes.may_have_misplaced_keys()
-            && !entries::is_too_large_to_recover(self.kind, self.element)
-        {
-            let recovered = schema::recover(shape, self.element, DocumentSyntax::WellFormed);
-            // If a mistake makes a part fail closed, it refers to the document as written, so the
-            // copy cannot be used.
-            if recovered.selection_changed && !mistakes.closes_anything() {
-                corrected = Some(recovered.document);
-            }
-            for key in recovered.misplaced_keys {
-                mistakes.add_misplaced_key(key, corrected.is_some());
-            }
         }
 
         diagnostics.mistakes = mistakes;
-        self.decode_typed(corrected.as_ref().unwrap_or(self.element), diagnostics)
+        self.decode_typed(diagnostics)
     }
 
-    fn decode_typed(&self, element: &Element<'_>, diagnostics: &mut Diagnostics) -> Option<Object> {
+    fn decode_typed(&self, diagnostics: &mut Diagnostics) -> Option<Object> {
         let kind = self.kind;
-        let root = Field::root(element);
+        let root = Field::root(self.element);
         let metadata = Metadata::decode(kind, self.provenance.namespace(), &root, diagnostics)?;
 
         // Routes must not be served if one of their guards may have been lost.
@@ -215,8 +199,7 @@ impl TypedDocument<'_> {
     }
 
     /// Decides whether the object is valid, and reports the remaining mistakes. `sound` has the
-    /// parts that can be served. For an invalid object, this also works out its coverage: the
-    /// hosts, paths and guards (access rules) that it names, which may have to fail closed.
+    /// parts that could be read.
     fn classify(
         &self,
         mut sound: Option<Object>,
@@ -224,52 +207,27 @@ impl TypedDocument<'_> {
         diagnostics: &mut Diagnostics,
     ) -> DecodedDocument {
         let mistakes = diagnostics.take_mistakes(start);
-        let mut problems = diagnostics.reasons_for_refusal(&mistakes);
-        let errors = mistakes.into_errors();
 
         // An API server has accepted the object, so its faulty parts count as unsupported.
-        let is_valid = errors.is_empty() || self.provenance == Provenance::ApiServer;
-        if let Some(object) = sound.take_if(|_| is_valid) {
+        let is_accepted = self.provenance == Provenance::ApiServer;
+        if let Some(object) = sound.take_if(|_| is_accepted || !mistakes.has_errors()) {
             return DecodedDocument::Valid(object);
         }
 
-        // A tolerated error is one that an API server would reject, but that does not prevent
-        // serving the object. If there are no others, and the object could be decoded, it is served
-        // as written and needs no coverage.
-        let mut covers = None;
-        if sound.is_none() || !errors.are_all_tolerated() {
-            let namespace = self.provenance.namespace();
-
-            // `WELL_FORMED` describes only the syntax: the document was parsed, not reconstructed
-            // from damaged text.
-            covers = Covered::read(self.kind, self.element, namespace, ParseMode::WELL_FORMED);
+        let namespace = self.provenance.namespace();
+        let coverage = || Coverage::read(self.kind, self.element, namespace, DocumentExtent::Whole);
+        if !is_accepted {
+            let parts = sound.or_else(|| coverage()?.into_denial());
+            diagnostics.refuse(start, parts.as_ref());
+            return DecodedDocument::Invalid(parts);
         }
 
-        // Only a coverage with a readable name (`Named`) can be matched with the valid parts. It
-        // withholds them if they might be served without one of its guards.
-        if let Some(Covered::Named(coverage)) = &covers {
-            sound = coverage.servable_parts(sound);
-            // The valid parts may still fail closed in the store if they omit a guard, so the
-            // effect of an unknown field is not known here.
-            if coverage.has_guarded_routes() {
-                diagnostics.revise_reason(start, Reason::UnknownField, Effect::Unstated);
-            }
+        let coverage = coverage();
+        let denial = coverage.clone().and_then(Coverage::into_denial);
+        diagnostics.refuse(start, denial.as_ref());
+        if denial.is_none() {
+            diagnostics.explain_unusable_object(start);
         }
-
-        // Nothing is served of this version: it has no valid parts, or it is an invalid policy,
-        // which denies access or is ignored. The diagnostics must say so.
-        if !sound.as_ref().is_some_and(Object::is_served) {
-            diagnostics.refuse(start, sound.as_ref());
-        }
-        for problem in &mut problems {
-            problem.set_effect(Effect::Refused);
-            written_hosts::add(problem, self.element);
-        }
-        DecodedDocument::Invalid(Box::new(InvalidVersion {
-            sound,
-            covers,
-            errors,
-            problems,
-        }))
+        DecodedDocument::Unusable(coverage)
     }
 }

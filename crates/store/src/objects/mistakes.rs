@@ -1,10 +1,7 @@
 //! The mistakes in one document: anything that an API server would reject, or that the gateway does
 //! not support.
 //!
-//! `schema` and the decoders add them. Decoders query which parts must fail closed, and sources
-//! compare the [`Errors`] of two versions.
-
-use std::hash::{DefaultHasher, Hash, Hasher};
+//! `schema` and the decoders add them. Decoders query which parts must fail closed.
 
 use portcullis_base::diagnostics::{Effect, Finding, Reason, Severity};
 
@@ -31,8 +28,7 @@ pub(super) enum FieldProblem {
     Unsupported,
     /// A required field is missing. Decoders report this themselves if they need the field.
     Missing,
-    /// An API server would reject the value, but it is served from a manifest folder. This is a
-    /// warning, unless it blocks an edit.
+    /// An API server would reject the value, but it is served from a manifest folder, with a warning.
     Tolerated(String),
     /// A decoder has found and reported the problem.
     Reported(Reason, String),
@@ -49,17 +45,6 @@ pub(super) enum ExpectedType {
     Mapping,
 }
 
-/// A misspelled or misplaced key, or an extra dash that splits a list item.
-pub(super) struct MisplacedKey {
-    /// The path at which the key is written.
-    pub field: String,
-    pub problem: FieldProblem,
-    /// The intended field does not affect routing or access control.
-    pub is_harmless: bool,
-    /// The intended field is `spec`, or is below it.
-    pub is_in_spec: bool,
-}
-
 struct FieldMistake {
     field: String,
     problem: FieldProblem,
@@ -70,50 +55,12 @@ struct FieldMistake {
     is_mentioned: bool,
 }
 
-/// Fingerprints of the errors for which an API server would reject a version of an object.
-///
-/// An error keeps its fingerprint if its value or its position in a list changes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Errors {
-    /// The errors that are not tolerated, sorted. Each occurrence counts.
-    reported: Vec<u64>,
-    /// The tolerated errors, sorted. Each counts once, because an author who omits one `pathType`
-    /// may omit more.
-    tolerated: Vec<u64>,
-}
-
-impl Errors {
-    /// Adds an error that belongs to no field, such as a part in another document. The caller
-    /// reports it.
-    pub fn add_for_whole_document(&mut self) {
-        self.reported.insert(0, 0);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.reported.is_empty() && self.tolerated.is_empty()
-    }
-
-    pub(super) fn are_all_tolerated(&self) -> bool {
-        self.reported.is_empty()
-    }
-
-    /// Returns whether `other` has each of these errors too.
-    pub(super) fn are_among(&self, other: &Self) -> bool {
-        is_sublist(&self.reported, &other.reported) && is_sublist(&self.tolerated, &other.tolerated)
-    }
-}
-
-/// Returns whether `whole` contains all of `part`. Both must be sorted.
-fn is_sublist(part: &[u64], whole: &[u64]) -> bool {
-    let mut rest = whole.iter();
-    part.iter().all(|id| rest.any(|other| other == id))
-}
-
 #[derive(Default)]
 pub(super) struct Mistakes {
     kind: Option<Kind>,
     list: Vec<FieldMistake>,
-    errors: Errors,
+    /// The number of mistakes that make the object invalid.
+    errors: usize,
     unknown_keys: usize,
     closing: usize,
 }
@@ -127,7 +74,7 @@ impl Mistakes {
     }
 
     pub fn add(&mut self, field: &Field<'_>, problem: FieldProblem) {
-        if self.count(field, &problem) <= MAX_LISTED {
+        if self.count(&problem) <= MAX_LISTED {
             self.push(field, problem, false);
         }
     }
@@ -139,38 +86,27 @@ impl Mistakes {
             return self.add(field, problem);
         }
 
-        self.count(field, &problem);
+        self.count(&problem);
         self.closing += 1;
         if self.closing <= MAX_LISTED {
             self.push(field, problem, true);
         }
     }
 
-    /// Records the problem's fingerprint if it counts as an error. Returns the count to compare
-    /// with `MAX_LISTED`.
-    fn count(&mut self, field: &Field<'_>, problem: &FieldProblem) -> usize {
-        let mut hasher = DefaultHasher::new();
-        field.hash_keys(&mut hasher);
-        std::mem::discriminant(problem).hash(&mut hasher);
-        let id = hasher.finish();
-
-        let Errors {
-            reported,
-            tolerated,
-        } = &mut self.errors;
+    /// Returns the count to compare with `MAX_LISTED`.
+    fn count(&mut self, problem: &FieldProblem) -> usize {
         match problem {
             FieldProblem::IgnoredKey(_) | FieldProblem::Unsupported => 0,
-            FieldProblem::Missing | FieldProblem::Tolerated(_) => {
-                if tolerated.len() <= MAX_LISTED && !tolerated.contains(&id) {
-                    tolerated.push(id);
-                }
-                self.list.len() + 1
-            }
+            FieldProblem::Missing | FieldProblem::Tolerated(_) => self.list.len() + 1,
             _ => {
-                reported.push(id);
-                reported.len()
+                self.errors += 1;
+                self.errors
             }
         }
+    }
+
+    pub fn has_errors(&self) -> bool {
+        self.errors > 0
     }
 
     fn push(&mut self, field: &Field<'_>, problem: FieldProblem, is_closing: bool) {
@@ -190,60 +126,6 @@ impl Mistakes {
         self.unknown_keys <= MAX_LISTED
     }
 
-    /// Returns whether any key may be misspelled or misplaced.
-    pub fn may_have_misplaced_keys(&self) -> bool {
-        self.unknown_keys > 0 || !self.errors.is_empty()
-    }
-
-    /// Adds a misspelled or misplaced key, which replaces earlier mistakes for the same field
-    /// because it names the intended one. `is_corrected` says whether the corrected document is the
-    /// one that is decoded.
-    pub fn add_misplaced_key(&mut self, slip: MisplacedKey, is_corrected: bool) {
-        let is_same = |mistake: &FieldMistake| mistake.field == slip.field;
-        let was_closing = self.list.iter().any(|it| is_same(it) && it.is_closing);
-
-        // A key that does not affect routing or access control is only a warning, unless it already
-        // makes its part fail closed (`was_closing`). Any other is an error, whose fingerprint
-        // omits list indexes so that it survives reordering.
-        let problem = match slip.problem {
-            FieldProblem::Unknown(advice) if slip.is_harmless && !was_closing => {
-                FieldProblem::IgnoredKey(advice)
-            }
-            problem => {
-                let mut hasher = DefaultHasher::new();
-                slip.field
-                    .replace(|c: char| c.is_ascii_digit(), "")
-                    .hash(&mut hasher);
-                self.errors.reported.push(hasher.finish());
-                problem
-            }
-        };
-
-        self.list.retain(|mistake| !is_same(mistake));
-
-        // The list is bounded, because a document could have millions of mistakes. A closing
-        // mistake is one that makes its part of the object fail closed.
-        if self.list.len() < 4 * MAX_LISTED {
-            let mut finding = problem.finding(&slip.field, &Element::Null, self.kind);
-
-            // Without the correction, the document is decoded as if the key were absent. That does
-            // not hold if the key already makes its part fail closed, or for an extra dash, which
-            // is the other problem that is added here.
-            if !is_corrected && !was_closing && matches!(problem, FieldProblem::Unknown(_)) {
-                finding.effect = Effect::Ignored;
-            }
-            self.list.push(FieldMistake {
-                finding,
-                // Only fields below `spec` belong to a part that can fail closed, and a harmless
-                // one never justifies that.
-                is_closing: was_closing || slip.is_in_spec && !slip.is_harmless,
-                field: slip.field,
-                problem,
-                is_mentioned: false,
-            });
-        }
-    }
-
     /// Drops the problems that are not mistakes in an object that an API server has accepted. Its
     /// fields and values may be newer than the schema.
     pub fn trust_api_server(&mut self) {
@@ -253,13 +135,13 @@ impl Mistakes {
             is_kept(mistake) || warns && matches!(mistake.problem, FieldProblem::IgnoredKey(_))
         });
         if self.closing == 0 {
-            self.errors = Errors::default();
+            self.errors = 0;
         }
     }
 
     /// Returns whether a mistake makes any part of the object fail closed.
     pub fn closes_anything(&self) -> bool {
-        self.closing > 0 || self.list.iter().any(|mistake| mistake.is_closing)
+        self.closing > 0
     }
 
     /// Describes the mistakes that make `part` fail closed. The caller reports them.
@@ -318,46 +200,20 @@ impl Mistakes {
                 FieldProblem::Reported(..) => continue,
                 // If there are other errors, these are mostly side effects, for example of a
                 // misspelled key.
-                FieldProblem::Missing | FieldProblem::Tolerated(_)
-                    if !self.errors.are_all_tolerated() =>
-                {
+                FieldProblem::Missing | FieldProblem::Tolerated(_) if self.has_errors() => {
                     continue;
                 }
                 FieldProblem::Missing | FieldProblem::Tolerated(_) => {
                     finding.severity = Severity::Warning;
-                    finding.detail.append(
-                        "; a folder tolerates this in a new file, but an API server would refuse it",
-                    );
+                    finding
+                        .detail
+                        .append("; a folder tolerates this, but an API server would refuse it");
                 }
                 _ => {}
             }
             unreported.push((&*mistake.field, finding));
         }
         unreported
-    }
-
-    /// Returns the reasons for refusing this version, one per field. A decoder's message is
-    /// preferred, because it is the most specific.
-    pub fn reasons(&self) -> Vec<(&str, &Finding)> {
-        let mut reasons: Vec<(&str, &Finding)> = Vec::new();
-        for mistake in &self.list {
-            let earlier = reasons
-                .iter_mut()
-                .find(|(field, _)| *field == mistake.field);
-            match (&mistake.problem, earlier) {
-                (FieldProblem::IgnoredKey(_) | FieldProblem::Unsupported, _) => {}
-                (FieldProblem::Reported(..), Some((_, finding))) => *finding = &mistake.finding,
-                (_, Some(_)) => {}
-                (_, None) => reasons.push((&mistake.field, &mistake.finding)),
-            }
-        }
-        reasons
-    }
-
-    pub fn into_errors(mut self) -> Errors {
-        self.errors.reported.sort_unstable();
-        self.errors.tolerated.sort_unstable();
-        self.errors
     }
 }
 

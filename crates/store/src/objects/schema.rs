@@ -1,7 +1,6 @@
 //! The fields of each kind as an API server knows them, and what each field means to the gateway.
 //!
-//! Two passes over a document follow these tables: `check` lists its mistakes, and `recover` recovers
-//! what its author probably meant. A test in the cluster suite compares the tables with a real API
+//! `check` lists the mistakes of a document. A test in the cluster suite compares the tables with a real API
 //! server's schemas.
 
 mod check;
@@ -9,14 +8,11 @@ mod formats;
 mod gateway_api;
 mod istio;
 mod kubernetes;
-mod recover;
-mod values;
+mod misplaced;
 
 pub(super) use check::check;
-pub(super) use recover::recover;
-pub(super) use values::guess_values;
 
-use super::{DocumentSyntax, Element, Kind};
+use super::{Element, Kind};
 
 /// The type of a field.
 #[derive(Clone, Copy)]
@@ -83,8 +79,7 @@ pub(super) struct SchemaField {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FieldRole {
     Used,
-    /// Without the field, the object would apply to other or more things than its author meant. A
-    /// misspelling is therefore corrected, unless a mistake makes the object fail closed anyway.
+    /// Without the field, the object would apply to other or more things than its author meant.
     Selects,
     /// The field does not affect routing or access control.
     Harmless,
@@ -167,15 +162,6 @@ impl Map {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Returns the field that a plain string stands for if it is written in place of the mapping.
-    fn main_member(&self) -> Option<&'static SchemaField> {
-        let main = match self.members {
-            [only] => only,
-            _ => self.member("name").filter(|name| name.is_required)?,
-        };
-        main.shape.is_scalar().then_some(main)
-    }
-
     fn names(&self) -> impl Iterator<Item = &'static str> + Clone + use<> {
         let members = self.members.iter().map(|member| member.name);
         members.chain(self.harmless.iter().copied())
@@ -209,35 +195,11 @@ macro_rules! map {
 use map;
 
 /// Returns the schema for a whole document of this kind.
-pub(super) fn for_kind(kind: Kind) -> Shape {
+fn for_kind(kind: Kind) -> Shape {
     kubernetes::for_kind(kind)
         .or_else(|| gateway_api::for_kind(kind))
         .or_else(|| istio::for_kind(kind))
         .unwrap_or(Shape::Any)
-}
-
-/// Recovers `apiVersion` and `kind` from a document in which these keys are misspelled or
-/// misplaced.
-pub fn recover_type<'a>(document: &'a Element<'a>, syntax: DocumentSyntax) -> Element<'a> {
-    const UNTYPED: Shape = map!(Ignore:
-        used("apiVersion", Shape::Text), used("kind", Shape::Text);
-        .with_harmless(&["metadata", "spec", "status"])
-    );
-    recover(UNTYPED, document, syntax).document
-}
-
-/// Recovers the targets of another implementation's policy, wherever they are in the document.
-pub(super) fn recover_targets<'a>(document: &'a Element<'a>) -> Element<'a> {
-    const POLICY: Shape = map!(Ignore:
-        required("spec", map!(Ignore:
-            used("targetRef", Shape::Any),
-            used("targetRefs", Shape::Any),
-            used("targetSelectors", Shape::Any),
-        ));
-        .with_harmless(&["apiVersion", "kind", "status"])
-    );
-    // `DocumentSyntax::Damaged` makes it search the content of unknown fields too.
-    recover(POLICY, document, DocumentSyntax::Damaged).document
 }
 
 /// Returns each mapping in a kind's schema, with its path, such as `spec.rules.http`, and its field

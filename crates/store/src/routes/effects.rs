@@ -22,6 +22,7 @@ use portcullis_snapshot::routing::cors::Cors;
 use portcullis_snapshot::routing::error_pages::ErrorPages;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
 use portcullis_snapshot::routing::fixed_response::FixedResponse;
+use portcullis_snapshot::routing::path_change::PathChange;
 use portcullis_snapshot::routing::redirects::{LocationTemplate, Redirect};
 use portcullis_snapshot::routing::rewrites::{PathTarget, Template, UrlTarget};
 use portcullis_snapshot::routing::route_policy::{
@@ -128,11 +129,19 @@ pub struct HttpsEffects {
 pub struct Rewriting {
     pub target: Option<Arc<PathTarget>>,
     pub redirect: Option<Arc<UrlTarget>>,
+    /// `strip-prefix`.
+    pub path: Option<PathChange>,
     /// `X-Forwarded-Prefix`.
     pub prefix: Option<Arc<Template>>,
     pub host: Option<BackendHost>,
     /// Used instead of `host` if the value depends on the request.
     pub variable_host: Option<RequestText>,
+}
+
+impl Rewriting {
+    pub fn path_change(&self) -> Option<PathChange> {
+        self.path.clone().filter(|_| self.target.is_none())
+    }
 }
 
 /// The allowlist and the denylist of client addresses.

@@ -92,12 +92,6 @@ impl GatewayRoute {
         }
     }
 
-    /// Returns the path of each match, and whether the match is exact.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, bool)> {
-        let matches = self.rules.iter().flat_map(|rule| &rule.matches);
-        matches.map(|matched| (&*matched.path, matched.kind == PathMatch::Exact))
-    }
-
     pub(crate) fn add_hostnames(&mut self, more: &[HostPattern]) {
         let mut hosts = [&*self.hosts, more].concat();
         hosts.sort();

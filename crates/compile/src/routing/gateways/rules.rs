@@ -191,6 +191,7 @@ impl<'a> RouteBuilder<'a> {
             pattern: matched.pattern.clone(),
             target: effects.rewriting.target.clone(),
             redirect: effects.rewriting.redirect.clone(),
+            path: effects.rewriting.path_change(),
             prefix: effects.rewriting.prefix.clone(),
             ..Rewrite::default()
         };

@@ -371,9 +371,9 @@ impl<'a> IngressHostCompiler<'a> {
         let redirect = rewriting.redirect.clone();
         let mut rewrite = Rewrite {
             pattern: None,
+            path: rewriting.path_change(),
             target,
             redirect,
-            path: None,
             host,
             prefix,
         };

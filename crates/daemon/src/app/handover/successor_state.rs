@@ -1,6 +1,6 @@
 //! State that only this generation has and the next one needs: last good certificates, OCSP
 //! responses with the status revoked or unknown (a responder's cache may still have an older
-//! "good"), revocations in CRLs, downloaded CRLs, and last good manifests.
+//! "good"), revocations in CRLs, downloaded CRLs, and accepted manifests.
 //!
 //! The supervisor gets each change immediately, so the state survives a crash.
 
@@ -60,7 +60,7 @@ struct SuccessorEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     withdrawn: Option<SavedWithdrawal>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    manifest: Option<InheritedManifest>,
+    accepted: Option<InheritedManifest>,
     /// The fingerprint of a certificate that its CRL lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revoked: Option<(Fingerprint, CrlAnswer)>,
@@ -75,7 +75,7 @@ struct SuccessorEntry {
     is_new_replica: bool,
 }
 
-/// The last good version of a manifest.
+/// The accepted version of a manifest.
 #[derive(Serialize, Deserialize)]
 struct InheritedManifest {
     path: PathBuf,
@@ -129,7 +129,7 @@ impl SuccessorState {
     fn restore(&mut self, entry: SuccessorEntry, restored: &mut RestoredCertificates) {
         // An entry normally has only one of these fields, so that older versions can skip the kinds
         // that they do not know.
-        if let Some(InheritedManifest { path, text }) = entry.manifest {
+        if let Some(InheritedManifest { path, text }) = entry.accepted {
             self.manifests.push(LastGood {
                 path,
                 text: Arc::new(text),
@@ -240,7 +240,7 @@ impl SuccessorState {
         }
     }
 
-    /// Returns the last good versions of the manifests that are now invalid.
+    /// Returns the accepted versions of the manifests that differ from their files.
     pub fn manifests(&self) -> Vec<LastGood> {
         self.manifests.clone()
     }
@@ -383,7 +383,7 @@ impl SuccessorEntry {
         let path = manifest.path.clone();
         let text = manifest.text.to_string().into();
         Some(Self {
-            manifest: Some(InheritedManifest { path, text }),
+            accepted: Some(InheritedManifest { path, text }),
             ..Self::default()
         })
     }

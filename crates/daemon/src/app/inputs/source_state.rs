@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::bail;
 use portcullis_admin::Rfc3339Time;
-use portcullis_admin::view::SourceStatus;
+use portcullis_admin::view::{RefusedEdits, SourceStatus};
 use portcullis_base::clock::Timestamp;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Repair, Severity};
-use portcullis_sources::{Batch, SourceHealth, WatchState};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
+use portcullis_sources::{Batch, FolderRefusal, SourceHealth, WatchState};
+
+const MAX_LISTED_ERRORS: usize = 20;
 
 pub(crate) struct SourceState {
     /// Watches by name.
@@ -45,9 +48,57 @@ impl SourceState {
             self.since = now;
         }
         if let Some(health) = batch.health.take() {
+            // A refusal lasts until the folders are valid, whichever errors they have meanwhile.
+            if self.refusal().is_none() || !matches!(health, SourceHealth::Refused(_)) {
+                self.since = now;
+            }
             self.health = health;
-            self.since = now;
         }
+    }
+
+    fn refusal(&self) -> Option<&FolderRefusal> {
+        match &self.health {
+            SourceHealth::Refused(refusal) => Some(refusal),
+            _ => None,
+        }
+    }
+
+    /// # Errors
+    /// The folders are refused, and no earlier configuration can serve instead.
+    pub fn ensure_servable(&self) -> anyhow::Result<()> {
+        let Some(refusal) = self.refusal().filter(|it| !it.has_accepted) else {
+            return Ok(());
+        };
+        let errors = refusal.errors.iter().take(MAX_LISTED_ERRORS);
+        let lines: String = errors.map(|error| format!("\n  {error}")).collect();
+        bail!(
+            "the manifests have errors, and no accepted version is stored: correct {}, and run \
+             portcullis check{lines}",
+            self.refused_edits()
+                .map(|it| it.place())
+                .unwrap_or_default()
+        )
+    }
+
+    fn refused_edits(&self) -> Option<RefusedEdits> {
+        let refusal = self.refusal()?;
+        Some(RefusedEdits {
+            file: refusal.errors.first()?.file.clone()?,
+            line: refusal.line,
+        })
+    }
+
+    /// Says what is refused, since when, and what to do.
+    fn refusal_message(&self) -> Option<String> {
+        let first = Diagnostic {
+            file: None,
+            ..self.refusal()?.errors.first()?.clone()
+        };
+        Some(format!(
+            "The manifests are refused since {}, and all edits are waiting. Correct {}: {first}",
+            self.since.to_rfc3339()?,
+            self.refused_edits()?.place()
+        ))
     }
 
     /// Whether objects come from the on-disk cache, because the API server does not answer.
@@ -58,7 +109,14 @@ impl SourceState {
     }
 
     pub fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
-        self.watches.values().filter_map(watch_diagnostic)
+        let refused = self.refusal_message().map(|message| {
+            Diagnostic::general(Severity::Error, "", Reason::FolderRefused, message)
+                .with_effect(Effect::KeptPrevious)
+        });
+        self.watches
+            .values()
+            .filter_map(watch_diagnostic)
+            .chain(refused)
     }
 
     /// Returns the status of each watch. A source without watches has one entry, named `source`.
@@ -72,8 +130,10 @@ impl SourceState {
                 last_error: match &self.health {
                     SourceHealth::Healthy => None,
                     SourceHealth::Unhealthy(why) => Some(why.clone()),
+                    SourceHealth::Refused(_) => self.refusal_message(),
                 },
                 stale_since: None,
+                refused: self.refused_edits(),
             }];
         }
 
@@ -84,6 +144,7 @@ impl SourceState {
             since: Rfc3339Time(watch.since),
             last_error: watch.last_error.clone(),
             stale_since: watch.stale_since.map(Rfc3339Time),
+            refused: None,
         };
         self.watches.values().map(status).collect()
     }

@@ -64,9 +64,12 @@ pub(crate) fn for_last_good_files(settings: &Settings) -> Option<&Path> {
     settings.state_dir.as_deref()
 }
 
-/// Returns the folder for the last good manifests, if they are stored.
+/// Returns the folder for the last accepted manifests, if they are stored. They need no `state-dir`,
+/// because a typo would otherwise keep the gateway from starting.
 pub(crate) fn manifest_cache(settings: &Settings) -> Option<PathBuf> {
-    Some(for_last_good_files(settings)?.join(MANIFEST_CACHE))
+    let folder = state_files::folder(settings.state_dir.as_deref()).ok()?;
+    let is_stored = settings.keep_objects && settings.source == SourceKind::Directory;
+    is_stored.then(|| folder.join(MANIFEST_CACHE))
 }
 
 /// Whether the settings `file` had keys when a gateway last read it.

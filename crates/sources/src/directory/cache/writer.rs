@@ -1,249 +1,197 @@
 //! The thread that writes, deletes and repairs cache entries.
-//!
-//! A first start with thousands of manifests would spend much of its time here, so their first
-//! entries form a *backlog* that is written in small steps after startup. Nothing else is deferred,
-//! because an outdated entry could bring back an object that was removed.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fs::File;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use std::{iter, thread};
+use std::fs;
 
-use portcullis_base::state_files::REPAIR_INTERVAL;
-use tokio::sync::oneshot;
+use portcullis_base::state_files::{self, REPAIR_INTERVAL};
+use portcullis_base::text::SecretText;
 
-use super::{CacheDigest, CacheIndex, LastGoodManifest, backlog_lock, encode, entry, read_entry};
+use super::{
+    CacheDigest, CacheIndex, MARK, SourceRoots, Update, checksum, encode, entry, file, path_key,
+    read_entry, read_index, read_mark, short_digest,
+};
 
 /// The number of entries that one repair reads. A larger cache takes several repairs.
 const CHECKED_AT_ONCE: usize = 256;
-/// Up to this many manifests are written during startup, without a backlog. So few cause no
-/// noticeable delay.
-pub(super) const WRITTEN_AT_START: usize = 256;
-/// The number of backlog entries that are written between two pauses.
-const BACKLOG_STEP: usize = 32;
-const BACKLOG_PAUSE: Duration = Duration::from_millis(10);
+/// The number of entries that are written between two pauses. Without those, a first start with
+/// thousands of manifests would take longer.
+const WRITTEN_AT_ONCE: usize = 64;
+const PAUSE: Duration = Duration::from_millis(10);
 
-/// A message to the writer. Each digest identifies a manifest's path.
-pub(super) enum WriterMessage {
-    /// Replaces an entry. Without a manifest, the entry is deleted.
-    Set(CacheDigest, Option<LastGoodManifest>),
-    /// The file has become unusable, so its entry must not wait in the backlog.
-    Expedite(CacheDigest),
-    /// Requests a reply when all earlier messages are handled.
-    Confirm(oneshot::Sender<()>),
-    /// Startup is over: the backlog can be written, and takes no more entries.
-    Started,
+struct AcceptedManifest {
+    path: Arc<PathBuf>,
+    /// The text is shared with the tree.
+    text: Arc<SecretText>,
+    version: CacheDigest,
 }
 
 /// The state of the writer thread.
 pub(super) struct ManifestWriter {
+    store: PathBuf,
     folder: PathBuf,
-    /// Entries of earlier runs that no message has named yet.
-    earlier: CacheIndex,
-    /// The manifests in use. The texts of valid ones are shared with the tree.
-    manifests: BTreeMap<CacheDigest, LastGoodManifest>,
-    /// Manifests whose first entry is deferred.
-    backlog: BTreeSet<CacheDigest>,
-    /// The lock is held from the first new entry during startup until the backlog is written.
-    backlog_lock: Option<File>,
-    pub is_backlog_done: Arc<AtomicBool>,
-    is_starting: bool,
-    /// Manifests whose entry could not be written, or is lost.
-    unwritten: BTreeSet<CacheDigest>,
-    /// The position in `manifests` at which the next repair starts.
+    roots: Arc<SourceRoots>,
+    /// `None` until a configuration is accepted.
+    wanted: Option<BTreeMap<CacheDigest, AcceptedManifest>>,
+    written: CacheIndex,
+    /// The manifests whose entries may differ from the wanted ones.
+    pending: BTreeSet<CacheDigest>,
+    /// Nothing is written until the next update or repair.
+    is_idle: bool,
+    has_tidied: bool,
+    /// The position in `wanted` at which the next repair starts.
     next_checked: usize,
 }
 
 impl ManifestWriter {
-    pub fn new(folder: PathBuf, earlier: CacheIndex) -> Self {
+    pub fn new(store: PathBuf, folder: PathBuf, roots: Arc<SourceRoots>, written: CacheIndex) -> Self {
         Self {
+            store,
             folder,
-            earlier,
-            manifests: BTreeMap::new(),
-            backlog: BTreeSet::new(),
-            backlog_lock: None,
-            is_backlog_done: Arc::default(),
-            is_starting: true,
-            unwritten: BTreeSet::new(),
+            roots,
+            wanted: None,
+            pending: written.keys().copied().collect(),
+            written,
+            is_idle: true,
+            has_tidied: false,
             next_checked: 0,
         }
     }
 
-    /// Runs until the sender is dropped, and then writes the rest of the backlog.
-    pub fn run(mut self, messages: &Receiver<WriterMessage>) {
+    /// Runs until the sender is dropped and everything is written.
+    pub fn run(mut self, updates: &Receiver<Update>) {
         let mut next_repair = Instant::now() + REPAIR_INTERVAL;
         loop {
-            let timeout = if self.backlog.is_empty() {
-                next_repair.saturating_duration_since(Instant::now())
-            } else {
-                // Waiting on the channel instead would wake this thread for each file of the first
-                // scan.
-                thread::sleep(BACKLOG_PAUSE);
-                Duration::ZERO
+            let timeout = match self.is_idle {
+                true => next_repair.saturating_duration_since(Instant::now()),
+                false => PAUSE,
             };
-            match messages.recv_timeout(timeout) {
-                Ok(first) => self.handle(iter::once(first).chain(messages.try_iter())),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => break,
+            match updates.recv_timeout(timeout) {
+                Ok(first) => {
+                    self.apply(first);
+                    updates.try_iter().for_each(|next| self.apply(next));
+                }
+                Err(RecvTimeoutError::Disconnected) if self.is_idle => return,
+                Err(_) => {}
             }
 
-            // The backlog waits for the end of startup, so that it does not delay the first
-            // snapshot.
-            if !self.is_starting {
-                self.write_backlog(BACKLOG_STEP);
-            }
             if Instant::now() >= next_repair {
                 self.repair();
                 next_repair = Instant::now() + REPAIR_INTERVAL;
             }
+            if !self.is_idle {
+                self.write_some();
+            }
         }
-
-        self.write_backlog(self.backlog.len());
     }
 
-    /// Handles a batch of messages. Confirmations are sent last, after the expedited entries are
-    /// written.
-    pub fn handle(&mut self, messages: impl IntoIterator<Item = WriterMessage>) {
-        // If several versions of one manifest are queued, only the newest is written.
-        let mut newest = HashMap::new();
-        let mut expedited = Vec::new();
-        let mut confirmations = Vec::new();
-        for message in messages {
-            match message {
-                WriterMessage::Set(key, manifest) => _ = newest.insert(key, manifest),
-                WriterMessage::Expedite(key) => expedited.push(key),
-                WriterMessage::Confirm(sender) => confirmations.push(sender),
-                WriterMessage::Started => {
-                    // Earlier updates still belong to startup, and may go to the backlog.
-                    self.apply_all(newest.drain());
-                    self.is_starting = false;
-                    self.earlier.shrink_to_fit();
+    pub fn apply(&mut self, update: Update) {
+        let wanted = self.wanted.get_or_insert_default();
+        for (path, text) in update {
+            let key = path_key(&path);
+            self.pending.insert(key);
+            match text {
+                Some(text) => {
+                    let version = short_digest(text.as_bytes());
+                    wanted.insert(key, AcceptedManifest { path, text, version })
+                }
+                None => wanted.remove(&key),
+            };
+        }
+        self.is_idle = false;
+    }
+
+    /// Brings some entries up to date, and marks the configuration as whole after the last.
+    pub fn write_some(&mut self) {
+        let mut writes = 0;
+        while let Some(&key) = self.pending.first() {
+            let wanted = self.wanted.as_ref().and_then(|all| all.get(&key));
+            let old = self.written.get(&key).copied();
+            if old != wanted.map(|it| it.version) {
+                if writes == WRITTEN_AT_ONCE {
+                    return;
+                }
+                writes += 1;
+
+                // `StateFile` reports a failure. The other entries would fail too, and the earlier
+                // configuration must not pass for the accepted one.
+                if !self.replace(key, old) {
+                    let _ = file(&self.folder, MARK).remove();
+                    self.is_idle = true;
+                    return;
                 }
             }
+            self.pending.remove(&key);
         }
-        self.apply_all(newest);
 
-        for key in expedited {
-            if self.backlog.contains(&key) {
-                self.write(key);
-            }
-        }
-        for sender in confirmations {
-            let _ = sender.send(());
-        }
-    }
-
-    fn apply_all(
-        &mut self,
-        updates: impl IntoIterator<Item = (CacheDigest, Option<LastGoodManifest>)>,
-    ) {
-        for (key, manifest) in updates {
-            self.apply(key, manifest);
+        self.is_idle = true;
+        let root = self.roots.path(0).to_string_lossy();
+        let mark = format!("{:032x}\n{root}", checksum(&self.written));
+        let is_marked = file(&self.folder, MARK).ensure(mark.as_bytes()).is_ok();
+        if is_marked && !std::mem::replace(&mut self.has_tidied, true) {
+            self.remove_unused();
         }
     }
 
-    /// Replaces or deletes the entry of one manifest.
-    fn apply(&mut self, key: CacheDigest, manifest: Option<LastGoodManifest>) {
-        // The old entry is from this run, or else from an `earlier` one.
-        let previous = match self.manifests.remove(&key) {
-            Some(known) => Some(known.version),
-            None => self.earlier.remove(&key),
-        };
-
-        if let Some(manifest) = manifest {
-            let is_unchanged = previous == Some(manifest.version);
-            self.manifests.insert(key, manifest);
-            if is_unchanged {
-                return;
+    /// Replaces the `old` version of an entry with the wanted one. Returns whether that worked.
+    fn replace(&mut self, key: CacheDigest, old: Option<CacheDigest>) -> bool {
+        if let Some(new) = self.wanted.as_ref().and_then(|all| all.get(&key)) {
+            let entry = entry(&self.folder, key, new.version);
+            if !encode(&new.path, &new.text).is_ok_and(|content| entry.write(&content).is_ok()) {
+                return false;
             }
-
-            // At startup, writes beyond `WRITTEN_AT_START` are deferred, because they would delay
-            // it. Only a manifest without an old entry may wait, because an outdated entry could
-            // bring back removed objects.
-            let is_new_at_start = self.is_starting && previous.is_none();
-            if is_new_at_start && self.manifests.len() > WRITTEN_AT_START {
-                self.backlog.insert(key);
-            } else {
-                self.write(key);
-            }
-            // The lock makes another process that is starting wait until the deferred entries
-            // exist. It is taken after the write, which creates the folder.
-            if is_new_at_start && self.backlog_lock.is_none() {
-                self.backlog_lock = backlog_lock::acquire(&self.folder);
-            }
+            self.written.insert(key, new.version);
         } else {
-            self.backlog.remove(&key);
-            self.unwritten.remove(&key);
+            self.written.remove(&key);
+        }
+        old.is_none_or(|old| entry(&self.folder, key, old).remove().is_ok())
+    }
+
+    /// Deletes what version 0.6 has stored for these roots, and what is stored for folders that no
+    /// longer exist.
+    fn remove_unused(&self) {
+        state_files::remove_abandoned_drafts(&self.store, |name| name.starts_with(".staged-"));
+        let is_gone = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
+        for (key, version) in read_index(&self.store) {
+            let stored = read_entry(&self.store, key, version);
+            if stored.is_none_or(|(path, _)| self.roots.is_relevant(&path) || is_gone(&path)) {
+                let _ = entry(&self.store, key, version).remove();
+            }
         }
 
-        // The old entry is deleted even if the write has failed, because it can have objects that
-        // were removed.
-        if let Some(outdated) = previous {
-            let _ = entry(&self.folder, key, outdated).remove();
+        for other in fs::read_dir(&self.store).into_iter().flatten().flatten() {
+            let other = other.path();
+            if other != self.folder
+                && other.is_dir()
+                && read_mark(&other).is_some_and(|(_, root)| is_gone(&root))
+            {
+                let _ = fs::remove_dir_all(other);
+            }
         }
     }
 
-    fn write_backlog(&mut self, at_most: usize) {
-        for _ in 0..at_most {
-            let Some(&key) = self.backlog.first() else {
-                break;
-            };
-            self.write(key);
-        }
-
-        if self.backlog.is_empty() {
-            self.backlog_lock = None;
-            self.is_backlog_done.store(true, Ordering::Release);
-        }
-    }
-
-    /// Checks some entries, and writes those that are lost or whose write has failed.
+    /// Checks some entries. If one is lost, all are compared with the wanted ones.
     pub fn repair(&mut self) {
-        let start = if self.next_checked < self.manifests.len() {
-            self.next_checked
-        } else {
-            0
+        let Some(wanted) = &self.wanted else {
+            return;
         };
-        let keys = self.manifests.keys().copied();
-        let mut sample = keys.clone().skip(start).take(CHECKED_AT_ONCE);
-        if sample.any(|key| !self.unwritten.contains(&key) && self.is_lost(key)) {
-            self.unwritten = keys.filter(|key| self.is_lost(*key)).collect();
+        if self.next_checked >= wanted.len() {
+            self.next_checked = 0;
         }
-        self.next_checked = start + CHECKED_AT_ONCE;
 
-        // After one failure the others would fail too, each after parsing its manifest.
-        while let Some(&key) = self.unwritten.first()
-            && self.write(key)
-        {}
-    }
-
-    fn is_lost(&self, key: CacheDigest) -> bool {
-        let Some(manifest) = self.manifests.get(&key) else {
-            return false;
+        let is_lost = |key: &CacheDigest, version: &CacheDigest| {
+            read_entry(&self.folder, *key, *version).is_none()
         };
-        let entry = entry(&self.folder, key, manifest.version);
-        !self.backlog.contains(&key) && read_entry(&entry).whole().is_none()
-    }
-
-    /// Writes a manifest's entry, and returns whether that worked. `StateFile` itself reports a
-    /// failure.
-    fn write(&mut self, key: CacheDigest) -> bool {
-        self.backlog.remove(&key);
-        self.unwritten.remove(&key);
-        let Some(manifest) = self.manifests.get(&key) else {
-            return true;
-        };
-
-        let entry = entry(&self.folder, key, manifest.version);
-        let content = encode(&manifest.path, &manifest.text);
-        let is_written = content.is_ok_and(|content| entry.write(&content).is_ok());
-        if !is_written {
-            self.unwritten.insert(key);
+        let mut sample = wanted.iter().skip(self.next_checked).take(CHECKED_AT_ONCE);
+        if sample.any(|(key, it)| is_lost(key, &it.version)) {
+            self.written = read_index(&self.folder);
+            self.written.retain(|key, version| !is_lost(key, version));
+            self.pending.extend(wanted.keys().chain(self.written.keys()));
         }
-        is_written
+        self.next_checked += CHECKED_AT_ONCE;
+        self.is_idle = false;
     }
 }

@@ -1,72 +1,49 @@
 //! Documents of the kind `Sites`, and the password files that they name.
 
 use std::hash::BuildHasher;
+use std::path::Path;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::object::site_name;
-use portcullis_store::batch::SiteLines;
-use portcullis_store::objects::{Covered, Element, Kind, ObjectName, ParseMode};
+use portcullis_store::objects::{Element, Kind, ObjectName, is_subdomain};
 
 use super::{DecodedFiles, ManifestDecoder};
 use crate::directory::diagnostics::file_error;
 use crate::origins::at_line;
+use crate::sites::entries::{SiteEntry, SiteMistake};
+use crate::sites::inheritance::resolve;
 use crate::sites::SiteNaming;
-use crate::sites::entries::{SiteEntries, SiteMistake};
-use crate::sites::inheritance::{ResolvedEntry, resolve};
+
+/// Turns the entries of some site files into objects. Returns the objects and diagnostics of each
+/// file.
+pub fn expand_sites(files: &[(&Path, &[SiteEntry])], hasher: &impl BuildHasher) -> Vec<DecodedFiles> {
+    let mut decoders = Vec::from_iter(files.iter().map(|_| ManifestDecoder::new(hasher)));
+    resolve(files, |file, resolved| {
+        let decoder = &mut decoders[file];
+        let resolved = match resolved {
+            Ok(resolved) => resolved,
+            Err(mistake) => return decoder.reject_site(mistake),
+        };
+
+        for object in resolved.site.objects(SiteNaming::OfSites) {
+            // A generated object is in no list, so no type is implied and its depth is 0.
+            decoder.decode(resolved.lines.entry, &object, None, 0);
+        }
+        let name = ObjectName::new("default", SiteNaming::OfSites.of(&resolved.site.location));
+        decoder.content.site_lines.push((name, resolved.lines));
+    });
+    decoders.into_iter().map(ManifestDecoder::into_content).collect()
+}
 
 impl<H: BuildHasher> ManifestDecoder<'_, H> {
-    /// Adds the objects of each valid entry, and the coverage of each invalid one.
-    pub(super) fn decode_sites(&mut self, entries: SiteEntries) {
-        for mistake in entries.mistakes {
-            let diagnostic = file_error(mistake.reason, mistake.message);
-            self.refuse(
-                None,
-                at_line(diagnostic.with_effect(Effect::Refused), mistake.line),
-            );
+    pub(super) fn reject_site(&mut self, mistake: SiteMistake) {
+        let mut diagnostic = file_error(mistake.reason, mistake.message);
+        if !mistake.site.is_empty() {
+            let name = ObjectName::new("default", site_name(&mistake.site));
+            diagnostic.object = Some(ObjectRef::new(Kind::Ingress, &name));
+            diagnostic.field = mistake.option;
         }
-        resolve(entries.list, |entry| self.decode_site(entry));
-    }
-
-    /// Decodes one entry of a site file as its objects. Also records its mistakes and line numbers.
-    fn decode_site(&mut self, entry: ResolvedEntry) {
-        let name = ObjectName::new("default", site_name(&entry.key));
-        match &entry.site {
-            Ok(site) => {
-                for object in site.objects(SiteNaming::OfSites) {
-                    // A generated object is in no list, so no type is implied and its depth is 0.
-                    self.decode(entry.line, &object, None, 0);
-                }
-            }
-            // An invalid entry comes as a generated Ingress with the hosts and paths that must fail
-            // closed. It is `WELL_FORMED` because it was not reconstructed from damaged text.
-            Err(ingress) => {
-                let covered =
-                    Covered::read(Kind::Ingress, ingress, "default", ParseMode::WELL_FORMED);
-                self.cover(covered, ingress);
-            }
-        }
-
-        for SiteMistake {
-            option,
-            line,
-            reason,
-            message,
-            ..
-        } in entry.mistakes
-        {
-            let object = ObjectRef::new(Kind::Ingress, &name);
-            let diagnostic = Diagnostic::new(Severity::Error, object, option, reason, message);
-            self.refuse(None, at_line(diagnostic.with_effect(Effect::Refused), line));
-        }
-
-        let options = entry.options.into_iter();
-        let lines = SiteLines {
-            entry: entry.line,
-            options: options
-                .map(|(name, written)| (name, written.line))
-                .collect(),
-        };
-        self.content.sites.push((name, lines));
+        self.reject_with(at_line(diagnostic, mistake.line), mistake.line);
     }
 }
 
@@ -77,20 +54,35 @@ pub(super) fn decode_passwords(
     hasher: &impl BuildHasher,
 ) -> DecodedFiles {
     let mut manifest = ManifestDecoder::new(hasher);
-    if !portcullis_store::objects::is_subdomain(name) {
+    if !is_subdomain(name) {
+        // A site that names the file is closed, so nothing else needs to wait.
         let message = "the file is not read because of its name: use only lower-case letters, \
                        digits, '-' and '.'";
-        manifest.reject(Reason::MisnamedFile, message.into());
+        let error = file_error(Reason::MisnamedFile, message.into());
+        manifest.diagnostics.push(error.with_effect(Effect::Ignored));
         return manifest.into_content();
     }
 
     // An empty file is a Secret too: removing the last user must end that user's access.
     let text = String::from_utf8_lossy(bytes);
-    let users = Element::text(text.trim_start_matches('\u{feff}'));
+    let text = text.trim_start_matches('\u{feff}');
     let secret = Element::map([
         ("metadata", Element::map([("name", Element::text(name))])),
-        ("stringData", Element::map([("auth", users)])),
+        ("stringData", Element::map([("auth", Element::text(text))])),
     ]);
     manifest.decode_object(1, "v1", "Secret", &secret);
+
+    let mut users = ahash::HashSet::default();
+    for (entry, line) in text.lines().zip(1..) {
+        if let Some((user, _)) = entry.split_once(':')
+            && !entry.starts_with('#')
+            && !users.insert(user)
+        {
+            let message = "an earlier line has the same user, so this password does not work: \
+                           remove one";
+            let warning = Diagnostic::general(Severity::Warning, "", Reason::Duplicate, message);
+            manifest.diagnostics.push(at_line(warning, line));
+        }
+    }
     manifest.into_content()
 }

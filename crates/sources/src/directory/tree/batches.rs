@@ -1,14 +1,14 @@
 //! Builds batches from a tree's changes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity, quoted};
 use portcullis_store::Unreadable;
 use portcullis_store::objects::Kind;
 
-use super::super::content::MIN_REFUSED_TEXT;
 use super::super::diagnostics::{Capped, file_error};
 use super::super::file_group::FileGroup;
 use super::super::misnamed_files::{no_certificates, no_manifests};
@@ -18,6 +18,8 @@ use crate::{Batch, FileDiagnostics, LastGood, SourceHealth};
 impl Tree {
     /// Returns the changes since the last call, if any.
     pub fn take_batch(&mut self) -> Option<Batch> {
+        self.settle(Instant::now());
+
         // The end of the first scan is announced even if there are no objects.
         let completes_sync = self.synced && !self.announced;
         self.announced |= self.synced;
@@ -49,7 +51,7 @@ impl Tree {
         for (place, names) in &self.stale {
             for name in names {
                 // A Secret that another file provides does not depend on this one.
-                let winner = self.objects.winner(&(Kind::Secret, name.clone()));
+                let winner = self.objects.first_file(&(Kind::Secret, name.clone()));
                 if winner.is_none_or(|winner| winner == place) {
                     secrets.insert(name.clone());
                 }
@@ -58,57 +60,13 @@ impl Tree {
 
         let current = Unreadable {
             secrets,
-            has_manifests: self.stale.keys().any(|place| place.unit.is_manifest()),
+            has_manifests: self.refusal.is_some(),
         };
         if current == self.unreadable {
             return None;
         }
         self.unreadable = current.clone();
         Some(current)
-    }
-
-    /// Passes on the current texts of manifests that are about to be read again, in case their new
-    /// version crashes this generation. Returns `None` unless a new version is long enough to be
-    /// refused before parsing. The next batch withdraws the texts.
-    pub fn last_good_before<'a>(
-        &mut self,
-        paths: impl Iterator<Item = &'a PathBuf>,
-    ) -> Option<Batch> {
-        let mut texts: Vec<_> = paths.filter_map(|path| self.text_at_risk(path)).collect();
-        if texts.is_empty() {
-            return None;
-        }
-
-        // The list replaces the previous one, so it must be complete. The flag is then set again
-        // for the next batch.
-        self.outdated = true;
-        texts.extend(self.take_outdated()?);
-        self.outdated = true;
-        Some(Batch {
-            outdated: Some(texts),
-            synced: self.synced,
-            ..Batch::default()
-        })
-    }
-
-    /// Returns the text of a valid manifest, if its file is now long enough to be refused before
-    /// parsing.
-    fn text_at_risk(&self, path: &Path) -> Option<LastGood> {
-        let place = RankedFileGroup {
-            root: self.roots.root_for_file(path)?,
-            unit: FileGroup::of(path)?,
-        };
-        let known = self
-            .units
-            .get(&place)
-            .filter(|known| !known.is_outdated())?;
-        let text = known.text.clone()?;
-
-        let may_be_refused = path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64;
-        may_be_refused.then(|| LastGood {
-            path: path.to_owned(),
-            text,
-        })
     }
 
     /// Returns the diagnostics of each file for which they have changed.
@@ -187,15 +145,14 @@ impl Tree {
 
         let mut diagnostics = Capped::default();
         for (id, _) in &known.objects {
-            // Only a definition that has lost to another file is a duplicate.
-            let Some(first) = self.objects.winner(id).filter(|first| *first != place) else {
+            // Manifests agree with each other, or are refused. Certificate files refuse nothing, so
+            // the first one with a name counts.
+            let Some(first) = self.objects.first_file(id).filter(|first| *first != place) else {
                 continue;
             };
-
-            // A certificate pair has a key file, and its Secret is named after its files.
-            let message = match place.unit.key {
-                Some(_) => "another file uses the same name",
-                None => "another file defines it too",
+            let message = match (&place.unit.key, &first.unit.key) {
+                (None, None) => continue,
+                _ => "another file uses the same name, so this one is ignored",
             };
             diagnostics.push(
                 Diagnostic::new(
@@ -215,8 +172,8 @@ impl Tree {
             // as unread.
             let is_read_by_ca = self.ca_reads_accounts && unknown.kind == "ServiceAccount";
 
-            // Each unknown kind is reported only by its first file, the `winner`.
-            if is_read_by_ca || self.unknown.winner(unknown) != Some(place) {
+            // Each unknown kind is reported only by its first file.
+            if is_read_by_ca || self.unknown.first_file(unknown) != Some(place) {
                 continue;
             }
             let kind = quoted(&unknown.kind);
@@ -231,40 +188,30 @@ impl Tree {
         }
 
         let mut all = known.findings().diagnostics.clone();
+        all.extend(self.shared_errors.get(place).into_iter().flatten().cloned());
         all.extend(diagnostics.into_list());
         all
     }
 
-    /// Returns the last good texts of manifests that are invalid, unreadable or the winner of a
-    /// duplicate object, if that list may have changed.
+    /// Returns the accepted texts that the next generation cannot read from their files, if that list
+    /// may have changed.
     fn take_outdated(&mut self) -> Option<Vec<LastGood>> {
-        if !std::mem::take(&mut self.outdated) {
+        if !self.synced || !std::mem::take(&mut self.outdated) {
             return None;
         }
 
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         let outdated = self.units.iter().filter(|(place, known)| {
-            known.is_outdated()
-                || self.wins_a_duplicate(place)
-                || unreadable
-                    .iter()
-                    .any(|folder| place.unit.path.starts_with(folder))
+            let is_unreadable = || unreadable.iter().any(|it| place.unit.path.starts_with(it));
+            known.has_older_objects
+                || self.waiting.contains_key(*place)
+                || place.unit.is_manifest() && is_unreadable()
         });
-        let last_good = outdated.filter_map(|(place, known)| {
-            Some(LastGood {
-                path: place.unit.path.to_path_buf(),
-                text: known.text.clone()?,
-            })
+        let texts = outdated.map(|(place, known)| LastGood {
+            path: place.unit.path.to_path_buf(),
+            text: known.text.clone().unwrap_or_default(),
         });
-        let last_good: Vec<_> = last_good.collect();
-
-        // The next start cannot read these texts from their files.
-        if let Some(cache) = &self.cache {
-            for manifest in &last_good {
-                cache.expedite(&manifest.path);
-            }
-        }
-        Some(last_good)
+        Some(texts.collect())
     }
 
     /// Returns the health, if it has changed.
@@ -276,7 +223,8 @@ impl Tree {
                 root.display()
             )))
         });
-        let health = unhealthy.unwrap_or_default();
+        let refused = self.refusal.clone().map(SourceHealth::Refused);
+        let health = refused.or(unhealthy).unwrap_or_default();
         if health == self.health {
             return None;
         }

@@ -40,7 +40,7 @@ impl Tree {
             };
             self.folders.add(&place);
             self.schedule.mark_present(&place);
-            self.apply_read(&place, content, stamps, digest, now);
+            self.receive(&place, content, stamps, Some(digest), now);
         }
         others
     }

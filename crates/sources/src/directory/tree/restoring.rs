@@ -1,132 +1,144 @@
-//! Restores last good manifests from the previous generation and from the on-disk cache.
+//! Starts with the last accepted configuration, from the previous generation or the on-disk cache.
+//! Whatever differs from it in the folders is an edit like any other.
 
-use std::path::PathBuf;
+use std::collections::HashMap;
+use std::mem::take;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
-use tokio::sync::oneshot;
-use zeroize::Zeroizing;
+use portcullis_base::text::SecretText;
 
-use super::super::cache::{ManifestCache, parse_id};
-use super::super::content;
+use super::super::cache::{ManifestCache, StoredManifests, StoredVersion};
+use super::super::content::{self, DecodedFiles};
 use super::super::file_group::{FileGroup, RankedFileGroup};
-use super::super::read::Stamps;
 use super::Tree;
-use super::duplicates::Provided;
+use super::acceptance::Versions;
 use crate::LastGood;
 
+/// What is known of the last accepted configuration during the first scan.
+#[derive(Default)]
+pub(super) struct EarlierVersions {
+    /// The texts that differed from their files when the previous generation last looked.
+    inherited: HashMap<PathBuf, Arc<SecretText>>,
+    is_inherited: bool,
+    stored: StoredManifests,
+    /// The accepted version of some file is unknown.
+    is_incomplete: bool,
+    /// The site files, which are applied together.
+    with_sites: Versions,
+}
+
 impl Tree {
-    /// Opens the on-disk cache. It must be called before the first scan.
-    pub fn use_cache(&mut self, folder: PathBuf) {
-        self.cache = Some(ManifestCache::open(folder));
-    }
-
-    /// Lets the cache write the entries that would have delayed the first snapshot.
-    pub fn finish_start(&self) {
-        if let Some(cache) = &self.cache {
-            cache.finish_start();
+    /// Sets the sources of the last accepted configuration. It must be called before the first scan.
+    pub fn start_from(&mut self, inherited: Vec<LastGood>, cache: Option<&Path>) {
+        self.earlier.is_inherited = !inherited.is_empty();
+        self.earlier.inherited = inherited.into_iter().map(|it| (it.path, it.text)).collect();
+        if let Some(folder) = cache {
+            let (cache, stored) = ManifestCache::open(folder, &self.roots);
+            self.cache = Some(cache);
+            self.earlier.stored = stored;
         }
     }
 
-    /// See [`ManifestCache::confirm_expedited`].
-    pub fn confirm_expedited(&self) -> Option<oneshot::Receiver<()>> {
-        self.cache.as_ref()?.confirm_expedited()
-    }
-
-    /// Restores last good manifests. The previous generation's manifests must be restored before
-    /// the first scan.
-    pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
-        for LastGood { path, text } in manifests {
-            let (Some(root), Some(unit)) = (self.roots.root_for_file(path), FileGroup::of(path))
-            else {
-                continue;
-            };
-            let place = Arc::new(RankedFileGroup { root, unit });
-            if !self.units.contains_key(&place) {
-                self.restore_text(&place, text, now);
-                let objects = self.units.get(&place).map(|known| &known.objects);
-                let ids = objects.into_iter().flatten().map(|(id, _)| id.clone());
-                let provided = Provided::Only(ids.collect());
-                self.provided_before.insert(place, provided);
-            }
-        }
-    }
-
-    /// Stores the last good text of a manifest in the cache.
-    pub(super) fn store_text(&self, place: &Arc<RankedFileGroup>) {
-        if let (Some(cache), Some(known)) = (&self.cache, self.units.get(place)) {
-            cache.set(&place.unit.path, known.text.clone());
-        }
-    }
-
-    /// Restores a manifest's cached version before the first version of this run is applied.
-    /// `valid` is the file's current text, if it is usable.
-    pub(super) fn restore_cached(
+    /// Applies the accepted version of a manifest that the first scan has found, if that is not
+    /// `current`. Returns whether it is.
+    pub(super) fn restore_earlier(
         &mut self,
         place: &Arc<RankedFileGroup>,
-        valid: Option<&str>,
-        now: Instant,
-    ) {
-        // Private keys are never cached.
-        if place.unit.is_pair() {
-            return;
-        }
-        let Some(cache) = &mut self.cache else { return };
-
-        // No earlier run has stored a version, or it has already been restored.
-        if !cache.has_version(&place.unit.path) {
-            return;
-        }
-        let stored = cache.take_stored(&place.unit.path, valid);
-        // A version that the previous process has passed on takes precedence.
-        if self.units.contains_key(place) {
-            return;
+        current: &DecodedFiles,
+    ) -> bool {
+        if self.synced || self.units.contains_key(place) {
+            return false;
         }
 
-        let Some(mut text) = stored else {
-            // The manifest has not changed.
-            self.provided_before.insert(place.clone(), Provided::All);
-            return;
-        };
-        let provided = Provided::Only(text.lines().filter_map(parse_id).collect());
-        self.provided_before.insert(place.clone(), provided);
-
-        if valid.is_some() {
-            // The store only needs the objects that can have access rules, to compare them with the
-            // new versions. The cache has one JSON object per line, and these fields hold the
-            // rules.
-            let may_guard = |line: &&str| {
-                [r#""annotations":"#, r#""filters":"#, r#""frontend":"#]
-                    .iter()
-                    .any(|field| line.contains(field))
-            };
-            text = text
-                .lines()
-                .filter(may_guard)
-                .flat_map(|line| [line, "\n---\n"])
-                .collect();
+        let earlier = &mut self.earlier;
+        let path = &**place.unit.path;
+        let is_valid = !current.is_refused();
+        let text = current.text.as_deref().filter(|_| is_valid);
+        let stored = earlier.stored.take(path, text.map(|text| &**text));
+        match (earlier.inherited.remove(path), stored) {
+            (Some(text), _) => self.restore(place, &text),
+            (None, _) if earlier.is_inherited && is_valid => return true,
+            (None, StoredVersion::Same) => return true,
+            (None, StoredVersion::Other(text)) => self.restore(place, &text),
+            (None, StoredVersion::New) => {}
+            (None, StoredVersion::Unknown) if is_valid => return true,
+            (None, StoredVersion::Unknown | StoredVersion::Lost) => earlier.is_incomplete = true,
         }
-        self.restore_text(place, &text, now);
+        false
     }
 
-    /// Handles the cached manifests that the first scan has not found: they are deleted, unless
-    /// their folder is unreadable.
-    pub(super) fn restore_unlisted(&mut self, now: Instant) {
-        let unreadable: Vec<_> = self.folders.all_unreadable().collect();
-        if let Some(cache) = &mut self.cache {
-            let kept = cache.take_remaining(&self.roots, &unreadable);
-            self.restore(&kept, now);
+    /// Applies a version without waiting, so that the store fills while the first scan goes on.
+    pub(super) fn accept_as_before(&mut self, place: &Arc<RankedFileGroup>, content: DecodedFiles) {
+        // Only edits are compared with other definitions, so this version must become one too.
+        let mut ids = content.definitions().map(|(id, ..)| id);
+        if ids.any(|id| self.objects.first_file(&id).is_some()) {
+            self.earlier.is_incomplete |= !self.earlier.is_inherited && !self.earlier.stored.is_whole();
+            self.again.push(place.clone());
+        }
+        drop(ids);
+        self.commit_earlier(place, content);
+    }
+
+    fn commit_earlier(&mut self, place: &Arc<RankedFileGroup>, content: DecodedFiles) {
+        if content.sites.is_empty() {
+            self.commit([(place.clone(), content)].into());
+        } else {
+            self.site_hosts.entry(place.clone()).or_default();
+            self.earlier.with_sites.insert(place.clone(), content);
         }
     }
 
-    fn restore_text(&mut self, place: &Arc<RankedFileGroup>, text: &str, now: Instant) {
-        let contents = [text.as_bytes().to_vec().into(), Zeroizing::default()];
-        let mut content = content::decode(&place.unit, &contents, &self.namespace, &self.hasher);
-        // The diagnostics would have line numbers from the cached text, not from the file.
-        content.diagnostics.clear();
-        self.apply(place, content, Stamps::default(), 0, now);
-        if let Some(known) = self.units.get_mut(place) {
-            known.digest = None;
+    fn restore(&mut self, place: &Arc<RankedFileGroup>, text: &str) {
+        if text.is_empty() {
+            return;
         }
+        let content = content::decode_accepted(&place.unit, text, &self.hasher);
+        if content.broken {
+            self.earlier.is_incomplete = true;
+        } else {
+            self.commit_earlier(place, content);
+        }
+    }
+
+    /// Completes the accepted configuration with the manifests that the first scan has not found.
+    pub(super) fn finish_restoring(&mut self) {
+        let earlier = &mut self.earlier;
+        let (stored, is_readable) = earlier.stored.take_remaining(&self.roots);
+        let mut unlisted = take(&mut earlier.inherited);
+        if !earlier.is_inherited {
+            earlier.is_incomplete |= !is_readable;
+            unlisted.extend(stored);
+        }
+
+        for (path, text) in unlisted {
+            if let (Some(root), Some(unit)) = (self.roots.root_for_file(&path), FileGroup::of(&path))
+            {
+                let place = Arc::new(RankedFileGroup { root, unit });
+                self.restore(&place, &text);
+                self.wait(&place, DecodedFiles::deleted());
+            }
+        }
+
+        let earlier = take(&mut self.earlier);
+        let mut findings = self.expand_sites(&earlier.with_sites);
+        let has_errors = findings.values().any(DecodedFiles::is_refused);
+        if has_errors {
+            // As edits, they are judged again, and their errors are reported.
+            let places = earlier.with_sites.keys();
+            self.again.extend(places.filter(|it| !self.waiting.contains_key(*it)).cloned());
+        }
+        for (place, found) in &mut findings {
+            // The lines of a stored text are not those of its file.
+            if has_errors || self.waiting.contains_key(place) {
+                found.diagnostics.clear();
+                found.site_lines.clear();
+            }
+        }
+        self.commit_with(earlier.with_sites, findings);
+
+        let is_known = earlier.is_inherited || earlier.stored.has_configuration();
+        self.has_accepted = is_known && !earlier.is_incomplete && !has_errors;
+        self.is_unsettled = true;
     }
 }

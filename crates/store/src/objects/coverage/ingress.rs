@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use portcullis_base::names::HostPattern;
 
-use super::{MAX_PATHS, UnreadableParts};
+use super::UnreadableParts;
 use crate::guard_annotations;
 use crate::objects::ingress::{MAX_PATH_LENGTH, decode_tls};
 use crate::objects::{
@@ -57,7 +57,6 @@ pub(super) fn read(metadata: Metadata, root: &Field<'_>, gaps: &mut UnreadablePa
             // hosts.
             _ => {
                 gaps.has_unknown_host = true;
-                gaps.paths_without_host.append(&mut paths);
                 continue;
             }
         };
@@ -90,20 +89,6 @@ pub(super) fn read(metadata: Metadata, root: &Field<'_>, gaps: &mut UnreadablePa
         default_backend: spec.get("defaultBackend").map(|_| IngressBackend::Invalid),
         tls,
         rules,
-    }
-}
-
-/// Removes values that a manifest folder tolerates, but that do not express what the author meant.
-pub(super) fn drop_tolerated(ingress: &mut Ingress, gaps: &mut UnreadableParts) {
-    // An invalid class name does not move the Ingress to another controller.
-    ingress.class.take_if(|class| !is_subdomain(class));
-
-    let is_guarded = guard_annotations::may_have_guard(&ingress.metadata.annotations);
-    for rule in &mut ingress.rules {
-        let count = rule.paths.len();
-        rule.paths
-            .retain(|path| !path.path.is_empty() || !requires_path(Some(path.kind)));
-        gaps.has_unknown_paths |= is_guarded && rule.paths.len() < count;
     }
 }
 
@@ -146,21 +131,4 @@ fn literal_prefix(path: &str) -> &str {
     end.and_then(|end| literal.get(..end))
         .filter(|folder| folder.starts_with('/'))
         .unwrap_or("/")
-}
-
-/// Adds a rule for each of `hosts`, with the paths whose own host cannot be read.
-pub(super) fn add_hosts(ingress: &mut Ingress, hosts: &[HostPattern], gaps: &mut UnreadableParts) {
-    let mut paths = std::mem::take(&mut gaps.paths_without_host);
-    if paths.len().saturating_mul(hosts.len()) > MAX_PATHS {
-        gaps.has_unknown_paths = true;
-        paths.clear();
-    }
-
-    for host in hosts {
-        ingress.rules.push(IngressRule {
-            index: 0,
-            host: (*host != HostPattern::Any).then(|| host.to_string()),
-            paths: paths.clone(),
-        });
-    }
 }

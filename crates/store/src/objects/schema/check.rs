@@ -2,10 +2,11 @@
 
 use ahash::HashSet;
 
-use super::{EntriesShape, FieldRole, Map, Shape, UnknownKeyPolicy};
+use super::misplaced::{Previous, Scope, are_halves, is_scalar};
+use super::{EntriesShape, FieldRole, Map, Shape, UnknownKeyPolicy, for_kind};
 use crate::near_misses::words::field_advice;
 use crate::objects::mistakes::{ExpectedType, FieldProblem, Mistakes};
-use crate::objects::{Element, Field};
+use crate::objects::{Element, Field, Kind};
 
 /// How much a mistake in a part of the document matters.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,14 +17,31 @@ enum MistakeImpact {
     Closing,
 }
 
-/// Adds the deviations of `document` from `shape` to `found`.
-pub fn check(shape: Shape, document: &Field<'_>, found: &mut Mistakes) {
-    check_value(shape, document, MistakeImpact::Used, found);
+/// Where a value stands in its document.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    impact: MistakeImpact,
+    /// The name of the innermost field.
+    name: &'static str,
+    scope: Option<&'a Scope<'a>>,
+    /// Unknown keys may be misspelled or misplaced fields.
+    is_typed_by_hand: bool,
+}
+
+/// Adds the deviations of `document` from the schema of `kind` to `found`.
+pub fn check(kind: Kind, document: &Element<'_>, is_typed_by_hand: bool, found: &mut Mistakes) {
+    let place = Place {
+        impact: MistakeImpact::Used,
+        name: "",
+        scope: None,
+        is_typed_by_hand,
+    };
+    check_value(for_kind(kind), &Field::root(document), place, found);
 }
 
 /// Checks a value against its shape, recursively. A string with the wrong format or a number out of
 /// range is tolerated, whereas a wrong type is an error. A null counts as a missing field.
-fn check_value(shape: Shape, field: &Field<'_>, part: MistakeImpact, found: &mut Mistakes) {
+fn check_value(shape: Shape, field: &Field<'_>, part: Place<'_>, found: &mut Mistakes) {
     let problem = match (shape, field.element()) {
         (Shape::Any, _) | (_, Element::Null) => return,
         (Shape::Bool, Element::Bool(_)) | (Shape::Text, Element::String(_)) => return,
@@ -71,8 +89,8 @@ fn check_value(shape: Shape, field: &Field<'_>, part: MistakeImpact, found: &mut
     add(field, problem, part, found);
 }
 
-fn add(field: &Field<'_>, problem: FieldProblem, part: MistakeImpact, found: &mut Mistakes) {
-    match part {
+fn add(field: &Field<'_>, problem: FieldProblem, part: Place<'_>, found: &mut Mistakes) {
+    match part.impact {
         // The field is harmless, but a wrong indentation may have moved a field that matters into
         // its value.
         MistakeImpact::Harmless => found.add(
@@ -84,7 +102,7 @@ fn add(field: &Field<'_>, problem: FieldProblem, part: MistakeImpact, found: &mu
     }
 }
 
-fn check_items(shape: Shape, list: &Field<'_>, part: MistakeImpact, found: &mut Mistakes) {
+fn check_items(shape: Shape, list: &Field<'_>, part: Place<'_>, found: &mut Mistakes) {
     for item in list.items_or_none() {
         // A null field counts as missing, but a null item would be decoded as an empty one. An
         // empty match, for example, matches all requests.
@@ -98,6 +116,16 @@ fn check_items(shape: Shape, list: &Field<'_>, part: MistakeImpact, found: &mut 
     if may_repeat && let Shape::Map(map) = shape {
         for keys in map.unique {
             repeated_items(keys, list, found);
+        }
+
+        let items = list.element().items_at([]);
+        if part.is_typed_by_hand
+            && part.impact != MistakeImpact::Harmless
+            && let Some(at) = items
+                .array_windows()
+                .position(|[a, b]| are_halves(map, a, b))
+        {
+            add(list, FieldProblem::SplitItem(at + 1), part, found);
         }
     }
 }
@@ -116,20 +144,26 @@ fn repeated_items(keys: &[&str], list: &Field<'_>, found: &mut Mistakes) {
     }
 }
 
-fn check_entries(
-    shape: &EntriesShape,
-    mapping: &Field<'_>,
-    part: MistakeImpact,
-    found: &mut Mistakes,
-) {
+fn check_entries(shape: &EntriesShape, mapping: &Field<'_>, part: Place<'_>, found: &mut Mistakes) {
     for (key, entry) in mapping.all_entries() {
         if !(shape.key.accepts)(key) {
             let message = format!("the key is invalid: expected {}", shape.key.expected);
             found.add(&entry, FieldProblem::Tolerated(message));
         }
+
+        // A nested value among labels is a field that is indented too far.
+        if part.is_typed_by_hand
+            && !is_scalar(entry.element())
+            && let Some(place) = part.scope.and_then(|scope| scope.place_around(key))
+        {
+            let advice = format!("check the indentation: it belongs {place}");
+            found.add(&entry, FieldProblem::Unknown(advice));
+            continue;
+        }
+
         // Without this label, a selector would select more.
         if entry.is_null()
-            && part == MistakeImpact::Closing
+            && part.impact == MistakeImpact::Closing
             && matches!(shape.value, Shape::Word(_))
         {
             found.add_closing(&entry, FieldProblem::WrongType(ExpectedType::Text));
@@ -139,29 +173,46 @@ fn check_entries(
 }
 
 /// Checks a mapping with fixed keys for unknown, unsupported, invalid and missing fields.
-fn check_members(map: &Map, mapping: &Field<'_>, outer: MistakeImpact, found: &mut Mistakes) {
+fn check_members(map: &'static Map, mapping: &Field<'_>, outer: Place<'_>, found: &mut Mistakes) {
     // Everything inside a harmless field is harmless. Elsewhere, a mapping that fails closed on
     // unknown keys does so on any mistake.
-    let part = match (outer, map.unknown_keys) {
+    let impact = match (outer.impact, map.unknown_keys) {
         (MistakeImpact::Harmless, _) => MistakeImpact::Harmless,
         (_, UnknownKeyPolicy::Close) => MistakeImpact::Closing,
         _ => MistakeImpact::Used,
     };
+    let scope = Scope {
+        name: outer.name,
+        map,
+        element: mapping.element(),
+        outer: outer.scope,
+    };
 
+    let mut previous = None;
     for (key, field) in mapping.all_entries() {
         let Some(member) = map.member(key) else {
             // `harmless` lists valid Kubernetes fields that no decoder reads, so they have no shape
             // to check.
-            if !map.harmless.contains(&key) {
+            let is_explained = map.harmless.contains(&key)
+                || outer.is_typed_by_hand && misplaced_key(&scope, key, &field, previous, found);
+            if !is_explained {
                 unknown_key(map, mapping, key, &field, found);
             }
             continue;
         };
+        previous = Some((member, field.element()));
 
+        let mut part = Place {
+            impact,
+            name: member.name,
+            scope: Some(&scope),
+            ..outer
+        };
         match member.role {
             FieldRole::Used | FieldRole::Selects => check_value(member.shape, &field, part, found),
             FieldRole::Harmless => {
-                check_value(member.shape, &field, MistakeImpact::Harmless, found)
+                part.impact = MistakeImpact::Harmless;
+                check_value(member.shape, &field, part, found);
             }
 
             // These few entries of an otherwise unsupported field are allowed.
@@ -192,6 +243,24 @@ fn check_members(map: &Map, mapping: &Field<'_>, outer: MistakeImpact, found: &m
     if let Some(message) = map.rule.and_then(|rule| rule(mapping.element())) {
         found.add(mapping, FieldProblem::Tolerated(message));
     }
+}
+
+/// Records a key that is meant as a field of the schema. Returns whether `key` is one.
+fn misplaced_key(
+    scope: &Scope<'_>,
+    key: &str,
+    field: &Field<'_>,
+    previous: Previous<'_>,
+    found: &mut Mistakes,
+) -> bool {
+    let Some(advice) = scope.advice(key, field.element(), previous) else {
+        return false;
+    };
+    match scope.map.unknown_keys {
+        UnknownKeyPolicy::Close => found.add_closing(field, FieldProblem::Unknown(advice)),
+        _ => found.add(field, FieldProblem::Unknown(advice)),
+    }
+    true
 }
 
 /// Records a key that is not in the schema, according to the mapping's policy for unknown keys.
