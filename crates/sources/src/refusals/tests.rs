@@ -1,4 +1,3 @@
-mod damaged;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{admit, admit_text, refuse_as_if_crashed};

@@ -1,4 +1,3 @@
-mod typos;
 
 use std::hash::RandomState;
 
