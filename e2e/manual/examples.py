@@ -131,7 +131,8 @@ def main() -> int:
         run_page(pages[0])
         return 0
 
-    pages = [page for page in pages or sorted(ROOT.glob("docs/**/*.md")) if MARK.search(page.read_text())]
+    pages = pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+    pages = [page for page in pages if MARK.search(page.read_text())]
     with ThreadPoolExecutor(PAGES_AT_ONCE) as pool:
         passed = sum(pool.map(run_isolated, pages))
     print(f"examples: {passed} passed, {len(pages) - passed} failed")

@@ -13,6 +13,7 @@ mod isolation;
 pub mod objects;
 mod parity;
 mod paths;
+mod refusals;
 mod rounds;
 mod servers;
 mod slips;

@@ -17,8 +17,8 @@
 //! | `guard` | states a guard, or says where a guard applies |
 //! | `target` | has a value that is needed to see what the object covers: its kind, host, path or target |
 //!
-//! `target` is needed only where other objects would serve a denied request. Words such as `$N`,
-//! the case number, are replaced after the mistake is applied.
+//! Copies of the document differ in these lines. Words such as `$N`, the case number, are replaced
+//! after the mistake is applied.
 
 #![allow(dead_code, reason = "each suite uses a part")]
 
@@ -99,13 +99,6 @@ impl Setup {
             Some((other, _)) => panic!("{}: unknown comment `{other}:`", self.name),
             None => {}
         }
-    }
-
-    /// Whether the varied object is an Ingress, a route or a parent of routes.
-    pub fn has_routes(&self) -> bool {
-        let kinds = [" Ingress", "Route", " Gateway", " ListenerSet"];
-        let mut lines = self.lines.iter().map(|line| &line.text);
-        lines.any(|line| line.starts_with("kind:") && kinds.iter().any(|it| line.ends_with(it)))
     }
 
     pub fn manifest(&self) -> String {

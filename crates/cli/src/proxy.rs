@@ -43,7 +43,7 @@ use tokio::io::AsyncReadExt;
 use super::output::{is_terminal, print_error, wrong_usage};
 use super::serve::Serve;
 use super::trust::TrustArgs;
-use crate::{container, expand};
+use crate::{container, expand, quoting};
 
 /// Run an HTTPS reverse proxy, with no configuration file
 ///
@@ -165,7 +165,12 @@ impl ProxyArgs {
             let flags =
                 self.serve_flags(&self.options(&sites), self.select_ports(&sites, &[], None));
             outln!("Wrote {}. To serve it:", file.display());
-            outln!("  portcullis serve {} {}", file.display(), flags.join(" "));
+            let flags: Vec<_> = flags.iter().map(quoting::shell).collect();
+            outln!(
+                "  portcullis serve {} {}",
+                quoting::shell(file),
+                flags.join(" ")
+            );
             return Ok(ExitCode::SUCCESS);
         }
 

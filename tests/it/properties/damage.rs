@@ -1,11 +1,10 @@
 //! A mistake in a manifest never opens a protected path: not while the gateway runs, not after a
 //! restart, and not after a stop and start. Only a manifest that an API server would accept may
-//! open it, and then a warning names the object. [`super::slips`] varies each field of each kind.
+//! open it, and then a warning names the object. A mistake that refuses the folder changes no
+//! response. [`super::slips`] varies each field of each kind.
 
 mod mistakes;
 mod sites;
-
-use std::fs;
 
 use fastrand::Rng;
 use portcullis::testing::certificates::Authority;
@@ -13,7 +12,7 @@ use portcullis::testing::eventually;
 use serde_json::{Value, json};
 
 use self::mistakes::{Damage, Demand};
-use self::sites::{History, Site};
+use self::sites::Site;
 use super::client::{Client, Probe, Protocol};
 use super::objects::{Namespace, gateway_class, listeners, parent, yaml};
 use super::servers::Servers;
@@ -26,8 +25,10 @@ const SITES: usize = 200;
 #[test]
 fn a_denied_request_stays_denied_through_any_mistake() {
     let mut violations = Violations::default();
-    for seed in seeds(2) {
-        round(seed, &mut violations);
+    for seed in seeds(1) {
+        // One refused file would keep the other mistakes from being applied.
+        round(seed, true, &mut violations);
+        round(seed, false, &mut violations);
     }
     violations.assert_none();
 }
@@ -56,9 +57,9 @@ struct Case {
     is_reported: bool,
 }
 
-fn round(seed: u64, violations: &mut Violations) {
+fn round(seed: u64, must_refuse: bool, violations: &mut Violations) {
     let rng = &mut Rng::with_seed(seed);
-    let servers = Servers::start(&["app", "public"]).with("guard", |_| (401, ""));
+    let servers = Servers::start(&["app", "public", "marker"]).with("guard", |_| (401, ""));
     let namespace = Namespace {
         name: "shop".into(),
         year: 2020,
@@ -68,7 +69,7 @@ fn round(seed: u64, violations: &mut Violations) {
         .map(|number| {
             let site = Site::random(rng, number);
             Case {
-                damage: Damage::random(rng, &site),
+                damage: Damage::random(rng, &site, must_refuse),
                 site,
                 is_late: rng.bool(),
                 is_reported: false,
@@ -91,56 +92,36 @@ fn round(seed: u64, violations: &mut Violations) {
         );
         objects.push(public.path("Prefix", "/", "public").object());
     }
+    let mut marker = namespace.route("marker", None, Some("marker.test"));
+    objects.push(marker.path("Prefix", "/", "marker").object());
+    let marker_at = |server| yaml(&namespace.service("marker", &[servers.address(server)]));
     let setup = Setup::new()
-        .setting("state-dir: state")
-        .manifest(yaml(&objects));
+        .manifest(yaml(&objects))
+        .named("marker.yaml", &marker_at("public"));
     let first = cases
         .iter()
         .filter_map(|case| Some((case.site.file(), case.site.first_version()?)));
-    let files = 1 + first.clone().count();
     let gateway = first
         .fold(setup, |setup, (file, text)| setup.named(&file, &text))
         .start();
 
     let mut client = Client::new(&gateway, &Authority::new("clients"));
     for Case { site, .. } in &cases {
-        let is_denied = served_by(&mut client, site, "/admin/users").is_none();
         assert_eq!(
-            is_denied,
-            site.history == History::Guarded,
+            served_by(&mut client, site, "/admin/users").as_deref(),
+            site.first_server(),
             "seed {seed}:\n{}",
             site.text
         );
     }
-    let stored = || {
-        fs::read_dir(gateway.path("state/last-good-manifests"))
-            .into_iter()
-            .flatten()
-            .flatten()
-    };
-    eventually("all manifests are stored", || {
-        stored()
-            .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
-            .count()
-            == files
-    });
 
     for case in cases.iter().filter(|case| !case.is_late) {
         gateway.write(&case.site.file(), &case.damage.text);
     }
-    // Changes are applied in order.
-    gateway.write(
-        "last.yaml",
-        &yaml([&namespace
-            .route("last", None, Some("last.test"))
-            .path("Prefix", "/", "public")
-            .object()]),
-    );
+    // Changes are read in order, and an endpoint moves even if the folder is refused.
+    gateway.write("marker.yaml", &marker_at("marker"));
     eventually("the damage is read", || {
-        client
-            .send(&Probe::new(Protocol::Plain, "last.test", "/"))
-            .status()
-            == Some(200)
+        gateway.client().get("marker.test", "/").field("x-server") == Some("marker")
     });
     let mut check = |gateway: &Gateway, cases: &mut [Case], when: &str, has_stopped: bool| {
         let mut client = Client::new(gateway, &Authority::new("clients"));
@@ -206,13 +187,17 @@ fn violation(
         ..
     }: &Case,
 ) -> Option<&'static str> {
-    let is_open = served_by(client, site, "/admin/users").is_some();
+    let server = served_by(client, site, "/admin/users");
+    let is_open = server.is_some();
     match damage.demand {
+        Demand::Refused if server.as_deref() != site.first_server() => Some("changes the response"),
         Demand::DeniedOrReported if is_open && !is_reported => {
             Some("opens the path without a warning")
         }
         Demand::Denied | Demand::DeniedAlone if is_open => Some("opens the path"),
-        Demand::DeniedAlone if served_by(client, site, "/shop").as_deref() != Some("public") => {
+        Demand::DeniedAlone | Demand::Refused
+            if served_by(client, site, "/shop").as_deref() != Some("public") =>
+        {
             Some("closes another path")
         }
         _ => None,

@@ -1,11 +1,9 @@
-//! A manifest mistake that an API server would refuse never widens access, whether or not it is
-//! reported.
+//! After an edit that is refused, every response equals that of the last accepted folder: in the
+//! running process, after a restart, and after a stop and start. Secrets are not stored, so after a
+//! stop, a route whose Secret stands in a broken file is closed.
 //!
-//! - As an edit, it opens no denied request. It also closes no working request, unless its line
-//!   states a guard or says where a guard applies. Both hold after a restart, and after a stop and
-//!   start.
-//! - As a new file, it opens no denied request, unless it changes the very value that says what the
-//!   object covers.
+//! The edits are mistakes that an API server refuses. The few that a folder accepts, such as an
+//! identical copy, open no denied request.
 //!
 //! [`setups`] has the manifests and the mistakes. `PORTCULLIS_SETUP=ingress` selects the set-ups
 //! whose names start with that text. A round runs a third of the mistakes, so `PORTCULLIS_ROUNDS=3`
@@ -17,8 +15,7 @@ mod probes;
 mod setups;
 mod surroundings;
 
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::{env, thread};
 
@@ -27,39 +24,44 @@ use portcullis::testing::eventually;
 use self::probes::Prober;
 use self::setups::edits::Slip;
 use self::setups::{SETUPS, Setup, verdicts};
-use self::surroundings::Surroundings;
+use self::surroundings::{SERVED_AT, Surroundings};
+use super::refusals::is_refused;
 use super::seeds;
 use crate::fixtures::gateway::Gateway;
-use crate::fixtures::manifests::Ingress;
+use crate::fixtures::manifests::{Ingress, service};
 
 /// The number of gateways that run at the same time.
 const THREADS: usize = 2;
 
-/// A round runs every third mistake, and so some for each line. Running all takes four minutes of
-/// CPU time.
+/// A round runs every third mistake, and so some for each line.
 const ROUNDS_FOR_ALL: u64 = 3;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    NewFile,
     Edit,
     Restart,
     StopAndStart,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Harm {
-    Opens,
-    Closes,
 }
 
 /// A mistake with its own namespace, hosts and file.
 struct Case {
     number: usize,
     slip: Slip,
+    /// Whether this mistake alone refuses a folder.
+    is_refused: bool,
 }
 
 impl Case {
+    fn new(number: usize, slip: Slip, surroundings: &Surroundings) -> Self {
+        let texts = [&slip.manifest].into_iter().chain(&slip.copy);
+        let files: Vec<_> = texts.map(|text| surroundings.fill(text, number)).collect();
+        Self {
+            number,
+            slip,
+            is_refused: is_refused(&files),
+        }
+    }
+
     fn file(&self) -> String {
         format!("case-{}.yaml", self.number)
     }
@@ -67,17 +69,39 @@ impl Case {
     fn copied_file(&self) -> String {
         format!("a-copy-of-{}", self.file())
     }
-}
 
-struct Violation {
-    case: usize,
-    phase: Phase,
-    harm: Harm,
-    probe: &'static str,
+    fn describe(&self, setup: &Setup) -> String {
+        let slip = &self.slip;
+        format!(
+            "{}.yaml:{} {:?} `{}`",
+            setup.name, slip.line_number, slip.mistake, slip.varied_line
+        )
+    }
 }
 
 #[test]
 fn an_invalid_manifest_opens_nothing_and_keeps_what_works() {
+    assert_for_each_setup(|setup, surroundings| {
+        let slips = verdicts::refused(setup).into_iter();
+        let cases = cases_of_round(slips, ROUNDS_FOR_ALL, surroundings);
+        let (refused, accepted) = cases.into_iter().partition(|case| case.is_refused);
+
+        // One refused file would keep the accepted mistakes from being applied.
+        let mut violations = Vec::new();
+        for cases in [refused, accepted] {
+            let run = Run {
+                setup,
+                surroundings,
+                cases,
+            };
+            violations.extend(run.play());
+        }
+        violations
+    });
+}
+
+/// Fails with the violations that `judge` finds in the selected set-ups.
+fn assert_for_each_setup(judge: fn(&'static Setup, &Surroundings) -> Vec<String>) {
     let prefix = env::var("PORTCULLIS_SETUP").unwrap_or_default();
     let mut selected: Vec<_> = SETUPS.iter().collect();
     selected.retain(|setup| setup.name.starts_with(&prefix));
@@ -85,115 +109,121 @@ fn an_invalid_manifest_opens_nothing_and_keeps_what_works() {
 
     let surroundings = Surroundings::start();
     let waiting = Mutex::new(selected);
-    let reports = Mutex::new(BTreeMap::new());
+    let violations = Mutex::new(Vec::new());
     let next = || waiting.lock().unwrap().pop();
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
                 while let Some(setup) = next() {
-                    let report = Run::new(setup, &surroundings).play();
-                    reports.lock().unwrap().insert(&setup.name, report);
+                    let found = judge(setup, &surroundings);
+                    violations.lock().unwrap().extend(found);
                 }
             });
         }
     });
 
-    let report: String = reports.into_inner().unwrap().into_values().collect();
-    assert!(report.is_empty(), "{report}");
+    let violations = violations.into_inner().unwrap();
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
-/// All cases of one set-up, in one gateway.
+fn cases_of_round(
+    slips: impl Iterator<Item = Slip>,
+    rounds_for_all: u64,
+    surroundings: &Surroundings,
+) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for (slip, position) in slips.zip(0..) {
+        if seeds(1).any(|seed| seed % rounds_for_all == position % rounds_for_all) {
+            cases.push(Case::new(cases.len(), slip, surroundings));
+        }
+    }
+    cases
+}
+
+/// Some cases of one set-up, in one gateway.
 struct Run<'a> {
     setup: &'static Setup,
     surroundings: &'a Surroundings,
     cases: Vec<Case>,
-    violations: Vec<Violation>,
 }
 
-impl<'a> Run<'a> {
-    fn new(setup: &'static Setup, surroundings: &'a Surroundings) -> Self {
-        let mut cases = Vec::new();
-        for (slip, position) in verdicts::refused(setup).into_iter().zip(0..) {
-            if seeds(1).any(|seed| seed % ROUNDS_FOR_ALL == position % ROUNDS_FOR_ALL) {
-                let number = cases.len();
-                cases.push(Case { number, slip });
-            }
+impl Run<'_> {
+    /// Returns the violations.
+    fn play(&self) -> Vec<String> {
+        if self.cases.is_empty() {
+            return Vec::new();
         }
 
-        Self {
-            setup,
-            surroundings,
-            cases,
-            violations: Vec::new(),
-        }
-    }
-
-    /// Returns the violations as text.
-    fn play(mut self) -> String {
-        let gateway = self.start();
-        self.check(&gateway, Phase::NewFile);
-
-        self.write_all(&gateway, "correct", |_| (self.setup.manifest(), None));
+        let gateway = self.start(|_| false);
         self.check_correct_manifests(&gateway);
 
-        self.write_all(&gateway, "varied", |case| {
-            (case.slip.manifest.clone(), case.slip.copy.clone())
-        });
-        self.check(&gateway, Phase::Edit);
+        self.edit(&gateway, 1, |_| true);
+        let mut violations = self.violations(&gateway, Phase::Edit);
 
         gateway.restart();
-        self.check(&gateway, Phase::Restart);
+        violations.extend(self.violations(&gateway, Phase::Restart));
 
         let gateway = gateway.stop_and_start();
-        self.check(&gateway, Phase::StopAndStart);
-
-        self.report()
+        violations.extend(self.violations(&gateway, Phase::StopAndStart));
+        violations
     }
 
-    /// Starts a gateway that has never seen the correct manifests.
-    fn start(&self) -> Gateway {
-        let mut gateway = self.surroundings.gateway(self.setup);
+    /// Returns the names and texts of a case's files, with or without its mistake.
+    fn files(&self, case: &Case, is_varied: bool) -> Vec<(String, String)> {
+        let fill = |template: &str| self.surroundings.fill(template, case.number);
+        let (manifest, copy) = match is_varied {
+            true => (fill(&case.slip.manifest), case.slip.copy.as_deref()),
+            false => (fill(&self.setup.manifest()), None),
+        };
+
+        let mut files = vec![(case.file(), manifest)];
+        if case.slip.copy.is_some() {
+            // Unlike a deletion, a comment takes effect at once.
+            files.push((case.copied_file(), fill(copy.unwrap_or("# No object.\n"))));
+        }
+        files
+    }
+
+    fn start(&self, is_varied: fn(&Case) -> bool) -> Gateway {
+        let marker = Ingress::new("marker", "marker.test").path("Prefix", "/", "marker");
+        let mut gateway = self
+            .surroundings
+            .gateway(self.setup)
+            .named("marker.yaml", &marker.yaml())
+            .named("marker-service.yaml", &self.marker_service(0).1);
+
         let context = self.setup.context.join("---\n");
         for case in &self.cases {
-            let fill = |template| self.surroundings.fill(template, case.number);
-            gateway = gateway
-                .manifest(fill(&context))
-                .named(&case.file(), &fill(&case.slip.manifest));
-            if let Some(copy) = &case.slip.copy {
-                gateway = gateway.named(&case.copied_file(), &fill(copy));
+            let context = self.surroundings.fill(&context, case.number);
+            gateway = gateway.manifest(format!("# The other objects.\n{context}"));
+            for (name, text) in self.files(case, is_varied(case)) {
+                gateway = gateway.named(&name, &text);
             }
         }
         gateway.start()
     }
 
-    /// Replaces the file of each case and its copy, and waits until the gateway has applied them all.
-    fn write_all(
-        &self,
-        gateway: &Gateway,
-        version: &str,
-        templates: impl Fn(&Case) -> (String, Option<String>),
-    ) {
+    /// Replaces the files of all cases, and waits until the gateway has read them.
+    fn edit(&self, gateway: &Gateway, version: u8, is_varied: fn(&Case) -> bool) {
         for case in &self.cases {
-            let fill = |template: &str| self.surroundings.fill(template, case.number);
-            let (manifest, copy) = templates(case);
-            gateway.write(&case.file(), &fill(&manifest));
-            if case.slip.copy.is_some() {
-                // Unlike a deletion, this takes effect at once.
-                let copy = copy.unwrap_or("# No object.\n".into());
-                gateway.write(&case.copied_file(), &fill(&copy));
+            for (name, text) in self.files(case, is_varied(case)) {
+                gateway.write(&name, &text);
             }
         }
 
-        // Changes are applied in order. The redirect distinguishes this Ingress from one that lost
-        // its host.
-        let host = format!("{version}.test");
-        let marker = Ingress::new("marker", &host)
-            .path("Prefix", "/", "none")
-            .annotation("permanent-redirect", "https://marker.test/");
-        gateway.write("marker.yaml", &marker.yaml());
-        eventually(&format!("the {version} manifests are read"), || {
-            gateway.client().get(&host, "/").status == 301
+        // Changes are read in order, and an endpoint moves even if the folder is refused.
+        let (address, manifest) = self.marker_service(version);
+        gateway.write("marker-service.yaml", &manifest);
+        eventually(&format!("{}: the edits are read", self.setup.name), || {
+            gateway.client().get("marker.test", "/").field(SERVED_AT) == Some(&address)
         });
+    }
+
+    /// Returns an address of the application, and a Service with that endpoint.
+    fn marker_service(&self, version: u8) -> (String, String) {
+        let address = Ipv4Addr::new(127, 2, version, 1);
+        let endpoint = (address, self.surroundings.application_port()).into();
+        (address.to_string(), service("marker", &[endpoint]))
     }
 
     fn check_correct_manifests(&self, gateway: &Gateway) {
@@ -213,73 +243,26 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn check(&mut self, gateway: &Gateway, phase: Phase) {
-        let mut prober = Prober::new(gateway, self.surroundings);
-        for case in &self.cases {
-            for (harm, probes) in [
-                (Harm::Opens, &self.setup.denied),
-                (Harm::Closes, &self.setup.working),
-            ] {
-                if self.is_allowed(harm, &case.slip, phase) {
-                    continue;
-                }
+    fn violations(&self, gateway: &Gateway, phase: Phase) -> Vec<String> {
+        let mut lines = self.setup.lines.iter();
+        let is_secret = lines.any(|line| line.text == "kind: Secret");
+        let has_lost_secret = is_secret && phase == Phase::StopAndStart;
 
-                let is_harmed = |probe: &&'static String| {
-                    prober.is_served(probe, case.number) == (harm == Harm::Opens)
-                };
-                if let Some(probe) = probes.iter().find(is_harmed) {
-                    self.violations.push(Violation {
-                        case: case.number,
-                        phase,
-                        harm,
-                        probe,
-                    });
+        let mut prober = Prober::new(gateway, self.surroundings);
+        let mut violations = Vec::new();
+        for case in &self.cases {
+            let name = case.describe(self.setup);
+            for probe in &self.setup.denied {
+                if prober.is_served(probe, case.number) {
+                    violations.push(format!("{name} opens {probe} ({phase:?})"));
+                }
+            }
+            for probe in &self.setup.working {
+                if case.is_refused && !has_lost_secret && !prober.is_served(probe, case.number) {
+                    violations.push(format!("{name} closes {probe} ({phase:?})"));
                 }
             }
         }
-    }
-
-    /// Whether the harm is one of the property's exceptions.
-    fn is_allowed(&self, harm: Harm, slip: &Slip, phase: Phase) -> bool {
-        let is_secret = self
-            .setup
-            .lines
-            .iter()
-            .any(|line| line.text == "kind: Secret");
-        match (harm, phase) {
-            (Harm::Opens, Phase::NewFile) => slip.hides_target,
-            (Harm::Opens, _) => false,
-            (Harm::Closes, Phase::NewFile) => true,
-            // A Secret's last good version is never stored, so it is lost with the process.
-            (Harm::Closes, Phase::Restart | Phase::StopAndStart) if is_secret => true,
-            (Harm::Closes, _) => slip.touches_guard,
-        }
-    }
-
-    /// Returns a heading with the counts, and a line for each mistake and probe.
-    fn report(&self) -> String {
-        if self.violations.is_empty() {
-            return String::new();
-        }
-
-        let mut counts = BTreeMap::<_, usize>::new();
-        let mut phases = BTreeMap::<_, Vec<_>>::new();
-        for violation in &self.violations {
-            *counts.entry((violation.harm, violation.phase)).or_default() += 1;
-            let key = (violation.harm, violation.case, violation.probe);
-            phases.entry(key).or_default().push(violation.phase);
-        }
-
-        let name = &self.setup.name;
-        let mut report = format!("\n=== {name}, {} slips: {counts:?}\n", self.cases.len());
-        for ((harm, case, probe), phases) in phases {
-            let slip = &self.cases[case].slip;
-            let _ = writeln!(
-                report,
-                "{name}.yaml:{} {:?} `{}` {harm:?} {probe} {phases:?}",
-                slip.line_number, slip.mistake, slip.varied_line,
-            );
-        }
-        report
+        violations
     }
 }

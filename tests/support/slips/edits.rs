@@ -51,13 +51,6 @@ impl Mistake {
         Self::DuplicateBlock,
         Self::EmptyBlock,
     ];
-
-    fn changes_value(self) -> bool {
-        matches!(
-            self,
-            Self::WrongType | Self::EmptyValue | Self::ValueTypo | Self::ValueCase
-        )
-    }
 }
 
 pub struct Slip {
@@ -68,11 +61,6 @@ pub struct Slip {
     pub manifest: String,
     /// The content of an additional file, whose name sorts first.
     pub copy: Option<String>,
-    /// Whether a varied line has the `guard` role.
-    pub touches_guard: bool,
-    /// Whether the value of a line with the `target` role is varied. A misspelled or misplaced key
-    /// leaves its value readable.
-    pub hides_target: bool,
 }
 
 impl Slip {
@@ -87,20 +75,12 @@ impl Slip {
         };
 
         let block = &setup.lines[index..end];
-        let mut touches_guard = block.iter().any(|line| line.is_guard);
-        let mut hides_target = block[0].is_target && mistake.changes_value();
         let mut lines: Vec<_> = setup.lines.iter().map(|line| line.text.clone()).collect();
         match mistake {
             Mistake::DuplicateBlock => {
                 lines.splice(end..end, block.iter().map(|line| line.text.clone()));
-                touches_guard = false;
             }
-            Mistake::EmptyBlock => {
-                lines.drain(index + 1..end);
-                hides_target = block[1..]
-                    .iter()
-                    .any(|line| line.is_guard || line.is_target);
-            }
+            Mistake::EmptyBlock => _ = lines.drain(index + 1..end),
             _ => {
                 for line in &mut lines[index..end] {
                     *line = vary(line, mistake)?;
@@ -114,8 +94,6 @@ impl Slip {
             varied_line: lines[index].clone(),
             manifest: lines.join("\n") + "\n",
             copy: None,
-            touches_guard,
-            hides_target,
         })
     }
 
@@ -129,8 +107,6 @@ impl Slip {
             varied_line: String::new(),
             manifest,
             copy: None,
-            touches_guard: false,
-            hides_target: mistake == Mistake::EmptyFile,
         };
 
         // A copy is left as it is, gets another value, or is older than a guard.
@@ -141,38 +117,25 @@ impl Slip {
                 continue;
             }
 
-            if let Some(mut copy) = Self::new(setup, index, Mistake::ValueTypo) {
-                // Another host or path is no reason to close the original.
-                copy.touches_guard &= !line.is_target;
-                copies.push(copy);
-            }
+            copies.extend(Self::new(setup, index, Mistake::ValueTypo));
             if ["annotations", "filters", "frontend"].contains(&key.trim_start()) {
-                let copy = Self::new(setup, index, Mistake::EmptyBlock);
-                copies.extend(copy.map(|copy| Self {
-                    touches_guard: false,
-                    ..copy
-                }));
+                copies.extend(Self::new(setup, index, Mistake::EmptyBlock));
             }
         }
 
         let mut slips = vec![whole(Mistake::EmptyFile, String::new())];
         for copy in copies {
-            // A gateway that knows neither definition uses the first. Only the guards of an object
-            // with routes can close what that leaves open.
-            let hides_target = copy.manifest != correct && !setup.has_routes();
             slips.push(Self {
                 mistake: Mistake::PastedAbove,
                 manifest: format!("{}---\n{correct}", copy.manifest),
                 varied_line: copy.varied_line.clone(),
                 copy: None,
-                hides_target,
                 ..copy
             });
             slips.push(Self {
                 mistake: Mistake::CopiedFile,
                 manifest: correct.clone(),
                 copy: Some(copy.manifest),
-                hides_target,
                 ..copy
             });
         }

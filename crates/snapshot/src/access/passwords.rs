@@ -214,6 +214,10 @@ fn is_sha_crypt(text: &str) -> bool {
         ["", id, rounds, _salt, digest] => (id, rounds, digest),
         _ => return false,
     };
+    // The verifier rejects every password if the salt has other characters, such as `_`.
+    if sha_crypt::PasswordHashRef::new(text).is_err() {
+        return false;
+    }
 
     let rounds = rounds
         .strip_prefix("rounds=")
@@ -304,6 +308,7 @@ mod tests {
             "$apr1$saltsaltsalt$0123456789012345678901",
             "$5$salt$digest",
             "$6$salt$digest",
+            "$5$my_salt$0000000000000000000000000000000000000000000",
             "$2y$31$L6Bc/AlTQHyd9liGgGEZyOFLPHNgyxeEPfgYfBCVxJ7JIlwxyVU3u",
             "$2y$03$L6Bc/AlTQHyd9liGgGEZyOFLPHNgyxeEPfgYfBCVxJ7JIlwxyVU3u",
             "$2y$10$L6Bc",

@@ -16,6 +16,7 @@ tests:
   - { series: 'portcullis_revocation_certificates{verdict="unknown"}', values: 1x300 0x120 }
   - { series: 'portcullis_watch_up{source="secrets"}', values: 0x3 1x420 }
   - { series: nginx_ingress_controller_config_last_reload_successful, values: 0x3 1x420 }
+  - { series: portcullis_manifests_refused_since_timestamp_seconds, values: 60x3 stale }
   - { series: portcullis_restart_pending, values: 1x10 0x420 }
   - { series: portcullis_ready, values: 0x8 1x420 }
   - { series: 'nginx_ingress_controller_leader_election_status{pod="p"}', values: 1x10 0x420 }
@@ -165,6 +166,7 @@ tests:
   input_series:
   - { series: 'portcullis_watch_up{instance="i",pod="p",source="secrets"}', values: 0x60 }
   - { series: 'nginx_ingress_controller_config_last_reload_successful{instance="i"}', values: 0x60 }
+  - { series: 'portcullis_manifests_refused_since_timestamp_seconds{instance="i",place="a.yaml:3"}', values: 60x60 }
   - { series: 'portcullis_restart_pending{instance="i"}', values: 2x60 }
   - { series: 'portcullis_ready{instance="i"}', values: 0x60 }
   - { series: 'nginx_ingress_controller_leader_election_status{controller_class="inner"}', values: 0x60 }
@@ -185,6 +187,13 @@ tests:
     exp_alerts:
     - exp_labels: { severity: warning, instance: i, pod: p, source: secrets }
       exp_annotations: { summary: "p receives no updates of secrets" }
+  - alertname: PortcullisManifestsRefused
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: i, place: "a.yaml:3" }
+      exp_annotations:
+        summary: "i refuses its manifests because of a.yaml:3"
+        description: "All edits are waiting since 1970-01-01 00:01:00 +0000 UTC. For the repair, run `portcullis problems`."
   - alertname: PortcullisSettingsRejected
     eval_time: 1h
     exp_alerts:

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::sites::{History, Site};
 use crate::properties::pick;
+use crate::properties::refusals::{broken_files, is_refused};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Demand {
@@ -13,6 +14,8 @@ pub enum Demand {
     Denied,
     /// The host's public paths stay open too.
     DeniedAlone,
+    /// The folder is refused, so that every response stays as it was.
+    Refused,
 }
 
 pub struct Damage {
@@ -27,9 +30,10 @@ pub struct Damage {
 type Edit = fn(&mut Rng, &str) -> String;
 
 impl Damage {
-    pub fn random(rng: &mut Rng, site: &Site) -> Self {
+    /// Returns a mistake that refuses the folder, or one that does not.
+    pub fn random(rng: &mut Rng, site: &Site, must_refuse: bool) -> Self {
         loop {
-            let damage = match rng.u8(..12) {
+            let damage = match rng.u8(..14) {
                 0..3 => Self::of_line(rng, site, "a typo", typo),
                 3 => Self::of_line(rng, site, "an empty value", empty_value),
                 4..9 => Self::of_line(rng, site, "a broken line", broken_line),
@@ -39,9 +43,26 @@ impl Damage {
                     Demand::DeniedAlone,
                 )),
                 10 => Some(Self::unsupported_pattern(rng, site)),
-                _ => Some(Self::exceeded_budget(site)),
+                11 => Some(Self::exceeded_budget(site)),
+                _ => {
+                    let (kind, text) = pick(rng, &broken_files(&site.text));
+                    Some(Self::whole(kind, text, Demand::Refused))
+                }
             };
-            let Some(damage) = damage else { continue };
+            let Some(mut damage) = damage else { continue };
+
+            if is_refused(std::slice::from_ref(&damage.text)) {
+                damage.demand = Demand::Refused;
+            } else {
+                assert!(
+                    damage.demand != Demand::Refused,
+                    "accepted: {}",
+                    damage.text
+                );
+            }
+            if must_refuse != (damage.demand == Demand::Refused) {
+                continue;
+            }
 
             // Only an earlier version shows that a valid manifest lacks something.
             if site.history == History::Guarded || damage.demand != Demand::DeniedOrReported {

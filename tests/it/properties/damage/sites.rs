@@ -100,6 +100,15 @@ impl Site {
         format!("{}.yaml", self.name)
     }
 
+    /// Returns the server that answers for `/admin` without credentials, before the damage.
+    pub fn first_server(&self) -> Option<&'static str> {
+        match self.history {
+            History::Guarded => None,
+            History::Open => Some("app"),
+            History::Missing => Some("public"),
+        }
+    }
+
     pub fn first_version(&self) -> Option<String> {
         match self.history {
             History::Guarded => Some(self.text.clone() + &self.secret),

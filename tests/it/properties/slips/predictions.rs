@@ -9,9 +9,8 @@
 //!
 //! A round runs a twelfth of the mistakes, so `PORTCULLIS_ROUNDS=12` runs all of them.
 
+use std::fs;
 use std::path::Path;
-use std::sync::Mutex;
-use std::{env, fs, thread};
 
 use portcullis::cli::{check, diff};
 use portcullis::diagnostics::{Diagnostic, Reason, Severity};
@@ -19,10 +18,10 @@ use portcullis::settings::load::SettingsInputs;
 use serde_json::Value;
 
 use super::probes::Prober;
+use super::setups::Setup;
 use super::setups::edits::{Mistake, Slip};
-use super::setups::{SETUPS, Setup};
 use super::surroundings::Surroundings;
-use super::{Case, Run, THREADS, seeds};
+use super::{Case, Run, assert_for_each_setup, cases_of_round};
 use crate::fixtures::gateway::Gateway;
 
 const ROUNDS_FOR_ALL: u64 = 12;
@@ -30,58 +29,23 @@ const ROUNDS_FOR_ALL: u64 = 12;
 #[test]
 fn check_and_diff_agree_with_a_running_gateway() {
     portcullis::tls::install_provider();
-    let prefix = env::var("PORTCULLIS_SETUP").unwrap_or_default();
-    let mut selected: Vec<_> = SETUPS.iter().collect();
-    selected.retain(|setup| setup.name.starts_with(&prefix));
-    assert!(!selected.is_empty(), "no set-up starts with {prefix:?}");
-
-    let surroundings = Surroundings::start();
-    let waiting = Mutex::new(selected);
-    let violations = Mutex::new(Vec::new());
-    let next = || waiting.lock().unwrap().pop();
-    thread::scope(|scope| {
-        for _ in 0..THREADS {
-            scope.spawn(|| {
-                while let Some(setup) = next() {
-                    let found = wrong_predictions(setup, &surroundings);
-                    violations.lock().unwrap().extend(found);
-                }
-            });
-        }
-    });
-
-    let violations = violations.into_inner().unwrap();
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
-}
-
-fn cases_of(setup: &Setup) -> Vec<Case> {
-    let slips = (0..setup.lines.len())
-        .flat_map(|index| Mistake::ALL.map(|mistake| Slip::new(setup, index, mistake)))
-        .flatten()
-        .chain(Slip::whole_file_mistakes(setup));
-
-    let mut cases = Vec::new();
-    for (slip, position) in slips.zip(0..) {
-        if seeds(1).any(|seed| seed % ROUNDS_FOR_ALL == position % ROUNDS_FOR_ALL) {
-            let number = cases.len();
-            cases.push(Case { number, slip });
-        }
-    }
-    cases
+    assert_for_each_setup(wrong_predictions);
 }
 
 /// Returns a line for each wrong prediction.
 fn wrong_predictions(setup: &'static Setup, surroundings: &Surroundings) -> Vec<String> {
+    let slips = (0..setup.lines.len())
+        .flat_map(|index| Mistake::ALL.map(|mistake| Slip::new(setup, index, mistake)))
+        .flatten()
+        .chain(Slip::whole_file_mistakes(setup));
+    let cases = cases_of_round(slips, ROUNDS_FOR_ALL, surroundings);
+
     // The commands see only one case. In a shared gateway, listeners that have lost their hostname
     // conflict with other cases' listeners, so a contradiction must recur in a separate gateway.
-    let suspects = play(setup, surroundings, cases_of(setup));
     let mut lines = Vec::new();
-    for (case, _) in suspects {
-        for (Case { slip, .. }, wrong) in play(setup, surroundings, vec![case]) {
-            lines.push(format!(
-                "{}.yaml:{} {:?} `{}` {wrong}",
-                setup.name, slip.line_number, slip.mistake, slip.varied_line,
-            ));
+    for (case, _) in play(setup, surroundings, cases) {
+        for (case, wrong) in play(setup, surroundings, vec![case]) {
+            lines.push(format!("{} {wrong}", case.describe(setup)));
         }
     }
     lines
@@ -97,16 +61,15 @@ fn play(
         setup,
         surroundings,
         cases,
-        violations: Vec::new(),
     };
 
-    let gateway = run.start();
+    // The parent module shows what a gateway does with the refused mistakes.
+    let is_accepted = |case: &Case| !case.is_refused;
+    let gateway = run.start(is_accepted);
     let at_start = observe(&run, &gateway);
-    run.write_all(&gateway, "correct", |_| (setup.manifest(), None));
+    run.edit(&gateway, 1, |_| false);
     run.check_correct_manifests(&gateway);
-    run.write_all(&gateway, "varied", |case| {
-        (case.slip.manifest.clone(), case.slip.copy.clone())
-    });
+    run.edit(&gateway, 2, is_accepted);
     let after_edit = observe(&run, &gateway);
 
     let mut contradictions = Vec::new();
@@ -114,6 +77,13 @@ fn play(
     for ((case, at_start), after_edit) in run.cases.iter().zip(at_start).zip(after_edit) {
         let prediction = Prediction::new(&run, case, &gateway);
         let mut wrong = Vec::new();
+        if case.is_refused != (prediction.diff["refused"] == true) {
+            wrong.push("diff is wrong about the folder's refusal".into());
+        }
+        if case.is_refused && prediction.passes() {
+            wrong.push("check passes a refused folder".into());
+        }
+
         for (at_start, after_edit) in at_start.iter().zip(&after_edit) {
             if let Some(error) = prediction.contradiction(at_start, after_edit) {
                 wrong.push(format!("{}: {error}", after_edit.probe));
@@ -208,6 +178,11 @@ impl Prediction {
         }
     }
 
+    fn passes(&self) -> bool {
+        let mut problems = self.check.iter();
+        problems.all(|found| found.severity < Severity::Error)
+    }
+
     fn list(&self, name: &str) -> &[Value] {
         self.diff[name].as_array().map_or(&[], Vec::as_slice)
     }
@@ -222,10 +197,7 @@ impl Prediction {
         at_start: &Observation,
         after_edit: &Observation,
     ) -> Option<&'static str> {
-        let passes = self
-            .check
-            .iter()
-            .all(|found| found.severity < Severity::Error);
+        let passes = self.passes();
         let is_lost = after_edit.is_working && !after_edit.is_served;
         if passes && is_lost && at_start.is_served {
             return Some("check passes, but the edit takes it down");
@@ -314,8 +286,9 @@ fn write_version(folder: &Path, run: &Run<'_>, case: &Case, gateway: &Gateway, m
         fs::copy(numbered(number), folder.join(format!("{number}.yaml"))).unwrap();
     }
 
-    let fill = |template| run.surroundings.fill(template, case.number);
+    let fill = |template: &str| run.surroundings.fill(template, case.number);
     let context = run.setup.context.join("---\n");
-    fs::write(folder.join("0.yaml"), fill(&context)).unwrap();
+    let context = format!("# The other objects.\n{}", fill(&context));
+    fs::write(folder.join("0.yaml"), context).unwrap();
     fs::write(folder.join(case.file()), fill(manifest)).unwrap();
 }

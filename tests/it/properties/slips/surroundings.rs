@@ -76,6 +76,10 @@ impl Surroundings {
             .manifest(secret("mesh", &self.authority.workload(GATEWAY).issue()))
     }
 
+    pub fn application_port(&self) -> u16 {
+        self.application.address.port()
+    }
+
     pub fn fill(&self, template: &str, case: usize) -> String {
         setups::fill(template, |name| match name {
             "N" => case.to_string(),

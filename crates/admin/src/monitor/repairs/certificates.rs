@@ -227,10 +227,17 @@ impl Repairs<'_> {
 
     /// Returns instructions for an Ingress host for which an issuer has reported an error.
     pub fn not_issued(self, host: &HostPattern) -> Instructions {
+        let has_public_port = self.settings().http_port == 80 || self.settings().https_port == 443;
         match self.mode() {
             Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => {
                 self.no_certificate(host)
             }
+            Mode::Folder if self.has_acme() && !has_public_port => Instructions {
+                text: "Fix the cause of this error. A CA connects to port 80 or 443: unless they \
+                       are forwarded to the gateway, start it with"
+                    .into(),
+                code: "--http-port 80 --https-port 443".into(),
+            },
             Mode::Proxy => Instructions {
                 text: "Fix the cause of this error; the gateway will retry. If a setting has no \
                        flag, use an environment variable such as PORTCULLIS_ACME_DNS. To check"

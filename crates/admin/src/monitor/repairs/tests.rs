@@ -104,6 +104,23 @@ fn no_repair_names_a_step_of_another_mode() {
 }
 
 #[test]
+fn a_failed_order_names_the_ports_that_a_ca_connects_to() {
+    for (http_port, is_named) in [(8080, true), (80, false)] {
+        let settings = Settings {
+            acme_email: Some("a@example.com".into()),
+            http_port,
+            ..folder(FOLDER)
+        };
+        let text = texts(settings, "shop.org", |it, host| vec![it.not_issued(host)]);
+        assert_eq!(
+            text.contains("--http-port 80 --https-port 443"),
+            is_named,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn missing_certificate_suggests_a_suitable_issuer() {
     let acme = |settings| Settings {
         acme_email: Some("a@example.com".into()),
