@@ -37,7 +37,11 @@ pub fn is_refused(manifests: &[String]) -> bool {
         pem_namespace: "default".into(),
         ca_reads_accounts: false,
     };
-    matches!(source.read().health, Some(SourceHealth::Refused(_)))
+    let Some(SourceHealth::Refused(refusal)) = source.read().health else {
+        return false;
+    };
+    assert!(!refusal.errors.is_empty(), "no error in {manifests:?}");
+    true
 }
 
 /// Returns what can become of a whole file. `text` must contain a quoted value.

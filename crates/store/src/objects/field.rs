@@ -355,6 +355,11 @@ impl Diagnostics {
         self.list.iter_mut().skip(mark.0)
     }
 
+    /// Returns whether there is an error since `mark`, or no room to report one.
+    pub(super) fn may_have_error_since(&mut self, mark: DiagnosticsMark) -> bool {
+        !self.has_room() || self.since(mark).any(|it| it.severity == Severity::Error)
+    }
+
     /// Replaces the effect `old` with `new` in the problems since `mark`.
     pub(super) fn revise(&mut self, mark: DiagnosticsMark, old: Effect, new: Effect) {
         for found in self.since(mark).filter(|found| found.effect == old) {

@@ -210,7 +210,9 @@ impl TypedDocument<'_> {
 
         // An API server has accepted the object, so its faulty parts count as unsupported.
         let is_accepted = self.provenance == Provenance::ApiServer;
-        if let Some(object) = sound.take_if(|_| is_accepted || !mistakes.has_errors()) {
+        // A decoder that can do without a faulty field turns its error into a warning.
+        let is_invalid = mistakes.has_errors() && diagnostics.may_have_error_since(start);
+        if let Some(object) = sound.take_if(|_| is_accepted || !is_invalid) {
             return DecodedDocument::Valid(object);
         }
 

@@ -28,6 +28,8 @@ pub(super) enum FieldProblem {
     Unsupported,
     /// A required field is missing. Decoders report this themselves if they need the field.
     Missing,
+    /// A field is missing that says what a policy applies to.
+    MissingTarget,
     /// An API server would reject the value, but it is served from a manifest folder, with a warning.
     Tolerated(String),
     /// A decoder has found and reported the problem.
@@ -246,7 +248,7 @@ impl FieldProblem {
                 Reason::UnsupportedValue,
                 "the field is not supported".into(),
             ),
-            Self::Missing => (
+            Self::Missing | Self::MissingTarget => (
                 Reason::MissingField,
                 format!("the {path} field is required"),
             ),
@@ -270,6 +272,7 @@ impl FieldProblem {
             Self::NotOneOf(values) => format!("is not one of {}", values.join("/")),
             Self::SplitItem(index) => format!("has a dash too many before item {index}"),
             Self::Null => "is null".into(),
+            Self::MissingTarget => "is missing".into(),
             Self::Unsupported => "is not supported".into(),
             Self::Missing | Self::Tolerated(_) | Self::Reported(..) => "is invalid".into(),
         }

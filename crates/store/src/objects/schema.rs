@@ -81,6 +81,8 @@ pub(super) enum FieldRole {
     Used,
     /// Without the field, the object would apply to other or more things than its author meant.
     Selects,
+    /// Without the field, a policy would apply to nothing.
+    Target,
     /// The field does not affect routing or access control.
     Harmless,
     /// The field is known, but not implemented. Unless it is empty, the part that contains it fails
@@ -113,6 +115,10 @@ const fn required(name: &'static str, shape: Shape) -> SchemaField {
 
 const fn selects(name: &'static str, shape: Shape) -> SchemaField {
     member(name, shape, FieldRole::Selects)
+}
+
+const fn target(name: &'static str, shape: Shape) -> SchemaField {
+    member(name, shape, FieldRole::Target).required()
 }
 
 const fn harmless(name: &'static str, shape: Shape) -> SchemaField {

@@ -209,7 +209,9 @@ fn check_members(map: &'static Map, mapping: &Field<'_>, outer: Place<'_>, found
             ..outer
         };
         match member.role {
-            FieldRole::Used | FieldRole::Selects => check_value(member.shape, &field, part, found),
+            FieldRole::Used | FieldRole::Selects | FieldRole::Target => {
+                check_value(member.shape, &field, part, found);
+            }
             FieldRole::Harmless => {
                 part.impact = MistakeImpact::Harmless;
                 check_value(member.shape, &field, part, found);
@@ -234,7 +236,11 @@ fn check_members(map: &'static Map, mapping: &Field<'_>, outer: Place<'_>, found
             value => value.is_none(),
         };
         if is_missing {
-            found.add(&mapping.member(member.name), FieldProblem::Missing);
+            let problem = match member.role {
+                FieldRole::Target => FieldProblem::MissingTarget,
+                _ => FieldProblem::Missing,
+            };
+            found.add(&mapping.member(member.name), problem);
         }
     }
 

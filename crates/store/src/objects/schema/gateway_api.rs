@@ -8,7 +8,7 @@ use super::formats::{
 };
 use super::{
     Element, FieldRole, Kind, Map, SchemaField, Shape, StringFormat, UnknownKeyPolicy, harmless,
-    map, member, required, unsupported, used,
+    map, member, required, target, unsupported, used,
 };
 use crate::annotations::tls::LISTENER_OPTIONS;
 use crate::objects::gateway::DEFAULT_CERTIFICATE;
@@ -171,7 +171,7 @@ const REFERENCE_GRANT: Shape = object!(
 
 const BACKEND_TLS_POLICY: Shape = object!(
     unsupported("options"),
-    required(
+    target(
         "targetRefs",
         List(&reference!(
             used("sectionName", NAME);

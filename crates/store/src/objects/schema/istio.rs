@@ -4,7 +4,9 @@
 use super::Shape::{Bool, Entries, List, Text};
 use super::formats::{KIND, METADATA, NAME_OR_EMPTY, SELECTING_LABELS, TEXTS, WORD};
 use super::formats::{by_port, document};
-use super::{Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, unsupported, used};
+use super::{
+    Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, target, unsupported, used,
+};
 
 pub(super) fn for_kind(kind: Kind) -> Option<Shape> {
     Some(match kind {
@@ -19,8 +21,8 @@ const SELECTOR: Shape = map!(Close: used("matchLabels", SELECTING_LABELS));
 
 const TARGET: Shape = map!(Close:
     used("group", NAME_OR_EMPTY),
-    required("kind", KIND),
-    required("name", WORD),
+    target("kind", KIND),
+    target("name", WORD),
     used("namespace", Text),
 );
 
