@@ -116,6 +116,7 @@ impl GatewayFixture {
             since: Rfc3339Time(Timestamp::EPOCH),
             last_error: None,
             stale_since: None,
+            refused: None,
         }];
         gateway.view.changes = ChangeCounts {
             dynamic: 5,

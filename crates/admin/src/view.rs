@@ -215,6 +215,7 @@ mod tests {
             since: Rfc3339Time(Timestamp::EPOCH),
             last_error,
             stale_since: None,
+            refused: None,
         }
     }
 

@@ -68,6 +68,7 @@ fn lost_watch_precedes_only_problems_it_explains() {
             since: Rfc3339Time(start + delay),
             last_error: Some("timed out".into()),
             stale_since: None,
+            refused: None,
         });
         state.monitor.configure(configuration, Affected::All);
         assert_eq!(reasons(&state, start + delay), expected, "{watch} {delay}");

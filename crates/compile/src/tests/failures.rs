@@ -5,8 +5,11 @@ use portcullis_base::message::Request;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::Event;
-use portcullis_store::objects::{Coverage, Ingress, Kind, Object};
+use portcullis_store::objects::{
+    Coverage, DocumentExtent, Element, Ingress, IngressPath, IngressRule, Kind, Object,
+};
 use portcullis_store::routes::guards::abbreviated;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::World;
@@ -37,10 +40,31 @@ fn beside_open(admin: Ingress) -> World {
 }
 
 impl World {
-    fn close(&mut self, refused: Object) {
-        let coverage = Coverage::of_routes(&refused).unwrap();
-        self.store.apply(Event::Close(coverage));
+    fn close(&mut self, kind: Kind, refused: &Value) {
+        let document = Element::deserialize(refused).unwrap();
+        let coverage = Coverage::read(kind, &document, "default", DocumentExtent::Whole);
+        self.store.apply(Event::Close(coverage.unwrap()));
         self.compile();
+    }
+
+    fn close_ingress(&mut self, refused: &Ingress) {
+        let path =
+            |it: &IngressPath| json!({ "path": it.path, "pathType": format!("{:?}", it.kind) });
+        let rule = |it: &IngressRule| {
+            let paths: Value = it.paths.iter().map(path).collect();
+            json!({ "host": it.host, "http": { "paths": paths } })
+        };
+        let rules: Value = refused.rules.iter().map(rule).collect();
+        let name = &refused.metadata.name;
+        let document = json!({
+            "metadata": {
+                "namespace": &*name.namespace,
+                "name": &*name.name,
+                "annotations": refused.metadata.annotations,
+            },
+            "spec": { "ingressClassName": refused.class, "rules": rules },
+        });
+        self.close(Kind::Ingress, &document);
     }
 
     fn has(&self, reason: &str) -> bool {
@@ -96,14 +120,14 @@ fn a_last_good_version_stays_unless_it_lacks_a_guard() {
         ),
     ] {
         let mut world = beside_open(old.clone());
-        world.close(refused.clone().object());
+        world.close_ingress(&refused);
         assert_eq!(
             ["/a", "/b"].map(|path| world.serves("a.test", path)),
             expected,
             "{old:?}\n{refused:?}"
         );
         assert_eq!(world.has("GuardNotApplied"), expected.contains(&CLOSED));
-        world.close(old.clone().object());
+        world.close_ingress(&old);
         assert_eq!(
             ["/a", "/b"].map(|path| world.serves("a.test", path)),
             [ADMIN, OPEN],
@@ -140,9 +164,9 @@ fn guarded_object_over_budget_fails_closed_until_it_fits() {
 #[test]
 fn same_batch_last_good_version_counts_while_over_budget() {
     let mut world = World::new([]);
-    let version = || guarded("/a").path("a.test", "/[a-z]+", "admin").object();
-    world.store.apply(Event::Apply(version()));
-    world.close(version());
+    let version = guarded("/a").path("a.test", "/[a-z]+", "admin");
+    world.store.apply(Event::Apply(version.clone().object()));
+    world.close_ingress(&version);
     assert_eq!(world.serves("a.test", "/a"), ADMIN);
 }
 
@@ -153,9 +177,9 @@ fn refused_version_uses_its_class_or_the_previous_one() {
         ..ingress
     };
     let mut world = beside_open(of_class(Some("portcullis"), guarded("/a")));
-    world.close(of_class(None, guarded("/a")).object());
+    world.close_ingress(&of_class(None, guarded("/a")));
     assert_eq!(world.serves("a.test", "/a"), ADMIN);
-    world.close(of_class(Some("other"), guarded("/a")).object());
+    world.close_ingress(&of_class(Some("other"), guarded("/a")));
     assert_eq!(world.serves("a.test", "/a"), OPEN);
 }
 
@@ -235,20 +259,22 @@ fn auth_filter() -> Value {
     json!([{ "type": "ExternalAuth", "externalAuth": { "protocol": "HTTP", "backendRef": { "name": "web", "port": 80 } } }])
 }
 
-fn route(kind: Kind, name: &str, matched: &Value, filters: &Value) -> Object {
+fn route_document(name: &str, matched: &Value, filters: &Value) -> Value {
     let rule = json!({ "matches": [matched], "filters": filters, "backendRefs": [{ "name": "web", "port": 80 }] });
-    decoded(
-        kind,
-        &json!({ "metadata": { "name": name }, "spec": { "parentRefs": [{ "name": "web" }], "rules": [rule] } }),
-    )
+    json!({ "metadata": { "name": name }, "spec": { "parentRefs": [{ "name": "web" }], "rules": [rule] } })
+}
+
+fn route(kind: Kind, name: &str, matched: &Value, filters: &Value) -> Object {
+    decoded(kind, &route_document(name, matched, filters))
+}
+
+fn gateway_document(hostname: Option<&str>, filters: &Value) -> Value {
+    let listener = json!({ "name": "http", "protocol": "HTTP", "port": 80, "hostname": hostname, "filters": { "requests": filters } });
+    json!({ "metadata": { "name": "web" }, "spec": { "gatewayClassName": "web", "listeners": [listener] } })
 }
 
 fn gateway(hostname: Option<&str>, filters: &Value) -> Object {
-    let listener = json!({ "name": "http", "protocol": "HTTP", "port": 80, "hostname": hostname, "filters": { "requests": filters } });
-    object(
-        Kind::Gateway,
-        json!({ "gatewayClassName": "web", "listeners": [listener] }),
-    )
+    decoded(Kind::Gateway, &gateway_document(hostname, filters))
 }
 
 /// The open route `a` takes precedence among equal matches.
@@ -357,14 +383,8 @@ fn an_invalid_match_with_a_guard_keeps_its_precedence() {
 
 #[test]
 fn a_filter_of_a_refused_route_counts_for_its_own_matches() {
-    let version = |path, filters: &Value| {
-        route(
-            Kind::HttpRoute,
-            "b",
-            &json!({ "path": { "value": path } }),
-            filters,
-        )
-    };
+    let version =
+        |path, filters: &Value| route_document("b", &json!({ "path": { "value": path } }), filters);
     let (none, auth) = (Value::Null, auth_filter());
     for (old, refused, expected) in [
         (version("/a", &auth), version("/a", &auth), [200, 200, 200]),
@@ -372,8 +392,8 @@ fn a_filter_of_a_refused_route_counts_for_its_own_matches() {
         (version("/a", &auth), version("/b", &auth), [503, 503, 200]),
     ] {
         let mut world = with_open_route(Kind::HttpRoute, &json!({}));
-        world.apply([old]);
-        world.close(refused);
+        world.apply([decoded(Kind::HttpRoute, &old)]);
+        world.close(Kind::HttpRoute, &refused);
         assert_eq!(
             ["/a", "/b", "/c"].map(|path| status(&world, path)),
             expected
@@ -384,12 +404,12 @@ fn a_filter_of_a_refused_route_counts_for_its_own_matches() {
 #[test]
 fn a_filter_of_a_refused_gateway_closes_its_listener() {
     let mut world = with_open_route(Kind::HttpRoute, &json!({}));
-    world.close(gateway(None, &Value::Null));
+    world.close(Kind::Gateway, &gateway_document(None, &Value::Null));
     assert_eq!(status(&world, "/"), 200);
-    world.close(gateway(None, &auth_filter()));
+    world.close(Kind::Gateway, &gateway_document(None, &auth_filter()));
     assert_eq!(status(&world, "/"), 500);
     world.apply([gateway(None, &auth_filter())]);
-    world.close(gateway(None, &auth_filter()));
+    world.close(Kind::Gateway, &gateway_document(None, &auth_filter()));
     assert_eq!(
         (status(&world, "/"), world.has("GuardRemoved")),
         (200, false)
@@ -397,7 +417,7 @@ fn a_filter_of_a_refused_gateway_closes_its_listener() {
     world.apply([gateway(Some("a.test"), &auth_filter())]);
     assert!(world.has("GuardRemoved"));
     world.delete(Kind::Gateway, "default", "web");
-    world.close(gateway(None, &Value::Null));
+    world.close(Kind::Gateway, &gateway_document(None, &Value::Null));
     assert_eq!(
         (status(&world, "/"), world.has("GuardRemoved")),
         (500, false)

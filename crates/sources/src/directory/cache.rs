@@ -75,7 +75,10 @@ pub enum StoredVersion {
 impl ManifestCache {
     /// Lists the entries for `roots` below `store`, and starts the writer thread.
     pub fn open(store: &Path, roots: &Arc<SourceRoots>) -> (Self, StoredManifests) {
-        let paths = roots.paths().iter().map(|it| it.as_os_str().as_encoded_bytes());
+        let paths = roots
+            .paths()
+            .iter()
+            .map(|it| it.as_os_str().as_encoded_bytes());
         let name = short_digest(&Vec::from_iter(paths).join(&0));
         let folder = store.join(format!("{name:032x}"));
         state_files::remove_abandoned_drafts(&folder, |_| false);
@@ -83,7 +86,9 @@ impl ManifestCache {
         let index = read_index(&folder);
         let mark = read_mark(&folder);
         let (folder_of_stored, stored, kind) = match mark {
-            Some((sum, _)) if sum == checksum(&index) => (&*folder, index.clone(), StoredKind::Whole),
+            Some((sum, _)) if sum == checksum(&index) => {
+                (&*folder, index.clone(), StoredKind::Whole)
+            }
             None if index.is_empty() => (store, read_index(store), StoredKind::OfVersion06),
             _ => (&*folder, index.clone(), StoredKind::Partial),
         };
@@ -163,7 +168,10 @@ impl StoredManifests {
     }
 
     /// Returns the remaining manifests below `roots`, and whether all entries could be read.
-    pub fn take_remaining(&mut self, roots: &SourceRoots) -> (Vec<(PathBuf, Arc<SecretText>)>, bool) {
+    pub fn take_remaining(
+        &mut self,
+        roots: &SourceRoots,
+    ) -> (Vec<(PathBuf, Arc<SecretText>)>, bool) {
         let mut manifests = Vec::new();
         let mut is_readable = true;
         for (key, version) in mem::take(&mut self.index) {
@@ -220,7 +228,9 @@ fn path_key(path: &Path) -> CacheDigest {
 
 /// Returns a digest of `index` that does not depend on its order.
 fn checksum(index: &CacheIndex) -> CacheDigest {
-    let entries = index.iter().map(|(key, version)| (key | 1).wrapping_mul(*version));
+    let entries = index
+        .iter()
+        .map(|(key, version)| (key | 1).wrapping_mul(*version));
     entries.fold(0, CacheDigest::wrapping_add)
 }
 
@@ -229,7 +239,9 @@ fn checksum(index: &CacheIndex) -> CacheDigest {
 fn file(folder: &Path, name: &str) -> StateFile {
     let store = folder.parent().unwrap_or(folder);
     let name = Path::new(folder.file_name().unwrap_or_default()).join(name);
-    StateFile::in_store(store, name).unsynced().at_most(MAX_SIZE)
+    StateFile::in_store(store, name)
+        .unsynced()
+        .at_most(MAX_SIZE)
 }
 
 fn entry(folder: &Path, key: CacheDigest, version: CacheDigest) -> StateFile {
@@ -237,7 +249,9 @@ fn entry(folder: &Path, key: CacheDigest, version: CacheDigest) -> StateFile {
 }
 
 fn read_entry(folder: &Path, key: CacheDigest, version: CacheDigest) -> Option<(PathBuf, String)> {
-    entry(folder, key, version).load(|content| decode(&content)).whole()
+    entry(folder, key, version)
+        .load(|content| decode(&content))
+        .whole()
 }
 
 /// Returns the checksum and the first root of the configuration in `folder`.

@@ -21,8 +21,8 @@ use portcullis_store::manifest::documents_if;
 use portcullis_store::near_misses;
 use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{
-    Coverage, DecodedDocument, Diagnostics, Element, Kind, Metadata, Object, ObjectName, PairFields,
-    Provenance, ReadyPolicy, Secret, Unknown,
+    Coverage, DecodedDocument, Diagnostics, Element, Kind, Metadata, Object, ObjectName,
+    PairFields, Provenance, ReadyPolicy, Secret, Unknown,
 };
 use zeroize::Zeroizing;
 
@@ -109,8 +109,15 @@ impl DecodedFiles {
 
     /// Returns the ID, digest and line of each object.
     pub fn definitions(&self) -> impl Iterator<Item = ((Kind, ObjectName), u64, Option<u64>)> {
-        let objects = self.objects.iter().map(|it| (it.id(), it.digest, Some(it.line)));
-        objects.chain(self.covered.iter().map(|(it, digest)| (it.id(), *digest, None)))
+        let objects = self
+            .objects
+            .iter()
+            .map(|it| (it.id(), it.digest, Some(it.line)));
+        objects.chain(
+            self.covered
+                .iter()
+                .map(|(it, digest)| (it.id(), *digest, None)),
+        )
     }
 }
 
@@ -177,7 +184,9 @@ pub fn decode_accepted(unit: &FileGroup, text: &str, hasher: &impl BuildHasher) 
     let repeated = take(&mut content.repeated).into_iter().map(|it| it.object);
     let mut unused = Vec::from_iter(repeated.filter(is_over_budget).map(Event::Apply));
     let ids: HashSet<_> = content.objects.iter().map(DefinedObject::id).collect();
-    let covered = content.covered.extract_if(.., |(it, _)| ids.contains(&it.id()));
+    let covered = content
+        .covered
+        .extract_if(.., |(it, _)| ids.contains(&it.id()));
     unused.extend(covered.map(|(coverage, _)| Event::Close(coverage)));
 
     content.has_older_objects = !unused.is_empty();
@@ -296,7 +305,10 @@ pub fn decode_documents(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles
     let mut manifest = ManifestDecoder::new(hasher);
     let message = "the text is not UTF-8: restore or decrypt the file, or save it as UTF-8";
     let line = line as u64 + 1;
-    manifest.reject_with(at_line(file_error(Reason::NotUtf8, message.into()), line), line);
+    manifest.reject_with(
+        at_line(file_error(Reason::NotUtf8, message.into()), line),
+        line,
+    );
     manifest.into_content()
 }
 
@@ -318,7 +330,11 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> DecodedFiles {
     // This filter sees each document's text before it is parsed, and skips a document that has
     // crashed an earlier process.
     let mut refused = Vec::new();
-    let filter = |line, text| admit(text).map_err(|refusal| refused.push((line, refusal))).ok();
+    let filter = |line, text| {
+        admit(text)
+            .map_err(|refusal| refused.push((line, refusal)))
+            .ok()
+    };
     for (index, document) in documents_if(text, filter).enumerate() {
         manifest.current.document = index;
         manifest.text = document.text;
@@ -364,7 +380,7 @@ fn admit(text: &str) -> Result<Option<crash_marks::CrashMark>, RefusedVersion> {
 
 /// Documents below this size in bytes are always parsed. A refusal is more precise after parsing,
 /// when the object is known.
-const MIN_REFUSED_TEXT: usize = 16 << 10;
+pub(super) const MIN_REFUSED_TEXT: usize = 16 << 10;
 
 /// Collects the objects and the problems of one manifest, document by document.
 struct ManifestDecoder<'a, H> {
@@ -481,7 +497,10 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
 
     /// Reports a document that cannot be identified, for example because it is truncated.
     fn reject(&mut self, line: u64, reason: Reason, message: String) {
-        self.reject_with(file_error(reason, message).with_position(self.position()), line);
+        self.reject_with(
+            file_error(reason, message).with_position(self.position()),
+            line,
+        );
     }
 
     fn reject_with(&mut self, error: Diagnostic, line: u64) {
@@ -515,9 +534,13 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
             Err(refused) => {
                 // The digest differs from the object's, so that it is applied when a refusal ends.
                 let digest = self.hasher.hash_one(("refused", element));
-                self.content.covered.extend(refused.covers.map(|it| (it, digest)));
+                self.content
+                    .covered
+                    .extend(refused.covers.map(|it| (it, digest)));
                 self.content.refusals.extend(refused.refusal);
-                return self.diagnostics.push(refused.diagnostic.with_position(self.position()));
+                return self
+                    .diagnostics
+                    .push(refused.diagnostic.with_position(self.position()));
             }
         };
 
@@ -539,7 +562,10 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         if near_misses::is_damaged_kind(api_version, kind, element) {
             let (reason, message) = match advice {
                 Some(advice) => (Reason::UnknownKind, advice),
-                None => (Reason::NotAnObject, format!("the kind {} is misspelled or cut off", quoted(kind))),
+                None => (
+                    Reason::NotAnObject,
+                    format!("the kind {} is misspelled or cut off", quoted(kind)),
+                ),
             };
             self.reject(line, reason, in_document(&message));
         } else if let Some(policy) = ForeignPolicy::recognize(api_version, kind, element) {
@@ -552,7 +578,8 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         } else if let Some(advice) = advice {
             let message = in_document(&advice);
             let warning = Diagnostic::general(Severity::Warning, "", Reason::UnknownKind, message);
-            self.diagnostics.push(warning.with_position(self.position()));
+            self.diagnostics
+                .push(warning.with_position(self.position()));
         } else if self.unknown.contains(&unknown) {
             // Each kind is reported once.
         } else if self.unknown.len() >= MAX_PER_FILE {
@@ -602,7 +629,11 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
     /// Records an object. Returns whether this is its first definition.
     fn define(&mut self, line: u64, element: &Element<'_>, object: Object) -> bool {
         let digest = self.hasher.hash_one(element);
-        let defined = DefinedObject { object, digest, line };
+        let defined = DefinedObject {
+            object,
+            digest,
+            line,
+        };
         let (kind, name) = defined.id();
         match self.seen.insert(defined.id(), digest) {
             None => {
@@ -616,7 +647,11 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         let message = format!("the document at line {line} defines it again: rename or remove one");
         let object = ObjectRef::new(kind, &name);
         let error = Diagnostic::new(Severity::Error, object, "", Reason::Duplicate, message);
-        self.diagnostics.push(error.with_effect(Effect::Refused).with_position(self.position()));
+        self.diagnostics.push(
+            error
+                .with_effect(Effect::Refused)
+                .with_position(self.position()),
+        );
         self.content.error_line.get_or_insert(line);
         self.content.repeated.push(defined);
         false
@@ -628,7 +663,10 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
 fn lines_before(field: &str, document: &str) -> u64 {
     let key = format!("{}:", field.rsplit('.').next().unwrap_or_default());
     let starts_with_key = |line: &str| line.trim_start_matches([' ', '-']).starts_with(&key);
-    let mut found = document.lines().zip(0..).filter(|(line, _)| starts_with_key(line));
+    let mut found = document
+        .lines()
+        .zip(0..)
+        .filter(|(line, _)| starts_with_key(line));
     match (found.next(), found.next()) {
         (Some((_, index)), None) => index,
         _ => 0,

@@ -39,10 +39,12 @@ impl<K: Clone + Eq + Hash> Definitions<K> {
         if all.is_empty() {
             return all.push((place.clone(), digest));
         }
-        all.edit(|all| match all.binary_search_by(|(other, _)| other.cmp(place)) {
-            Ok(position) => all[position].1 = digest,
-            Err(position) => all.insert(position, (place.clone(), digest)),
-        });
+        all.edit(
+            |all| match all.binary_search_by(|(other, _)| other.cmp(place)) {
+                Ok(position) => all[position].1 = digest,
+                Err(position) => all.insert(position, (place.clone(), digest)),
+            },
+        );
     }
 
     pub fn remove(&mut self, key: &K, place: &Arc<RankedFileGroup>) {

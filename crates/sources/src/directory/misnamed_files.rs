@@ -77,8 +77,8 @@ fn unread_manifest(file: &Path) -> Option<Diagnostic> {
         let mut lines = bytes.split(|byte| *byte == b'\n');
         lines.any(|line| line.starts_with(key.as_bytes()))
     };
-    let is_manifest = has_key("kind:")
-        && (has_key("sites:") || has_key("apiVersion:") && has_key("metadata:"));
+    let is_manifest =
+        has_key("kind:") && (has_key("sites:") || has_key("apiVersion:") && has_key("metadata:"));
     is_manifest.then(|| rename_to(&format!("{name}.yaml")))
 }
 

@@ -50,11 +50,21 @@ fn visit_objects(
     }
 
     let (implied_version, implied_kind) = list.unzip();
-    let text = |key, implied| element.get_str(key).or(implied).unwrap_or_default().to_owned();
-    let (version, kind) = (text("apiVersion", implied_version), text("kind", implied_kind));
+    let text = |key, implied| {
+        element
+            .get_str(key)
+            .or(implied)
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let (version, kind) = (
+        text("apiVersion", implied_version),
+        text("kind", implied_kind),
+    );
     if (&*version, &*kind) == ("v1", "Endpoints") {
         let implied = Some(("discovery.k8s.io/v1", "EndpointSlice"));
-        return endpoints::slices(element).for_each(|mut it| visit_objects(&mut it, implied, visit));
+        return endpoints::slices(element)
+            .for_each(|mut it| visit_objects(&mut it, implied, visit));
     }
 
     // Other implementations' policies count too, because they can make routes fail closed.
@@ -82,7 +92,13 @@ fn visit_objects(
 /// Returns whether version 0.6 may have closed routes for `text`, because it seems to have a guard
 /// that its `stored` version lacks, or to have one in another place. Only words are compared.
 pub(super) fn may_add_guard(text: &str, stored: &str) -> bool {
-    const OTHER_GUARDS: [&str; 5] = ["Auth", "Policy", "frontend", "ingress.kubernetes.io/", OWN_PREFIX];
+    const OTHER_GUARDS: [&str; 5] = [
+        "Auth",
+        "Policy",
+        "frontend",
+        "ingress.kubernetes.io/",
+        OWN_PREFIX,
+    ];
 
     let guards = rows().filter(|row| row.is_guard()).map(|row| row.name);
     let mut is_guarded = false;

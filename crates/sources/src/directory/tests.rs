@@ -3,8 +3,10 @@ mod links;
 mod properties;
 mod reading;
 mod ready_policies;
+mod refused;
 mod roots;
 mod saved_files;
+mod simulated;
 mod unreadable;
 
 use std::collections::BTreeMap;
@@ -558,74 +560,6 @@ async fn lasting_mismatch_is_reported_and_old_pair_served() {
     fixture
         .until("the repair", |fixture| {
             fixture.serial("shop") == "03" && fixture.reasons().is_empty()
-        })
-        .await;
-}
-
-#[tokio::test]
-async fn first_definition_is_used_until_it_is_removed() {
-    let mut fixture = Fixture::start(|folder| {
-        fs::write(folder.join("a.yaml"), config_map("same", "first")).unwrap();
-        fs::write(folder.join("b.yaml"), config_map("same", "second")).unwrap();
-    })
-    .await;
-    assert_eq!(fixture.data("same"), Some("first"));
-    assert_eq!(
-        fixture.diagnostics.keys().cloned().collect::<Vec<_>>(),
-        [fixture.path("b.yaml")]
-    );
-    assert_eq!(fixture.reasons(), ["Duplicate"]);
-    assert_eq!(fixture.origin("same"), Some(fixture.path("a.yaml")));
-    fs::remove_file(fixture.path("a.yaml")).unwrap();
-    fixture
-        .until("the second", |fixture| {
-            fixture.data("same") == Some("second") && fixture.reasons().is_empty()
-        })
-        .await;
-    assert_eq!(fixture.origin("same"), Some(fixture.path("b.yaml")));
-    rename_into(&fixture.path("a.yaml"), &config_map("same", "third"));
-    fixture
-        .until("the report", |fixture| fixture.reasons() == ["Duplicate"])
-        .await;
-    assert_eq!(fixture.data("same"), Some("second"));
-    assert_eq!(fixture.origin("same"), Some(fixture.path("b.yaml")));
-    assert!(
-        !fixture.log.iter().any(|line| line.starts_with("delete")),
-        "{:?}",
-        fixture.log
-    );
-}
-
-#[tokio::test]
-async fn duplicates_name_the_definition_in_use() {
-    let files = ["a.yaml", "b.yaml", "c.yaml"];
-    let mut fixture = Fixture::start(|folder| {
-        files
-            .iter()
-            .for_each(|file| fs::write(folder.join(file), config_map("same", file)).unwrap());
-    })
-    .await;
-    let named = |fixture: &Fixture, first: &str| {
-        let message = format!("{} is in use", fixture.path(first).display());
-        fixture
-            .diagnostics
-            .values()
-            .flatten()
-            .filter(|diagnostic| diagnostic.message().contains(&message))
-            .count()
-    };
-    assert_eq!(named(&fixture, "a.yaml"), 2);
-    fs::remove_file(fixture.path("a.yaml")).unwrap();
-    fixture
-        .until("the third to name the second", |fixture| {
-            named(fixture, "b.yaml") == 1
-        })
-        .await;
-    assert_eq!(fixture.reasons(), ["Duplicate"]);
-    rename_into(&fixture.path("a.yaml"), &config_map("same", "again"));
-    fixture
-        .until("both to name the second", |fixture| {
-            named(fixture, "b.yaml") == 2
         })
         .await;
 }

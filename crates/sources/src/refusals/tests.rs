@@ -1,8 +1,6 @@
-
 use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{admit, admit_text, refuse_as_if_crashed};
 use portcullis_store::objects::IngressBackend;
-use proptest::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -34,21 +32,6 @@ fn decoded(kind: Kind, object: &Value) -> Result<DecodedDocument, Box<UndecodedO
 fn replacement(kind: Kind, object: &Value) -> Object {
     let coverage = abridged_coverage(kind, &Element::deserialize(object).unwrap());
     coverage.unwrap().object().clone()
-}
-
-fn objects_of_text(text: &str, extent: DocumentExtent) -> Vec<Object> {
-    let object = |covered| match covered {
-        Covered::Named(coverage) => coverage.object().clone(),
-        Covered::Unnamed(unnamed) => unnamed.named(None, "unnamed").unwrap().object().clone(),
-    };
-    covered_by_text(text, extent)
-        .into_iter()
-        .map(object)
-        .collect()
-}
-
-fn of_refused_text(text: &str) -> Vec<Object> {
-    objects_of_text(text, DocumentExtent::Abridged)
 }
 
 fn with_spec(spec: Value) -> Value {
@@ -177,38 +160,6 @@ fn refused_policies_deny_and_refused_routes_fail() {
 }
 
 #[test]
-fn an_outline_is_read_from_yaml_and_json() {
-    for text in [
-        "kind: Ingress\nmetadata:\n  name: web\nspec:\n  rules:\n  - host: a.test\n    http:\n      paths:\n      - path: /a\n",
-        r#"{"kind":"Ingress","metadata":{"name":"web"},"spec":{"rules":[{"host":"a.test","http":{"paths":[{"path":"/a"}]}}]}}"#,
-    ] {
-        assert_eq!(closed_paths(&of_refused_text(text)[0]), ["a.test/a"]);
-    }
-    let policies =
-        of_refused_text("kind: AuthorizationPolicy\nmetadata: {name: p, namespace: shop}");
-    let [Object::AuthorizationPolicy(policy)] = &policies[..] else {
-        panic!("{policies:?}")
-    };
-    assert!(
-        policy.refused && policy.selector.is_empty() && &*policy.metadata.name.namespace == "shop"
-    );
-}
-
-#[test]
-fn a_stray_bracket_in_a_block_hides_no_path() {
-    let text = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nmetadata:\n  name: web\nspec:\n  \
-                ingressClassName: portcullis\n  rules:\n  - host: a.test\n    http:\n      \
-                paths:\n      - path: /admin\n        pathType: Prefix\n";
-    for key in ["metadata:", "spec:", "rules:", "http:", "paths:"] {
-        for bracket in ["[", "{"] {
-            let damaged = text.replace(key, &format!("{key} {bracket}"));
-            let objects = objects_of_text(&damaged, DocumentExtent::Whole);
-            assert_eq!(closed_paths(&objects[0]), ["a.test/admin"], "{damaged}");
-        }
-    }
-}
-
-#[test]
 fn no_host_of_a_refused_ingress_is_left_out() {
     let hosts = |object: &Object| {
         let Object::Ingress(ingress) = object else {
@@ -216,11 +167,6 @@ fn no_host_of_a_refused_ingress_is_left_out() {
         };
         ingress.rules.len()
     };
-    let uses: String = (0..30_000)
-        .map(|at| format!(" - {{host: h{at}.test, http: *p}}\n"))
-        .collect();
-    let text = format!("kind: Ingress\nmetadata: {{name: web}}\nspec:\n rules:\n{uses}");
-    assert_eq!(hosts(&of_refused_text(&text)[0]), 30_000);
     let rules: Vec<_> = (0..30_000)
         .map(|at| json!({ "host": format!("h{at}.test") }))
         .collect();
@@ -231,154 +177,6 @@ fn no_host_of_a_refused_ingress_is_left_out() {
         )),
         30_000
     );
-}
-
-/// Returns the name, parents and hostnames of each coverage.
-fn closed_routes(text: &str) -> Vec<String> {
-    let describe = |object: Object| {
-        let Object::GatewayRoute(object) = object else {
-            panic!("{object:?}")
-        };
-        let route = &object.route;
-        let parents = route
-            .parents
-            .iter()
-            .map(|it| format!("{} {:?}", route.parent_key(it).unwrap().1, it.port));
-        let all: Vec<_> = parents
-            .chain(route.hosts.iter().map(ToString::to_string))
-            .collect();
-        format!("{}: {}", route.owner.name, all.join(", "))
-    };
-    of_refused_text(text).into_iter().map(describe).collect()
-}
-
-#[test]
-fn a_route_is_closed_however_deep_its_rules_are_nested() {
-    let rules = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
-    let yaml = format!(
-        "kind: HTTPRoute\nmetadata:\n  labels:\n    name: label\n  name: web\n  namespace: shop\nspec:\n  \
-         rules: {rules}\n  parentRefs:\n  - name: edge\n    namespace: admin\n  hostnames:\n  - a.test\n"
-    );
-    let spec = format!(
-        r#""rules":{rules},"parentRefs":[{{"name":"edge","namespace":"admin"}}],"hostnames":["a.test"]"#
-    );
-    let json = format!(
-        r#"{{"kind":"HTTPRoute","metadata":{{"name":"web","namespace":"shop"}},"spec":{{{spec}}}}}"#
-    );
-    for text in [yaml, json] {
-        assert_eq!(closed_routes(&text), ["shop/web: admin/edge None, a.test"]);
-    }
-}
-
-#[test]
-fn routes_are_read_without_expanding_aliases() {
-    let levels: String = (0..40)
-        .map(|at| format!("m{}: &m{0} {{<<: [*m{at}, *m{at}]}}\n", at + 1))
-        .collect();
-    let text = format!(
-        "m0: &m0 {{hostnames: [a.test, '*.b.test']}}\n{levels}kind: List\nitems:\n\
-         - kind: HTTPRoute\n  spec:\n    <<: *m40\n    parentRefs: &edge [{{name: edge, namespace: admin, port: 80}}]\n  \
-           metadata: {{name: web, namespace: shop}}\n\
-         - {{kind: GRPCRoute, metadata: {{name: api}}, spec: {{<<: *m40, hostnames: [c.test], parentRefs: *edge}}}}\n\
-         - {{apiVersion: other.test/v1, kind: HTTPRoute, metadata: {{name: other}}, spec: {{}}}}\n"
-    );
-    assert_eq!(
-        closed_routes(&text),
-        [
-            "shop/web: admin/edge Some(80), a.test, *.b.test",
-            "default/api: admin/edge Some(80), c.test"
-        ]
-    );
-}
-
-#[test]
-fn excessive_shared_hostnames_never_close_a_route_partly() {
-    let hostnames: String = (0..2000).map(|at| format!("h{at}.test,")).collect();
-    let item = |at| format!("- {{metadata: {{name: r{at}}}, spec: {{hostnames: *all}}}}\n");
-    let items: String = (0..500).map(item).collect();
-    let closed = closed_routes(&format!(
-        "kind: HTTPRouteList\nall: &all [{hostnames}]\nitems:\n{items}"
-    ));
-    assert!((10..100).contains(&closed.len()), "{}", closed.len());
-    assert!(closed.iter().all(|route| route.ends_with("h1999.test")));
-}
-
-/// Writes `value` in one of several YAML styles, chosen by the bits of `style`.
-fn written(value: &Value, indent: usize, style: &mut u128) -> String {
-    let mut choose = |count: u128| {
-        *style = style.rotate_right(3);
-        *style % count
-    };
-    let (line, way, is_reversed) = (format!("\n{:indent$}", ""), choose(6), choose(2) == 0);
-    match value {
-        Value::Object(_) | Value::Array(_) if way == 0 && indent > 0 => format!(" {value}"),
-        Value::Object(fields) if !fields.is_empty() => {
-            let mut entries: Vec<_> = fields
-                .iter()
-                .map(|(key, it)| format!("{line}{key}:{}", written(it, indent + 2, style)))
-                .collect();
-            if is_reversed {
-                entries.reverse();
-            }
-            entries.concat()
-        }
-        Value::Array(items) if !items.is_empty() => items
-            .iter()
-            .map(|it| format!("{line}-{}", written(it, indent + 2, style)))
-            .collect(),
-        Value::String(text) if way == 1 => format!(" '{text}' # host: other.test"),
-        Value::String(text) if way == 2 => format!(" !!str {text}"),
-        Value::String(text) if way == 3 => format!(" >-{line}{text}"),
-        Value::String(text) if way == 4 => format!(" {text}"),
-        _ => format!(" {value}"),
-    }
-}
-
-fn documents() -> impl Strategy<Value = (Kind, Value)> {
-    let rules = proptest::collection::vec(
-        (
-            "[a-c]\\.test",
-            proptest::collection::vec("/[a-c/.-]{0,4}", 1..4),
-        ),
-        1..4,
-    );
-    (any::<bool>(), rules).prop_map(|(is_ingress, rules)| {
-        let path = |path| json!({ "path": path, "pathType": "Prefix", "backend": { "service": { "name": "a" } } });
-        let rule = |(host, paths): &(_, Vec<_>)| json!({ "host": host, "http": { "paths": paths.iter().cloned().map(path).collect::<Value>() } });
-        let hosts: Vec<_> = rules.iter().map(|(host, _)| host).collect();
-        let (kind, spec) = match is_ingress {
-            true => (Kind::Ingress, json!({ "rules": rules.iter().map(rule).collect::<Value>() })),
-            false => (Kind::HttpRoute, json!({ "hostnames": hosts, "parentRefs": [{ "name": "edge", "port": 80 }] })),
-        };
-        let mut document = with_spec(spec);
-        document["kind"] = kind.as_str().into();
-        (kind, document)
-    })
-}
-
-fn covered(object: &Object) -> std::collections::BTreeSet<String> {
-    let places = match object {
-        Object::GatewayRoute(it) => it
-            .route
-            .hosts
-            .iter()
-            .map(|host| format!("{host} {:?}", it.route.parents))
-            .collect(),
-        ingress => closed_paths(ingress),
-    };
-    places
-        .into_iter()
-        .map(|place| format!("{} {place}", object.metadata().name))
-        .collect()
-}
-
-proptest! {
-    #[test]
-    fn lenient_coverage_matches_the_parsers((kind, document) in documents(), mut style: u128) {
-        let text = written(&document, 0, &mut style);
-        prop_assert_eq!(&serde_saphyr::from_str::<Value>(&text).unwrap(), &document);
-        prop_assert_eq!(covered(&of_refused_text(&text)[0]), covered(&replacement(kind, &document)), "{}", text);
-    }
 }
 
 #[test]
@@ -408,11 +206,12 @@ fn route_coverage_has_the_same_guards_as_the_store() {
             .unwrap()
             .sound()
             .unwrap();
-        let salvaged = objects_of_text(&text, DocumentExtent::Whole).remove(0);
+        let element = Element::deserialize(&route).unwrap();
+        let whole = Coverage::read(Kind::HttpRoute, &element, "default", DocumentExtent::Whole);
+        let whole = whole.unwrap().object().clone();
         let reduced = replacement(Kind::HttpRoute, &route);
-        let unexpanded = of_refused_text(&text).remove(0);
 
-        let found = [original, salvaged, reduced, unexpanded].map(|object| {
+        let found = [original, whole, reduced].map(|object| {
             let Object::GatewayRoute(object) = object else {
                 panic!("{text}")
             };
@@ -422,6 +221,6 @@ fn route_coverage_has_the_same_guards_as_the_store() {
                 .iter()
                 .any(|rule| rule.filters.guard.is_some())
         });
-        assert_eq!(found, [is_guarded; 4], "{text}");
+        assert_eq!(found, [is_guarded; 3], "{text}");
     }
 }

@@ -95,10 +95,18 @@ pub fn read(document: &ManifestDocument<'_>) -> Option<SiteEntries> {
 /// Returns a document that has only `entries`.
 pub fn to_document(entries: &[SiteEntry]) -> Element<'_> {
     let sites = entries.iter().map(|entry| {
-        let options = entry.texts().map(|(name, text)| (name.into(), Element::text(text)));
-        (entry.location.to_string().into(), Element::Map(options.collect()))
+        let options = entry
+            .texts()
+            .map(|(name, text)| (name.into(), Element::text(text)));
+        (
+            entry.location.to_string().into(),
+            Element::Map(options.collect()),
+        )
     });
-    Element::map([("kind", Element::text("Sites")), ("sites", Element::Map(sites.collect()))])
+    Element::map([
+        ("kind", Element::text("Sites")),
+        ("sites", Element::Map(sites.collect())),
+    ])
 }
 
 struct SitesReader<'a> {
@@ -148,7 +156,12 @@ impl<'a> SitesReader<'a> {
         let is_anchor = |line: &&str| line.trim_start().starts_with("<<: &");
         if let Some(index) = self.lines.iter().position(is_anchor) {
             let message = "write * instead of & to use an anchor";
-            self.reject("", self.first_line + index as u64, Reason::WrongType, message);
+            self.reject(
+                "",
+                self.first_line + index as u64,
+                Reason::WrongType,
+                message,
+            );
         }
     }
 
@@ -185,7 +198,9 @@ impl<'a> SitesReader<'a> {
                 String::new()
             });
             let text = text.into();
-            entry.options.insert(name.into(), OptionValue { text, line });
+            entry
+                .options
+                .insert(name.into(), OptionValue { text, line });
         }
         self.entries.list.push(entry);
     }
@@ -224,7 +239,10 @@ fn misplaced(key: &str) -> String {
         _ if is_option(key) || key == "<<" => "a site",
         _ => "sites",
     };
-    format!("check the indentation: {} belongs directly under {place}", quoted(key))
+    format!(
+        "check the indentation: {} belongs directly under {place}",
+        quoted(key)
+    )
 }
 
 fn option_names() -> impl Iterator<Item = &'static str> {
@@ -263,7 +281,10 @@ fn option_text(name: &str, value: &Element<'_>) -> Result<String, (Reason, Strin
 
     // A lost value must not remove an inherited guard.
     let text = scalars(name, value).ok_or_else(|| {
-        let message = format!("expected a value, found {}; to unset it, write \"\"", value.shape());
+        let message = format!(
+            "expected a value, found {}; to unset it, write \"\"",
+            value.shape()
+        );
         (Reason::WrongType, message)
     })?;
 

@@ -22,10 +22,11 @@ const MAX_INHERITED: usize = 4 << 20;
 const SNIPPET: &str = "configuration-snippet";
 
 /// The options that turn a guard on, each with the start of the names of its other options.
-const GUARD_FAMILIES: [(&str, &str); 6] = [
+const GUARD_FAMILIES: [(&str, &str); 7] = [
     ("api-key-secret", "api-key-"),
     ("auth-secret", "auth-type"),
     ("auth-tls-secret", "auth-tls-"),
+    ("fixed-response-status", "fixed-response-"),
     ("jwt-issuer", "jwt-"),
     ("jwt-issuers", "jwt-"),
     ("oidc-issuer", "oidc-"),
@@ -99,7 +100,9 @@ pub fn resolve(
         for &(file, entry) in of_host {
             let mut above = successors(entry.location.parent(), SiteLocation::parent);
             let parent = above.find_map(|location| resolved.get(&location));
-            let size = parent.map_or(0, size_of_options).saturating_sub(FREELY_INHERITED);
+            let size = parent
+                .map_or(0, size_of_options)
+                .saturating_sub(FREELY_INHERITED);
             inherited_by_host += size;
             inherited_by_file[file] += size;
             if size > 0 && inherited_by_host.max(inherited_by_file[file]) > MAX_INHERITED {
@@ -112,7 +115,9 @@ pub fn resolve(
             let whole = inherit(entry, parent);
             match site(&whole) {
                 Ok(mut site) => {
-                    let first = *services.entry(site.target_urls()).or_insert(&entry.location);
+                    let first = *services
+                        .entry(site.target_urls())
+                        .or_insert(&entry.location);
                     site.shares_service_of = (*first != entry.location).then(|| first.clone());
                     let lines = lines(&whole, entry, is_one_file);
                     visit(file, Ok(ResolvedSite { site, lines }));
@@ -129,7 +134,10 @@ pub fn resolve(
 }
 
 fn size_of_options(entry: &SiteEntry) -> usize {
-    entry.texts().map(|(name, text)| name.len() + text.len()).sum()
+    entry
+        .texts()
+        .map(|(name, text)| name.len() + text.len())
+        .sum()
 }
 
 /// Returns the lines of a site. Those of inherited options only help if they are in the same file.
@@ -137,7 +145,9 @@ fn lines(whole: &SiteEntry, own: &SiteEntry, is_one_file: bool) -> SiteLines {
     let options = if is_one_file { whole } else { own }.options.iter();
     SiteLines {
         entry: own.line,
-        options: options.map(|(name, it)| (name.to_string(), it.line)).collect(),
+        options: options
+            .map(|(name, it)| (name.to_string(), it.line))
+            .collect(),
     }
 }
 
@@ -219,9 +229,13 @@ fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
     // A fixed 4xx response is a guard. On a whole host, it is only the answer for paths without a
     // target of their own.
     let status = parent.text("fixed-response-status").unwrap_or_default();
-    let denies = status.starts_with('4')
-        && (!parent.location.prefix.is_empty() || !entry.has("to"))
-        && !RESPONSES.iter().any(|name| entry.has(name) && *name != "fixed-response-body");
+    let is_covered = !parent.location.prefix.is_empty()
+        || !entry.has("to")
+        || entry.has("fixed-response-status");
+    let has_own_response = RESPONSES
+        .iter()
+        .any(|name| entry.text(name).is_some() && *name != "fixed-response-body");
+    let denies = status.starts_with('4') && is_covered && !has_own_response;
 
     let mut options = parent.options.clone();
     options.retain(|name, _| match &**name {
@@ -234,7 +248,10 @@ fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
 }
 
 fn is_same_option(name: &str, other: &str) -> bool {
-    name == other || SYNONYMS.iter().any(|it| it.contains(&name) && it.contains(&other))
+    name == other
+        || SYNONYMS
+            .iter()
+            .any(|it| it.contains(&name) && it.contains(&other))
 }
 
 /// Returns whether unsetting the option `name` unsets `other`.
@@ -297,17 +314,23 @@ fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
         return Err(entry.mistake("auth-secret", Reason::InvalidName, message));
     }
 
-    let options = entry.texts().filter(|(name, _)| !TARGET_OPTIONS.contains(name));
+    let options = entry
+        .texts()
+        .filter(|(name, _)| !TARGET_OPTIONS.contains(name));
     let mut annotations = BTreeMap::from_iter(options.map(|(a, b)| (a.to_owned(), b.to_owned())));
     if let Some(users) = file("auth-secret") {
         annotations.insert("auth-secret".into(), users.into());
-        annotations.entry("auth-type".into()).or_insert("basic".into());
+        annotations
+            .entry("auth-type".into())
+            .or_insert("basic".into());
     }
 
     let preserve_host = entry.text("preserve-host").unwrap_or("false").parse();
     let stripped = match entry.text("strip-prefix").unwrap_or("false") {
         "false" => Some(""),
-        text => text.strip_suffix('/').filter(|it| entry.location.prefix.starts_with(it)),
+        text => text
+            .strip_suffix('/')
+            .filter(|it| entry.location.prefix.starts_with(it)),
     };
     Ok(SiteSpec {
         location: entry.location.clone(),

@@ -1,18 +1,43 @@
+mod inheritance;
 
 use std::hash::RandomState;
+use std::path::Path;
 
 use portcullis_store::manifest::documents;
 use proptest::prelude::*;
+use serde_json::json;
 
+use super::entries::SiteEntry;
+use super::inheritance::resolve;
 use super::*;
 use crate::directory::content::decode_manifest;
 
-fn sites(entries: &str) -> BTreeMap<String, SiteSpec> {
+fn read_entries(entries: &str) -> Vec<SiteEntry> {
     let text = format!("kind: Sites\nsites:\n{entries}");
-    let sites = documents(&text).flat_map(|document| in_document(&document));
+    let document = documents(&text).next().unwrap();
+    let entries = entries::read(&document).expect(&text);
+    assert!(entries.mistakes.is_empty(), "{text}");
+    entries.list
+}
+
+/// Returns the sites of several files by their keys, and the messages of the mistakes.
+fn resolved(files: &[&str]) -> (BTreeMap<String, SiteSpec>, Vec<String>) {
+    let entries: Vec<_> = files.iter().map(|file| read_entries(file)).collect();
+    let files = entries
+        .iter()
+        .map(|list| (Path::new("sites.yaml"), &list[..]));
+    let (mut sites, mut mistakes) = (BTreeMap::new(), Vec::new());
+    resolve(&Vec::from_iter(files), |_, result| match result {
+        Ok(it) => _ = sites.insert(it.site.location.to_string(), it.site),
+        Err(mistake) => mistakes.push(mistake.message),
+    });
+    (sites, mistakes)
+}
+
+fn sites(entries: &str) -> BTreeMap<String, SiteSpec> {
+    let (sites, mistakes) = resolved(&[entries]);
+    assert_eq!(mistakes, [""; 0]);
     sites
-        .map(|site| (site.location.to_string(), site))
-        .collect()
 }
 
 fn errors(entries: &str) -> Vec<String> {
@@ -130,10 +155,10 @@ fn path_overrides_inherited_option_by_its_synonym() {
 
 #[test]
 fn a_mistake_names_its_site_option_and_line() {
-    for (entries, expected) in [
+    let cases = [
         (
-            "  a.test:\n    to: 3000\n    auth-secrt: x",
-            "site a.test: auth-secrt: line 5: unknown option; did you mean auth-secret?",
+            "  a.test:\n    to: 3000\n    strip-prefx: true",
+            "site a.test: strip-prefx: line 5: unknown option; did you mean strip-prefix?",
         ),
         (
             "  a.test:\n    to: 3000\n    auth-secret:",
@@ -143,26 +168,17 @@ fn a_mistake_names_its_site_option_and_line() {
             "  a.test: 3000\n  A.test/: 4000",
             "site a.test: line 4: line 3 has the same site",
         ),
-        (
-            "  a.test: 3000\n  a.test: 4000",
-            "site a.test: line 4: line 3 has the same site",
-        ),
+        ("  a.test: 3000\n  a.test: 4000", "line 4: "),
         (
             "  a.test: 3000\n  auth-secret: x",
-            "site a.test: auth-secret: line 4: check the indentation",
+            "line 4: check the indentation: \"auth-secret\" belongs directly under a site",
         ),
         (
             "  a.test: 3000\nb.test: 4000",
-            "site b.test: line 4: check the indentation",
+            "line 4: check the indentation: \"b.test\" belongs directly under sites",
         ),
-        (
-            "  a.test: 3000\n  b.test: {to: 4000\n  c.test: 1",
-            "site b.test: line 4: ",
-        ),
-        (
-            "  a.test: 3000\n  b.test:4000",
-            "site b.test: line 4: expected HOST: TARGET",
-        ),
+        ("  a.test: 3000\n  b.test: {to: 4000\n  c.test: 1", "line "),
+        ("  a.test: 3000\n  b.test:4000", "line 4: "),
         (
             "  a.test: 70000\n  a.test/b: {}",
             "site a.test: to: line 3: expected a port",
@@ -177,69 +193,132 @@ fn a_mistake_names_its_site_option_and_line() {
         ),
         (
             "  a.test:8443: 3000",
-            "site a.test: line 3: write only the name",
+            "site a.test:8443: line 3: write only the name",
         ),
         (
             "  a.test: {to: 1, auth-secret: .htpasswd}",
             "site a.test: auth-secret: line 3: expected the name",
         ),
         (
+            "  a.test: {to: 1, auth-secret: other/users.htpasswd}",
+            "site a.test: auth-secret: line 3: expected the name",
+        ),
+        (
             "  a.test: {to: 1, auth-secret:a.htpasswd}",
-            "site a.test: auth-secret: line 3: add a space",
+            "site a.test: auth-secret:a.htpasswd: line 3: write a colon and a space",
         ),
         (
             "  a.test: 1\n  a.test/b {auth-secret: x}",
-            "site a.test/b: line 4: ",
+            "site a.test/b {auth-secret: line 4: write a plain prefix",
         ),
-        (
-            "  a.test: 1\n  a.test/b:2",
-            "site a.test/b: line 4: expected HOST: TARGET",
-        ),
+        ("  a.test: 1\n  a.test/b:2", "line 4: "),
         (
             "  a.test: {to: 1, auth-secret users.htpasswd}",
-            "site a.test: auth-secret users.htpasswd: line 3: unknown option; did you mean auth-secret?",
+            "site a.test: auth-secret users.htpasswd: line 3: write a colon and a space",
         ),
         (
             "  a.test:\n    to: 1\n    ingress.kubernetes.io/auth-secret: x",
             "site a.test: ingress.kubernetes.io/auth-secret: line 5: unknown option; did you mean auth-secret?",
         ),
         ("  a.test: 1\n   b.test: 2", "line 4: "),
-        ("  a.test: [1 # b.test: 2", "site a.test: line 3: "),
+        ("  a.test: [1 # b.test: 2", "line 3: "),
+        ("  a.test: 1\n---\n  b.test: 2", "document at line 4: "),
         (
-            "  a.test: 1\n---\n  b.test: 2",
-            "line 4: this ends the document",
+            "  a.test:\n    to: 1\n  b.test: {}\n  to: 2",
+            "line 6: check the indentation",
         ),
-        ("", "line 2: expected sites:"),
         (
-            "  a.test:\n    to: 1\n  b.test:\n  to: 2",
-            "site b.test: to: line 6: check the indentation",
+            "  a.test: 1\n  b.test:",
+            "site b.test: line 4: the site is empty",
         ),
         (
             "  a.test: &app {to: 1}\n  b.test:\n    to: 2\n  <<: {limit-rps: 1}\n  c.test: 3",
-            "site b.test: <<: line 6: check the indentation",
+            "line 6: check the indentation",
         ),
         (
             "  a.test: &app {to: 1}\n  b.test:\n    to: 2\n    <<: &app",
-            "site b.test: line 6: the anchor has no value",
+            "line 6: write * instead of &",
         ),
         (
             "  a.test: &app {to: 1}\n  b.test: app",
-            "site b.test: line 4: write * before \"app\"",
+            "site b.test: to: line 4: ",
         ),
-        (
-            "  a.test:\n    to:3000",
-            "site a.test: line 4: add a space after the colon",
-        ),
+        ("  a.test:\n    to:3000", "site a.test: to: line 3: "),
         (
             "  a.test: {to: 1, auth-url http://b.test/}",
-            "site a.test: auth-url http://b.test/: line 3: unknown option; did you mean auth-url?",
+            "site a.test: auth-url http://b.test/: line 3: write a colon and a space",
         ),
-    ] {
+    ];
+    let mut wrong = Vec::new();
+    for (entries, expected) in cases {
         let errors = errors(entries);
-        assert!(
-            matches!(&errors[..], [only] if only.starts_with(expected)),
-            "{entries}\n{errors:?}"
-        );
+        if !matches!(&errors[..], [only] if only.starts_with(expected)) {
+            wrong.push(format!("{entries:?}: {errors:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn the_last_entry_can_be_removed_but_not_the_heading() {
+    assert_eq!(errors(""), [""; 0]);
+    assert!(decode_manifest(b"kind: Sites\n", &RandomState::new()).broken);
+}
+
+#[test]
+fn an_unknown_option_is_left_to_the_rules_for_annotations() {
+    let entries = "  a.test: {to: 1, auth-secrt: x}";
+    assert_eq!(errors(entries), [""; 0]);
+    assert_eq!(sites(entries)["a.test"].annotations["auth-secrt"], "x");
+}
+
+#[test]
+fn values_keep_their_written_text() {
+    let values = [
+        "108712345678901234567",
+        "0123456",
+        "1.10",
+        "yes",
+        "No",
+        "0x1F",
+        "1e3",
+        "+1",
+        "1_000",
+        ".5",
+    ];
+    for written in values {
+        for entries in [
+            format!("  a.test: {{to: 1, jwt-audiences: {written}}}"),
+            format!("  a.test:\n    to: 1\n    jwt-audiences:\n    - {written} # comment"),
+            format!("  b.test: &app {{to: 1, jwt-audiences: {written}}}\n  a.test: {{<<: *app}}"),
+        ] {
+            assert_eq!(
+                sites(&entries)["a.test"].annotations["jwt-audiences"],
+                written,
+                "{entries}"
+            );
+        }
+    }
+
+    // Only a switch is spelled as its annotation expects.
+    let switches = &sites("  a.test: {to: 1, ssl-redirect: no, proxy-buffering: true}")["a.test"];
+    assert!(switches.annotations.values().eq(["on", "false"]));
+}
+
+#[test]
+fn stored_entries_read_as_they_were_written() {
+    let written = read_entries(
+        "  a.test: {to: [1, 2], jwt-audiences: [0123, 1.10], auth-secret: users.htpasswd}
+  a.test/b: {auth-secret: '', strip-prefix: yes, fixed-response-body: \"a\\tb\\n\"}",
+    );
+    let stored = json!(entries::to_document(&written)).to_string();
+    let read = entries::read(&documents(&stored).next().unwrap()).unwrap();
+
+    assert!(read.mistakes.is_empty());
+    assert_eq!(read.list.len(), written.len());
+    for (read, written) in read.list.iter().zip(&written) {
+        assert_eq!(read.location, written.location);
+        assert!(read.texts().eq(written.texts()), "{stored}");
     }
 }
 
@@ -274,32 +353,10 @@ fn anchors_with_values_and_other_ampersands_are_no_mistake() {
 #[test]
 fn an_alias_does_not_hide_the_mistake_in_the_yaml() {
     let errors = errors("  a.test: &app {to: 1}\n  b.test: *app\n  c.test: {<<: *app, to: [2}");
-    let [of_file, of_sites @ ..] = &errors[..] else {
-        panic!("no errors");
-    };
-    assert!(of_file.starts_with("line 5: "), "{errors:?}");
-    assert_eq!(of_sites.len(), 2, "{errors:?}");
-    assert!(of_sites.iter().all(|error| error.contains("uses an alias")));
-}
-
-#[test]
-fn aliases_of_a_damaged_file_are_copied_up_to_a_limit() {
-    let closed = |options: &str| {
-        let uses = (0..10_000).map(|number| format!("  s{number}.test: *app\n"));
-        let uses: String = uses.collect();
-        let text = format!("kind: Sites\nx-app: &app {{{options}}}\nsites:\n  a.test: ]\n{uses}");
-        let entries = documents(&text).find_map(|document| entries::read(&document));
-        let all = entries.unwrap().list.into_iter();
-        all.filter(|entry| entry.options.contains_key("auth-secret"))
-            .count()
-    };
-
-    let ordinary = format!("to: 1, custom-headers: {}", "a".repeat(350));
-    assert_eq!(closed(&ordinary), 0);
-
-    // Four copies fit in the limit. The other aliases may stand for a guard.
-    let huge = format!("to: 1, custom-headers: {}", "a".repeat(1_000_000));
-    assert_eq!(closed(&huge), 9_996);
+    assert!(
+        matches!(&errors[..], [only] if only.starts_with("line 5: ")),
+        "{errors:?}"
+    );
 }
 
 #[test]

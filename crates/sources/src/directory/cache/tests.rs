@@ -6,14 +6,13 @@ use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
 use tempfile::TempDir;
 
-use super::super::follow_changes;
 use super::super::tree::Tree;
-use super::super::watch::Inbox;
-use super::writer::WRITTEN_AT_START;
 use super::*;
+use crate::SourceHealth;
 
 const BROKEN: &str = "kind: [";
-const MANY: usize = WRITTEN_AT_START + 50;
+/// The result of a start with a refused folder and no accepted configuration.
+const FAILS: &str = "fails";
 
 fn map(name: &str) -> String {
     format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n")
@@ -41,18 +40,21 @@ impl Fixture {
 
     fn start(&self) -> Tree {
         let mut tree = Tree::new(vec![self.path("root")], "pem");
-        tree.use_cache(self.path("cache"));
+        tree.start_from(Vec::new(), Some(&self.path("cache")));
         tree.scan(Instant::now());
+        tree.settle(Instant::now());
         tree
     }
 
     /// Starts and stops the source. Returns which of the ConfigMaps `a`, `b` and `c` are in use at
-    /// startup.
+    /// startup, or [`FAILS`].
     fn run(&self) -> String {
         let mut store = Store::new();
-        self.start()
-            .take_batch()
-            .unwrap()
+        let batch = self.start().take_batch().unwrap();
+        if matches!(batch.health, Some(SourceHealth::Refused(it)) if !it.has_accepted) {
+            return FAILS.into();
+        }
+        batch
             .events
             .into_iter()
             .for_each(|event| store.apply(event));
@@ -66,30 +68,30 @@ impl Fixture {
             .collect()
     }
 
-    /// Creates more manifests than the cache writes during startup.
-    fn with_backlog() -> Self {
-        let fixture = Self::new(&[]);
-        for number in 0..MANY {
-            fixture.write(&format!("{number}.yaml"), &map(&format!("m{number}")));
-        }
-        fixture
-    }
-
-    fn wait_for_entries(&self, count: usize) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while read_index(&self.path("cache")).len() != count {
-            assert!(Instant::now() < deadline, "expected {count} entries");
-            thread::sleep(Duration::from_millis(10));
-        }
+    /// Returns the folder for the root.
+    fn folder(&self) -> PathBuf {
+        let all = fs::read_dir(self.path("cache")).unwrap();
+        let mut paths = all.map(|entry| entry.unwrap().path());
+        paths.find(|path| path.is_dir()).unwrap()
     }
 
     fn entries(&self) -> Vec<PathBuf> {
-        let mut all: Vec<_> = fs::read_dir(self.path("cache"))
+        let mut all: Vec<_> = fs::read_dir(self.folder())
             .unwrap()
             .map(|entry| entry.unwrap().path())
+            .filter(|path| !path.ends_with(MARK))
             .collect();
         all.sort();
         all
+    }
+
+    /// Stores the current manifests as version 0.6 did.
+    fn store_as_version_06(&self) {
+        self.run();
+        for entry in self.entries() {
+            fs::rename(&entry, self.path("cache").join(entry.file_name().unwrap())).unwrap();
+        }
+        fs::remove_dir_all(self.folder()).unwrap();
     }
 }
 
@@ -99,15 +101,7 @@ fn objects_of_an_unusable_file_survive_a_restart() {
     assert_eq!(fixture.run(), "ab");
     for text in [BROKEN, "", &(map("c") + "---\n" + BROKEN)] {
         fixture.write("1.yaml", text);
-        assert_eq!(
-            fixture.run(),
-            if text.contains("name: c") {
-                "abc"
-            } else {
-                "ab"
-            },
-            "{text}"
-        );
+        assert_eq!(fixture.run(), "ab", "{text}");
     }
     fs::File::create(fixture.path("root/1.yaml"))
         .unwrap()
@@ -142,6 +136,7 @@ fn objects_removed_while_running_stay_removed() {
         .into_iter()
         .for_each(|name| tree.touch(&fixture.path(name), now));
     tree.tick(now + Duration::from_secs(1));
+    tree.settle(now);
     drop(tree);
     ["1.yaml", "2.yaml"]
         .into_iter()
@@ -151,13 +146,23 @@ fn objects_removed_while_running_stay_removed() {
 
 #[test]
 fn secrets_comments_and_other_kinds_are_not_stored() {
-    let data = "metadata: {name: s}, stringData: {key: hunter2}";
+    let named = |name| format!("metadata: {{name: {name}}}, stringData: {{key: hunter2}}");
+    let data = named("s");
     let text = format!(
-        "{{apiVersion: v1, kind: Secret, {data}}}\n---\n{{apiVersion: v1, kind: SecretList, items: [{{{data}}}]}}\n---\n\
+        "{{apiVersion: v1, kind: Secret, {data}}}\n---\n{{apiVersion: v1, kind: SecretList, items: [{{{}}}]}}\n---\n\
          {{apiVersion: apps/v1, kind: Deployment, {data}}}\n---\n# hunter2\n\
-         {{apiVersion: v1, kind: List, items: [{{kind: Secret, {data}}}, {{kind: ConfigMap, metadata: {{name: a}}}}]}}\n"
+         {{apiVersion: v1, kind: List, items: [{{kind: Secret, {}}}, {{kind: ConfigMap, metadata: {{name: a}}}}]}}\n",
+        named("t"),
+        named("u"),
     );
-    let fixture = Fixture::new(&[("1.yaml", &text)]);
+    let fixture = Fixture::new(&[
+        ("1.yaml", &text),
+        (
+            "2.yaml",
+            &format!("{{apiVersion: v1, kind: Secret, {}}}", named("v")),
+        ),
+        ("users.htpasswd", "ann:hunter2\n"),
+    ]);
     assert_eq!(fixture.run(), "a");
     let [entry] = &fixture.entries()[..] else {
         panic!()
@@ -225,7 +230,7 @@ fn damaged_entry_is_ignored_and_newer_entry_wins() {
     };
     for damaged in [&b""[..], b"\"\"\n{\"apiV", b"\xff"] {
         fs::write(entry, damaged).unwrap();
-        assert_eq!(fixture.run(), "");
+        assert_eq!(fixture.run(), FAILS);
     }
 }
 
@@ -237,8 +242,16 @@ fn an_entry_that_is_cut_between_two_objects_is_not_used() {
     let entry = fixture.entries().remove(0);
     let content = fs::read_to_string(&entry).unwrap();
 
-    fs::write(&entry, content.rsplit_once("\n---\n").unwrap().0).unwrap();
-    assert_eq!(fixture.run(), "");
+    fs::write(
+        &entry,
+        content
+            .trim_end_matches("\n---\n")
+            .rsplit_once("\n---\n")
+            .unwrap()
+            .0,
+    )
+    .unwrap();
+    assert_eq!(fixture.run(), FAILS);
 
     // Earlier releases wrote no checksum.
     let lines: Vec<_> = content
@@ -275,102 +288,116 @@ fn a_restored_entry_is_written_back() {
 }
 
 #[test]
-fn large_start_defers_only_new_entries() {
-    let fixture = Fixture::new(&[]);
-    let set = |key, version| {
-        let manifest = LastGoodManifest {
-            path: Arc::default(),
-            text: Arc::new(map("a").into()),
-            version,
+fn a_refused_start_serves_no_edit() {
+    let fixture = Fixture::new(&[("1.yaml", &map("a")), ("2.yaml", &map("b"))]);
+    fixture.write("new.yaml", BROKEN);
+    assert_eq!([fixture.run(), fixture.run()], [FAILS; 2]);
+    fs::remove_file(fixture.path("root/new.yaml")).unwrap();
+    assert_eq!(fixture.run(), "ab");
+
+    fixture.write("new.yaml", BROKEN);
+    fs::remove_file(fixture.path("root/2.yaml")).unwrap();
+    fixture.write("3.yaml", &map("c"));
+    assert_eq!([fixture.run(), fixture.run()], ["ab"; 2]);
+
+    fs::remove_file(fixture.path("root/new.yaml")).unwrap();
+    assert_eq!(fixture.run(), "ac");
+}
+
+#[test]
+fn data_that_flowed_while_refused_is_stored() {
+    let roots = |name| map(name) + "data: {ca.crt: '-----BEGIN CERTIFICATE-----'}\n";
+    let fixture = Fixture::new(&[("1.yaml", &map("a"))]);
+    fixture.run();
+    fixture.write("new.yaml", BROKEN);
+    fixture.write("1.yaml", &(roots("b") + &map("c")));
+    assert_eq!(fixture.run(), "ab");
+    fixture.write("1.yaml", BROKEN);
+    assert_eq!(fixture.run(), "ab");
+}
+
+#[test]
+fn an_incomplete_configuration_is_not_served() {
+    for loses_mark in [false, true] {
+        let fixture = Fixture::new(&[("1.yaml", &map("a")), ("2.yaml", &map("b"))]);
+        fixture.run();
+        let lost = match loses_mark {
+            true => fixture.folder().join(MARK),
+            false => fixture.entries().remove(0),
         };
-        WriterMessage::Set(key, Some(manifest))
-    };
-    let stored = |key| read_index(&fixture.path("cache")).get(&key).copied();
-    let [of_earlier_run, edited, deleted, added] = [1000, 1001, 1002, 1003];
-    let mut writer = ManifestWriter::new(fixture.path("cache"), [(of_earlier_run, 1)].into());
+        fs::remove_file(lost).unwrap();
 
-    writer.handle((0..MANY).map(|key| set(key as CacheDigest, 1)));
-    writer.handle([set(edited, 1), set(deleted, 1)]);
-    writer.repair();
-    assert_eq!(fixture.entries().len(), WRITTEN_AT_START);
-
-    writer.handle([set(of_earlier_run, 2), set(edited, 2)]);
-    assert_eq!([of_earlier_run, edited].map(stored), [Some(2); 2]);
-
-    writer.handle([
-        WriterMessage::Set(deleted, None),
-        WriterMessage::Started,
-        set(added, 1),
-    ]);
-    assert_eq!(stored(added), Some(1));
-
-    let (sender, closed) = mpsc::channel();
-    drop(sender);
-    writer.run(&closed);
-    assert_eq!(stored(deleted), None);
-    assert_eq!(fixture.entries().len(), MANY + 3);
-}
-
-#[tokio::test]
-async fn the_backlog_is_written_after_the_start() {
-    let fixture = Fixture::with_backlog();
-    let source = super::super::DirectorySource {
-        roots: vec![fixture.path("root")],
-        pem_namespace: "pem".into(),
-        ca_reads_accounts: false,
-    };
-    let (sender, _batches) = tokio::sync::mpsc::channel(8);
-    tokio::spawn(source.run(Vec::new(), Some(fixture.path("cache")), sender));
-
-    let written = tokio::task::spawn_blocking(move || fixture.wait_for_entries(MANY));
-    written.await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn invalid_manifest_is_reported_after_its_entry_is_written() {
-    let fixture = Fixture::with_backlog();
-    let mut tree = fixture.start();
-    fixture.wait_for_entries(WRITTEN_AT_START);
-
-    for number in 0..MANY {
-        fixture.write(&format!("{number}.yaml"), BROKEN);
+        fixture.write("new.yaml", BROKEN);
+        assert_eq!(fixture.run(), FAILS);
+        fixture.write("new.yaml", &map("c"));
+        assert_eq!(fixture.run(), "abc");
     }
-    tree.scan(Instant::now());
-
-    // The paused clock stands still during a blocking task, so a slow disk causes no timeout.
-    let (sender, mut batches) = tokio::sync::mpsc::channel(1);
-    let cache = fixture.path("cache");
-    let stored_at_report = tokio::task::spawn_blocking(move || {
-        batches.blocking_recv().unwrap();
-        read_index(&cache).len()
-    });
-    let inbox = Arc::new(Inbox::new(tree.roots()));
-    follow_changes(tree, &inbox, &sender).await;
-    assert_eq!(stored_at_report.await.unwrap(), MANY);
 }
 
 #[test]
-fn a_start_waits_for_the_backlog_of_its_predecessor() {
-    let fixture = Fixture::with_backlog();
-    let predecessor = fixture.start();
-    fixture.wait_for_entries(WRITTEN_AT_START);
-
-    predecessor.finish_start();
-    let successor = ManifestCache::open(fixture.path("cache"));
-    assert_eq!(successor.unmatched.len(), MANY);
-
-    // Later starts do not wait.
-    let folder = fs::File::open(fixture.path("cache")).unwrap();
-    folder.try_lock().unwrap();
+fn a_valid_folder_starts_with_an_unwritable_cache() {
+    let fixture = Fixture::new(&[("1.yaml", &map("a"))]);
+    fs::write(fixture.path("cache"), "").unwrap();
+    assert_eq!(fixture.run(), "a");
 }
 
 #[test]
-fn a_frozen_predecessor_does_not_block_a_start() {
-    let fixture = Fixture::with_backlog();
-    let _frozen = fixture.start();
-    fixture.wait_for_entries(WRITTEN_AT_START);
+fn a_stop_waits_for_all_entries() {
+    let fixture = Fixture::new(&[("a.yaml", &map("a"))]);
+    for number in 0..200 {
+        fixture.write(&format!("{number}.yaml"), &map(&format!("m{number}")));
+    }
+    fixture.run();
+    assert_eq!(fixture.entries().len(), 201);
+    fixture.write("a.yaml", BROKEN);
+    assert_eq!(fixture.run(), "a");
+}
 
-    backlog_lock::wait_for_release(&fixture.path("cache"), Duration::from_millis(20));
-    let folder = fs::File::open(fixture.path("cache")).unwrap();
-    assert!(folder.try_lock().is_err());
+#[test]
+fn entries_of_version_06_become_the_accepted_configuration() {
+    let fixture = Fixture::new(&[("1.yaml", &map("a")), ("2.yaml", &map("b"))]);
+    fixture.store_as_version_06();
+    fixture.write("1.yaml", BROKEN);
+    assert_eq!(fixture.run(), "ab");
+
+    assert!(read_index(&fixture.path("cache")).is_empty());
+    fixture.write("new.yaml", BROKEN);
+    assert_eq!(fixture.run(), "ab");
+}
+
+#[test]
+fn entries_of_version_06_are_not_used_if_they_may_lack_a_guard() {
+    let guarded = map("a") + "portcullis.dev/auth-secret: [";
+    for (name, text) in [("new.yaml", BROKEN), ("1.yaml", &guarded)] {
+        let fixture = Fixture::new(&[("1.yaml", &map("a"))]);
+        fixture.store_as_version_06();
+        fixture.write(name, text);
+        assert_eq!([fixture.run(), fixture.run()], [FAILS; 2], "{text}");
+
+        // Version 0.6 serves on with them.
+        assert_eq!(read_index(&fixture.path("cache")).len(), 1);
+    }
+}
+
+#[test]
+fn a_text_may_add_a_guard_if_it_has_another_or_moves_one() {
+    let stored = r#"{"sites":{"a.test":{"to":"1"},"a.test/admin":{"auth-secret":"users"}}}"#;
+    for (text, expected) in [
+        (
+            "a.test: [2\na.test/admin: {auth-secret: users} # see b.test",
+            false,
+        ),
+        ("a.test: [2", false),
+        (
+            "a.test: {auth-secret: users\na.test/admin: {auth-secret: users}",
+            true,
+        ),
+        (
+            "a.test/admin: {auth-secret: users, allowlist-source-range: [",
+            true,
+        ),
+        ("a.test/staff: {auth-secret: users", true),
+    ] {
+        assert_eq!(may_add_guard(text, stored), expected, "{text}");
+    }
 }

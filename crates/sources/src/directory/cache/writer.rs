@@ -1,11 +1,11 @@
 //! The thread that writes, deletes and repairs cache entries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use std::fs;
 
 use portcullis_base::state_files::{self, REPAIR_INTERVAL};
 use portcullis_base::text::SecretText;
@@ -47,7 +47,12 @@ pub(super) struct ManifestWriter {
 }
 
 impl ManifestWriter {
-    pub fn new(store: PathBuf, folder: PathBuf, roots: Arc<SourceRoots>, written: CacheIndex) -> Self {
+    pub fn new(
+        store: PathBuf,
+        folder: PathBuf,
+        roots: Arc<SourceRoots>,
+        written: CacheIndex,
+    ) -> Self {
         Self {
             store,
             folder,
@@ -96,7 +101,14 @@ impl ManifestWriter {
             match text {
                 Some(text) => {
                     let version = short_digest(text.as_bytes());
-                    wanted.insert(key, AcceptedManifest { path, text, version })
+                    wanted.insert(
+                        key,
+                        AcceptedManifest {
+                            path,
+                            text,
+                            version,
+                        },
+                    )
                 }
                 None => wanted.remove(&key),
             };
@@ -189,7 +201,8 @@ impl ManifestWriter {
         if sample.any(|(key, it)| is_lost(key, &it.version)) {
             self.written = read_index(&self.folder);
             self.written.retain(|key, version| !is_lost(key, version));
-            self.pending.extend(wanted.keys().chain(self.written.keys()));
+            self.pending
+                .extend(wanted.keys().chain(self.written.keys()));
         }
         self.next_checked += CHECKED_AT_ONCE;
         self.is_idle = false;

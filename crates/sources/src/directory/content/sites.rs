@@ -10,13 +10,16 @@ use portcullis_store::objects::{Element, Kind, ObjectName, is_subdomain};
 use super::{DecodedFiles, ManifestDecoder};
 use crate::directory::diagnostics::file_error;
 use crate::origins::at_line;
+use crate::sites::SiteNaming;
 use crate::sites::entries::{SiteEntry, SiteMistake};
 use crate::sites::inheritance::resolve;
-use crate::sites::SiteNaming;
 
 /// Turns the entries of some site files into objects. Returns the objects and diagnostics of each
 /// file.
-pub fn expand_sites(files: &[(&Path, &[SiteEntry])], hasher: &impl BuildHasher) -> Vec<DecodedFiles> {
+pub fn expand_sites(
+    files: &[(&Path, &[SiteEntry])],
+    hasher: &impl BuildHasher,
+) -> Vec<DecodedFiles> {
     let mut decoders = Vec::from_iter(files.iter().map(|_| ManifestDecoder::new(hasher)));
     resolve(files, |file, resolved| {
         let decoder = &mut decoders[file];
@@ -32,7 +35,10 @@ pub fn expand_sites(files: &[(&Path, &[SiteEntry])], hasher: &impl BuildHasher) 
         let name = ObjectName::new("default", SiteNaming::OfSites.of(&resolved.site.location));
         decoder.content.site_lines.push((name, resolved.lines));
     });
-    decoders.into_iter().map(ManifestDecoder::into_content).collect()
+    decoders
+        .into_iter()
+        .map(ManifestDecoder::into_content)
+        .collect()
 }
 
 impl<H: BuildHasher> ManifestDecoder<'_, H> {
@@ -59,7 +65,9 @@ pub(super) fn decode_passwords(
         let message = "the file is not read because of its name: use only lower-case letters, \
                        digits, '-' and '.'";
         let error = file_error(Reason::MisnamedFile, message.into());
-        manifest.diagnostics.push(error.with_effect(Effect::Ignored));
+        manifest
+            .diagnostics
+            .push(error.with_effect(Effect::Ignored));
         return manifest.into_content();
     }
 

@@ -6,6 +6,7 @@ use portcullis_base::diagnostics::{ObjectRef, Severity};
 use portcullis_store::objects::{Kind, ObjectName};
 
 use super::{Fixture, config_map, rename_into};
+use crate::SourceHealth;
 
 const INGRESS: &str = "\
 apiVersion: networking.k8s.io/v1
@@ -24,18 +25,15 @@ impl Fixture {
         Some(routes.hosts.first()?.host.to_string())
     }
 
-    /// Waits for a single diagnostic and returns its object, field and message.
-    async fn until_diagnostic(&mut self, reason: &str) -> (Option<ObjectRef>, String, String) {
+    /// Waits for a single diagnostic and returns its object and field.
+    async fn until_diagnostic(&mut self, reason: &str) -> (Option<ObjectRef>, String) {
         self.until(reason, |fixture| fixture.reasons().contains(&reason))
             .await;
         let mut all = self.diagnostics.values().flatten();
         let diagnostic = all.find(|it| it.reason.as_str() == reason).unwrap();
         assert_eq!(diagnostic.severity, Severity::Error);
-        (
-            diagnostic.object.clone(),
-            diagnostic.field.clone(),
-            diagnostic.message(),
-        )
+        assert!(matches!(&self.health, SourceHealth::Refused(it) if it.has_accepted));
+        (diagnostic.object.clone(), diagnostic.field.clone())
     }
 }
 
@@ -69,14 +67,8 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
     for (reason, field, text) in cases {
         fixture.log.clear();
         rename_into(&fixture.path("a.yaml"), &text);
-        let (object, named, message) = fixture.until_diagnostic(reason).await;
+        let (object, named) = fixture.until_diagnostic(reason).await;
         assert_eq!((object.as_ref(), &*named), (Some(&shop), field));
-        assert!(
-            message.ends_with(
-                "stays in use, if there is one. Otherwise the paths that it names get 503"
-            ),
-            "{message}"
-        );
         assert_eq!(fixture.host().as_deref(), Some("shop.test"), "{reason}");
         assert_eq!(
             fixture.data("beside"),
@@ -90,10 +82,7 @@ async fn an_invalid_object_keeps_its_last_valid_version() {
         fixture
             .until("the repair", |fixture| fixture.reasons().is_empty())
             .await;
-        assert_eq!(
-            fixture.log,
-            ["close Ingress default/shop", "apply Ingress default/shop"]
-        );
+        assert_eq!(fixture.log, [""; 0]);
     }
     rename_into(
         &fixture.path("a.yaml"),

@@ -44,7 +44,7 @@ pub fn names(events: &[Event]) -> Vec<String> {
 }
 
 #[test]
-fn an_invalid_document_does_not_affect_others() {
+fn a_command_also_reads_the_documents_beside_an_invalid_one() {
     let text = "\u{feff}".to_owned()
         + &config_map("a", "1")
         + "---\nkind: ]\n---\n"
@@ -358,7 +358,7 @@ fn diagnostics_of_one_file_are_limited() {
             .map(|number| config_map(&format!("m{number}"), "1") + "---\n")
             .collect::<String>();
         fs::write(folder.join("a.yaml"), &same).unwrap();
-        fs::write(folder.join("b.yaml"), &same).unwrap();
+        fs::write(folder.join("b.yaml"), same.replace("\"1\"", "\"2\"")).unwrap();
     });
     assert_eq!(events.len(), 1000);
     let count = |reason| {

@@ -51,7 +51,7 @@ async fn a_missing_root_keeps_its_objects() {
         .await;
     assert_eq!(fixture.diagnostics[&root].len(), 1);
     assert!(
-        matches!(&fixture.health, SourceHealth::Unhealthy(why) if why.starts_with(root.to_str().unwrap()))
+        matches!(&fixture.health, SourceHealth::Refused(it) if it.has_accepted && it.errors[0].file.as_deref() == Some(&root))
     );
     // This is much longer than the delay after which a missing file counts as deleted.
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -159,7 +159,7 @@ async fn the_key_of_a_certificate_as_root_is_watched() {
 async fn a_root_can_be_created_later() {
     let mut fixture = Fixture::start_at("not/yet", |_| {}).await;
     assert_eq!(fixture.reasons(), ["Unreadable"]);
-    assert!(matches!(fixture.health, SourceHealth::Unhealthy(_)));
+    assert!(matches!(fixture.health, SourceHealth::Refused(ref it) if !it.has_accepted));
     release(&fixture.path("not/yet"), "1");
     fixture.until_data("1").await;
     fixture.until_followed("not/yet").await;

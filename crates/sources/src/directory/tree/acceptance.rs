@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ahash::{AHashMap, AHashSet};
-use portcullis_base::diagnostics::{
-    Diagnostic, Effect, Reason, Repair, Severity,
-};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity};
 use portcullis_store::batch::FolderRefusal;
 use portcullis_store::objects::{Kind, Object};
 
@@ -56,7 +54,10 @@ impl Tree {
     /// one run.
     pub fn apply_anyway(&mut self) {
         let (findings, _) = self.judge_together();
-        let (places, refusal) = (Vec::from_iter(self.waiting.keys().cloned()), self.refusal.take());
+        let (places, refusal) = (
+            Vec::from_iter(self.waiting.keys().cloned()),
+            self.refusal.take(),
+        );
         self.accept(findings);
         self.refusal = refusal;
         for place in &places {
@@ -101,10 +102,14 @@ impl Tree {
                 line = content.error_line;
             }
             let found = content.diagnostics.iter();
-            errors.extend(found.filter(|it| it.severity == Severity::Error).map(|it| Diagnostic {
-                file: Some(place.unit.path.clone()),
-                ..it.clone()
-            }));
+            errors.extend(
+                found
+                    .filter(|it| it.severity == Severity::Error)
+                    .map(|it| Diagnostic {
+                        file: Some(place.unit.path.clone()),
+                        ..it.clone()
+                    }),
+            );
         }
         self.refusal = Some(FolderRefusal {
             errors,
@@ -124,7 +129,10 @@ impl Tree {
     /// Returns the errors of the unreadable folders that may contain manifests.
     fn folder_errors(&self) -> Vec<Diagnostic> {
         let may_have_manifests = |path: &Path| {
-            let mut known = self.units.keys().filter(|it| it.unit.path.starts_with(path));
+            let mut known = self
+                .units
+                .keys()
+                .filter(|it| it.unit.path.starts_with(path));
             let is_optional = self.roots.paths().iter().skip(1).any(|root| root == path)
                 && matches!(path.try_exists(), Ok(false));
             match known.clone().next() {
@@ -138,7 +146,10 @@ impl Tree {
             if !self.is_mounted() && may_have_manifests(path) {
                 let found = self.folders.diagnostics_about(path).into_iter();
                 let file = Some(Arc::new(path.clone()));
-                errors.extend(found.map(|it| Diagnostic { file: file.clone(), ..it }));
+                errors.extend(found.map(|it| Diagnostic {
+                    file: file.clone(),
+                    ..it
+                }));
             }
         }
         errors
@@ -151,7 +162,13 @@ impl Tree {
             let mut related = BTreeSet::new();
             for (place, content) in &self.waiting {
                 let written = content.sites.iter().map(|entry| &entry.location.host);
-                for host in self.site_hosts.get(place).into_iter().flatten().chain(written) {
+                for host in self
+                    .site_hosts
+                    .get(place)
+                    .into_iter()
+                    .flatten()
+                    .chain(written)
+                {
                     let files = self.site_files.all(host).iter().map(|(file, _)| file);
                     related.extend(files.filter(|it| !self.waiting.contains_key(*it)).cloned());
                 }
@@ -186,7 +203,10 @@ impl Tree {
                 };
                 if expected != digest {
                     let error = defined_twice(&id, other);
-                    findings.entry(place.clone()).or_default().add_error(error, line);
+                    findings
+                        .entry(place.clone())
+                        .or_default()
+                        .add_error(error, line);
                     conflicts.insert(id);
                 }
             }
@@ -198,9 +218,17 @@ impl Tree {
         let (places, files): (Vec<_>, Vec<_>) = versions
             .iter()
             .filter(|(_, content)| !content.sites.is_empty())
-            .map(|(place, content)| (place.clone(), (place.unit.path.as_path(), &content.sites[..])))
+            .map(|(place, content)| {
+                (
+                    place.clone(),
+                    (place.unit.path.as_path(), &content.sites[..]),
+                )
+            })
             .unzip();
-        places.into_iter().zip(content::expand_sites(&files, &self.hasher)).collect()
+        places
+            .into_iter()
+            .zip(content::expand_sites(&files, &self.hasher))
+            .collect()
     }
 
     /// Applies the data in the valid files among the waiting ones.
@@ -225,7 +253,10 @@ impl Tree {
             }
         }
 
-        let passwords = passwords.iter().filter_map(|it| waiting.remove_entry(it)).collect();
+        let passwords = passwords
+            .iter()
+            .filter_map(|it| waiting.remove_entry(it))
+            .collect();
         self.waiting = waiting;
         self.commit(passwords);
     }
@@ -275,7 +306,13 @@ fn is_data(object: &Object) -> bool {
 
 fn defined_twice(id: &ObjectId, other: &RankedFileGroup) -> Diagnostic {
     let message = "another file defines it differently";
-    Diagnostic::new(Severity::Error, object_ref(id), "", Reason::Duplicate, message)
-        .with_effect(Effect::Refused)
-        .with_repair(Repair::Deduplicate(other.unit.path.clone()))
+    Diagnostic::new(
+        Severity::Error,
+        object_ref(id),
+        "",
+        Reason::Duplicate,
+        message,
+    )
+    .with_effect(Effect::Refused)
+    .with_repair(Repair::Deduplicate(other.unit.path.clone()))
 }

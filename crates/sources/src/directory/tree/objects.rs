@@ -110,7 +110,10 @@ impl Tree {
         let is_known = self.objects.all(&id).contains(&(place.clone(), new.digest));
         self.objects.insert(&id, place, new.digest);
 
-        let is_certificate_file = self.objects.first_file(&id).is_some_and(|it| it.unit.is_pair());
+        let is_certificate_file = self
+            .objects
+            .first_file(&id)
+            .is_some_and(|it| it.unit.is_pair());
         if !is_certificate_file && self.set_in_use(place, &id, new.digest) {
             self.events.push(Event::Apply(new.object.clone()));
         }
@@ -119,9 +122,13 @@ impl Tree {
 
     /// Records the version that the store has. Returns whether it is another one.
     fn set_in_use(&mut self, place: &Arc<RankedFileGroup>, id: &ObjectId, digest: u64) -> bool {
-        let (file, version) = self.in_use.insert(id.clone(), (place.clone(), digest)).unzip();
+        let (file, version) = self
+            .in_use
+            .insert(id.clone(), (place.clone(), digest))
+            .unzip();
         if file.as_ref() != Some(place) {
-            self.origins.push((object_ref(id), Some(place.unit.path.clone())));
+            self.origins
+                .push((object_ref(id), Some(place.unit.path.clone())));
         }
         version != Some(digest)
     }
@@ -171,7 +178,10 @@ impl Tree {
                 let mut kinds = known.objects.iter().map(|((kind, _), _)| *kind);
                 kinds.any(|kind| kind != Kind::Secret) || self.site_hosts.contains_key(&place)
             });
-            texts.push((place.unit.path.clone(), known.and_then(|it| it.text.clone())));
+            texts.push((
+                place.unit.path.clone(),
+                known.and_then(|it| it.text.clone()),
+            ));
         }
         if let Some(cache) = &self.cache {
             cache.update(texts);

@@ -32,8 +32,13 @@ impl Tree {
         if !known.has_older_objects {
             unchanged.extend(known.objects.iter().map(|(_, digest)| *digest));
         }
-        let edited = content.objects.iter().filter(|it| !unchanged.contains(&it.digest));
-        let too_large = edited.filter(|it| is_over_budget(&it.object)).map(|it| it.id());
+        let edited = content
+            .objects
+            .iter()
+            .filter(|it| !unchanged.contains(&it.digest));
+        let too_large = edited
+            .filter(|it| is_over_budget(&it.object))
+            .map(|it| it.id());
         let covered = content.covered.iter().map(|(coverage, _)| coverage.id());
         let mut refused: AHashSet<_> = too_large.chain(covered).collect();
         if refused.is_empty() {

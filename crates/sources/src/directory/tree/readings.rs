@@ -61,13 +61,19 @@ impl Tree {
     /// Returns whether an invalid file is one that has its own rules, and that has never had objects.
     fn is_no_manifest(&self, place: &Arc<RankedFileGroup>, content: &DecodedFiles) -> bool {
         let path = &place.unit.path;
-        let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
-        let is_settings = SETTINGS_FILES.contains(&name)
-            && path.parent() == Some(self.roots.path(place.root));
+        let name = path
+            .file_name()
+            .and_then(|it| it.to_str())
+            .unwrap_or_default();
+        let is_settings =
+            SETTINGS_FILES.contains(&name) && path.parent() == Some(self.roots.path(place.root));
         content.broken
             && !content.mentions_kind
             && (is_settings || name.starts_with("kustomization."))
-            && self.units.get(place).is_none_or(|known| known.objects.is_empty())
+            && self
+                .units
+                .get(place)
+                .is_none_or(|known| known.objects.is_empty())
             && !self.site_hosts.contains_key(place)
     }
 
@@ -83,7 +89,10 @@ impl Tree {
         // because its second file may still be on its way. Otherwise it is applied as an invalid
         // Secret.
         let is_newly_invalid = self.synced && !self.schedule.is_invalid(place);
-        let has_secret = self.units.get(place).is_some_and(|it| !it.objects.is_empty());
+        let has_secret = self
+            .units
+            .get(place)
+            .is_some_and(|it| !it.objects.is_empty());
         if content.broken {
             let is_first_attempt = self.schedule.retry(place, ReadAttempts::Limited, now);
             if is_newly_invalid || has_secret {
@@ -121,7 +130,10 @@ impl Tree {
         known.findings = findings.has_reports().then(|| findings.into());
 
         if content.broken {
-            let secrets = known.objects.iter().filter(|((kind, _), _)| *kind == Kind::Secret);
+            let secrets = known
+                .objects
+                .iter()
+                .filter(|((kind, _), _)| *kind == Kind::Secret);
             let names = secrets.map(|((_, name), _)| name.clone());
             self.stale.insert(place.clone(), names.collect());
         } else {

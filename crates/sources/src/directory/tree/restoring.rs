@@ -73,7 +73,8 @@ impl Tree {
         // Only edits are compared with other definitions, so this version must become one too.
         let mut ids = content.definitions().map(|(id, ..)| id);
         if ids.any(|id| self.objects.first_file(&id).is_some()) {
-            self.earlier.is_incomplete |= !self.earlier.is_inherited && !self.earlier.stored.is_whole();
+            self.earlier.is_incomplete |=
+                !self.earlier.is_inherited && !self.earlier.stored.is_whole();
             self.again.push(place.clone());
         }
         drop(ids);
@@ -112,7 +113,8 @@ impl Tree {
         }
 
         for (path, text) in unlisted {
-            if let (Some(root), Some(unit)) = (self.roots.root_for_file(&path), FileGroup::of(&path))
+            if let (Some(root), Some(unit)) =
+                (self.roots.root_for_file(&path), FileGroup::of(&path))
             {
                 let place = Arc::new(RankedFileGroup { root, unit });
                 self.restore(&place, &text);
@@ -126,7 +128,8 @@ impl Tree {
         if has_errors {
             // As edits, they are judged again, and their errors are reported.
             let places = earlier.with_sites.keys();
-            self.again.extend(places.filter(|it| !self.waiting.contains_key(*it)).cloned());
+            self.again
+                .extend(places.filter(|it| !self.waiting.contains_key(*it)).cloned());
         }
         for (place, found) in &mut findings {
             // The lines of a stored text are not those of its file.

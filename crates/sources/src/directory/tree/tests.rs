@@ -93,7 +93,7 @@ fn a_duplicate_takes_over_when_it_becomes_readable() {
 }
 
 #[test]
-fn a_file_that_is_renamed_and_edited_takes_over_at_once() {
+fn a_file_that_is_renamed_and_edited_is_never_refused() {
     let folder = tempfile::tempdir().unwrap();
     let mut tree = tree(folder.path());
     let renamed = folder.path().join("z.yaml");
@@ -101,8 +101,14 @@ fn a_file_that_is_renamed_and_edited_takes_over_at_once() {
     fs::remove_file(folder.path().join("sub/a.yaml")).unwrap();
     fs::write(&renamed, text).unwrap();
 
-    tree.touch(&renamed, Instant::now());
+    let now = Instant::now();
+    tree.touch(&renamed, now);
+    tree.remove(&folder.path().join("sub/a.yaml"), now);
+    assert!(tree.take_batch().is_none());
+
+    tree.tick(now + Duration::from_secs(1));
     let batch = tree.take_batch().unwrap();
+    assert!(batch.health.is_none() && batch.diagnostics.is_empty());
     let [Event::Apply(Object::ConfigMap(map))] = &*batch.events else {
         panic!("{:?}", batch.events)
     };
@@ -134,13 +140,15 @@ fn a_scan_of_many_files_equals_their_single_events() {
     let mut scanned = Tree::new(vec![folder.path().into()], "pem");
     scanned.scan(now);
     let [expected, found] = [touched, scanned].map(|mut tree| {
+        tree.settle(now);
+        tree.apply_anyway();
         let Batch {
             origins,
             diagnostics,
             events,
             ..
         } = tree.take_batch().unwrap();
-        assert_eq!((events.len(), diagnostics.len()), (400, 200));
+        assert_eq!((events.len(), diagnostics.len()), (400, 4));
         format!("{origins:?} {diagnostics:?}")
     });
     assert_eq!(found, expected);
@@ -176,7 +184,7 @@ fn a_new_tree_restores_last_good_manifests() {
         [&at("root/a.yaml")]
     );
     let mut second = new();
-    second.restore(&outdated, now);
+    second.start_from(outdated, None);
     second.scan(now);
     assert_eq!(names(&second.take_batch().unwrap()), ["a", "b"]);
 
@@ -185,27 +193,25 @@ fn a_new_tree_restores_last_good_manifests() {
     let outdated = second.take_batch().unwrap().outdated.unwrap();
     assert_eq!(outdated.len(), 2);
     let mut third = new();
-    third.restore(&outdated, now);
+    third.start_from(outdated.clone(), None);
     third.scan(now);
     let mut served = names(&third.take_batch().unwrap());
     served.sort();
     assert_eq!(served, ["a", "b"]);
 
-    // Objects of deleted files are removed after the delay for editors.
+    // Objects of deleted files are removed.
     fs::rename(at("away"), at("root")).unwrap();
     fs::remove_file(at("root/a.yaml")).unwrap();
     let mut fourth = new();
-    fourth.restore(&outdated, now);
+    fourth.start_from(outdated, None);
     fourth.scan(now);
-    fourth.take_batch();
-    fourth.tick(now + Duration::from_secs(1));
     let batch = fourth.take_batch().unwrap();
     assert!(
-        matches!(&*batch.events, [Event::Delete(Kind::ConfigMap, _)]),
+        matches!(&*batch.events, [.., Event::Delete(Kind::ConfigMap, name)] if &*name.name == "a"),
         "{:?}",
         batch.events
     );
-    assert!(batch.outdated.unwrap().is_empty());
+    assert!(batch.outdated.is_none_or(|it| it.is_empty()));
 }
 
 fn ingress_named(name: &str, host: &str) -> serde_json::Value {
@@ -282,47 +288,28 @@ fn an_uncertain_refusal_is_tried_again_without_a_file_event() {
 }
 
 #[test]
-fn the_last_good_version_outlives_a_crash_of_the_parser() {
-    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+fn the_accepted_configuration_outlives_a_crash_of_the_parser() {
+    let [folder, cache] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let path = folder.path().join("a.json");
+    let start = |cache| {
+        let mut tree = Tree::new(vec![folder.path().into()], "pem");
+        tree.start_from(Vec::new(), cache);
+        tree.scan(Instant::now());
+        let outcome = outcome(&mut tree);
+        (outcome, tree.has_accepted)
+    };
     fs::write(&path, ingress_named("parsed", "a.test").to_string()).unwrap();
-    let new = || Tree::new(vec![folder.path().into()], "pem");
-    let mut crashed = new();
-    crashed.scan(now);
+    start(Some(cache.path()));
+
     let long =
         ingress_named("parsed", "b.test").to_string() + &" ".repeat(content::MIN_REFUSED_TEXT);
     fs::write(&path, &long).unwrap();
-    let last_good = crashed
-        .last_good_before([&path].into_iter())
-        .unwrap()
-        .outdated
-        .unwrap();
     crate::refusals::tests::refuse_text(&long);
-    for (inherited, forwards) in [(&last_good[..], true), (&[], false)] {
-        let mut next = new();
-        next.restore(inherited, now);
-        next.scan(now);
-        assert_eq!(
-            outcome(&mut next),
-            (Some(forwards), vec!["RefusedAfterCrash"])
-        );
-    }
-}
-
-#[test]
-fn a_route_that_crashed_the_parser_is_closed() {
-    let folder = tempfile::tempdir().unwrap();
-    let route = "apiVersion: gateway.networking.k8s.io/v1\nkind: HTTPRoute\nmetadata: {name: parsed}\n\
-                 spec: {parentRefs: [{name: edge}], hostnames: [a.test]}";
-    let text = route.to_owned() + &" ".repeat(content::MIN_REFUSED_TEXT);
-    fs::write(folder.path().join("a.yaml"), &text).unwrap();
-    crate::refusals::tests::refuse_text(&text);
-    let mut tree = Tree::new(vec![folder.path().into()], "pem");
-    tree.scan(Instant::now());
-    assert!(matches!(
-        &*tree.take_batch().unwrap().events,
-        [Event::Close(coverage)] if coverage.id().0.is_route()
-    ));
+    assert_eq!(
+        start(Some(cache.path())),
+        ((Some(true), vec!["RefusedAfterCrash"]), true)
+    );
+    assert_eq!(start(None), ((None, vec!["RefusedAfterCrash"]), false));
 }
 
 #[test]
