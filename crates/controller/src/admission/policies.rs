@@ -75,7 +75,7 @@ impl PolicyProblems {
         diagnostics
             .retain(|found| found.severity > Severity::Info && found.reason != Reason::LeftOut);
         Self {
-            is_invalid: matches!(decoded, DecodedDocument::Invalid(_)),
+            is_invalid: matches!(decoded, DecodedDocument::Unusable(_)),
             diagnostics,
         }
     }
