@@ -506,7 +506,7 @@ fn an_unread_annotation_closes_its_object() {
 fn lost_path_is_unguarded_if_winner_lacks_guard() {
     let list = json!({ "portcullis.dev/allowlist-source-range": "::1" });
     let synonym = json!({ "portcullis.dev/whitelist-source-range": "::1" });
-    let wider = json!({ "portcullis.dev/allowlist-source-range": "::/0" });
+    let wider = json!({ "portcullis.dev/allowlist-source-range": "::/64" });
     let closed = json!({ "portcullis.dev/limit-rps": "many" });
     let passive = json!({ "portcullis.dev/configuration-snippet": "add_header X-A b;" });
     let of_host = json!({ "portcullis.dev/ssl-protocols": "TLSv1.3" });

@@ -544,13 +544,15 @@ fn a_deny_policy_without_rules_is_reported() {
 }
 
 #[test]
+fn a_misspelled_action_key_makes_the_policy_invalid() {
+    let (_, authorization, diagnostics) = decode(&policy("{acton: DENY, rules: [{}]}"));
+    assert!(authorization[0].refused && authorization[0].rules.is_empty());
+    assert!(diagnostics.iter().any(|it| it.field == "spec.acton"));
+}
+
+#[test]
 fn unknown_action_denies_what_another_policy_allows() {
-    for action in [
-        "action: DENI",
-        "action: [DENY]",
-        "action: ''",
-        "acton: DENY",
-    ] {
+    for action in ["action: DENI", "action: [DENY]", "action: ''"] {
         let (_, mut authorization, _) = decode(&policy(&format!("{{{action}, rules: [{{}}]}}")));
         let (_, mut allowing, _) = decode(&policy("{rules: [{}]}"));
         allowing[0].metadata.name = portcullis_store::objects::ObjectName::new("foo", "allowing");
