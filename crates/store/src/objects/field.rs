@@ -388,9 +388,12 @@ impl Diagnostics {
 
     /// Takes the collected mistakes, and reports any that the decoder has not. They are listed
     /// first, because they often cause the decoder's errors.
-    pub(super) fn take_mistakes(&mut self, start: DiagnosticsMark) -> Mistakes {
-        let mistakes = std::mem::take(&mut self.mistakes);
-        let from_decoder = self.list.split_off(start.0);
+    pub(super) fn take_mistakes(&mut self, start: DiagnosticsMark, is_from_file: bool) -> Mistakes {
+        let mut mistakes = std::mem::take(&mut self.mistakes);
+        let mut from_decoder = self.list.split_off(start.0);
+        if is_from_file && mistakes.has_errors() {
+            mistakes.withdraw_summaries(&mut from_decoder);
+        }
         for (field, finding) in mistakes.unreported() {
             // A decoder can report a missing field at its parent.
             let parent = field.rsplit_once('.').map(|(parent, _)| parent);

@@ -206,10 +206,9 @@ impl TypedDocument<'_> {
         start: DiagnosticsMark,
         diagnostics: &mut Diagnostics,
     ) -> DecodedDocument {
-        let mistakes = diagnostics.take_mistakes(start);
-
         // An API server has accepted the object, so its faulty parts count as unsupported.
         let is_accepted = self.provenance == Provenance::ApiServer;
+        let mistakes = diagnostics.take_mistakes(start, !is_accepted);
         // A decoder that can do without a faulty field turns its error into a warning.
         let is_invalid = mistakes.has_errors() && diagnostics.may_have_error_since(start);
         if let Some(object) = sound.take_if(|_| is_accepted || !is_invalid) {
@@ -219,6 +218,8 @@ impl TypedDocument<'_> {
         let namespace = self.provenance.namespace();
         let coverage = || Coverage::read(self.kind, self.element, namespace, DocumentExtent::Whole);
         if !is_accepted {
+            // Without its faulty field, such as the action, a policy may allow what it should deny.
+            let sound = sound.filter(|_| !self.kind.is_mesh_policy());
             let parts = sound.or_else(|| coverage()?.into_denial());
             diagnostics.refuse(start, parts.as_ref());
             return DecodedDocument::Invalid(parts);

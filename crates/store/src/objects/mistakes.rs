@@ -3,7 +3,7 @@
 //!
 //! `schema` and the decoders add them. Decoders query which parts must fail closed.
 
-use portcullis_base::diagnostics::{Effect, Finding, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
 
 use super::{Element, Field, Kind};
 
@@ -191,6 +191,16 @@ impl Mistakes {
             ));
         }
         (!named.is_empty()).then(|| named.join(", ").into())
+    }
+
+    /// Lets each mistake be reported on its own, and removes the decoders' summaries from `found`.
+    /// Those say that a part fails closed, which is untrue if the whole object is refused.
+    pub fn withdraw_summaries(&mut self, found: &mut Vec<Diagnostic>) {
+        for mistake in self.list.iter_mut().filter(|it| it.is_mentioned) {
+            mistake.is_mentioned = false;
+            let summary = format!("{} {}", mistake.field, mistake.problem.predicate());
+            found.retain(|it| !it.detail.to_string().starts_with(&summary));
+        }
     }
 
     /// Returns the problems that no decoder has reported, each with its field.

@@ -172,7 +172,14 @@ fn invalid_objects_are_identified_by_name() {
         let element = Element::deserialize(&value).unwrap();
         let text = |key| element.get_str(key).unwrap_or_default();
         let mut diagnostics = Diagnostics::new();
-        let decoded = Object::decode(text("apiVersion"), text("kind"), &element, &mut diagnostics);
+        let (version, kind) = (text("apiVersion"), text("kind"));
+        let decoded = Object::decode_from(
+            Provenance::ApiServer,
+            version,
+            kind,
+            &element,
+            &mut diagnostics,
+        );
         assert!(decoded.sound().is_none(), "{value} can be used");
         let diagnostics = diagnostics.into_list();
         (diagnostics[0].object.clone(), diagnostics)
@@ -341,10 +348,7 @@ fn ingress_without_valid_rules_is_not_a_catch_all() {
         "defaultBackend": {"service": {"name": "web", "port": {"number": 80}}},
         "rules": {"host": "a.example"},
     }));
-    assert_eq!(
-        without_dash.unwrap().rules[0].host.as_deref(),
-        Some("a.example")
-    );
+    assert!(without_dash.is_none());
     for spec in [
         json!({}),
         json!({"rules": []}),
