@@ -112,7 +112,7 @@ pub fn to_document(entries: &[SiteEntry]) -> Element<'_> {
 struct SitesReader<'a> {
     lines: Vec<&'a str>,
     first_line: u64,
-    /// The index of the first line that starts with each key.
+    /// The index of the least indented line that starts with each key.
     by_key: AHashMap<&'a str, usize>,
     entries: SiteEntries,
 }
@@ -120,9 +120,15 @@ struct SitesReader<'a> {
 impl<'a> SitesReader<'a> {
     fn new(document: &ManifestDocument<'a>) -> Self {
         let lines: Vec<_> = document.text.lines().collect();
-        let keys = lines.iter().map(|line| leading_key(line)).enumerate();
+        let mut by_key = AHashMap::new();
+        for (index, line) in lines.iter().enumerate() {
+            let known = by_key.entry(leading_key(line)).or_insert(index);
+            if indentation(line) < indentation(lines[*known]) {
+                *known = index;
+            }
+        }
         Self {
-            by_key: keys.rev().map(|(index, key)| (key, index)).collect(),
+            by_key,
             lines,
             first_line: document.line,
             entries: SiteEntries::default(),
@@ -187,6 +193,10 @@ impl<'a> SitesReader<'a> {
                 let message = "the site is empty: add a target, or indent its options";
                 return self.reject(key, line, Reason::MissingField, message);
             }
+            Element::String(text) if starts_with_option(text) => {
+                let message = "add a space after the colon of each option";
+                return self.reject(key, line, Reason::WrongType, message);
+            }
             target => vec![("to", target)],
         };
         for (key, value) in options {
@@ -216,7 +226,9 @@ impl<'a> SitesReader<'a> {
     }
 
     fn line_of(&self, key: &str) -> u64 {
-        let index = self.by_key.get(key).or(self.by_key.get(leading_key(key)));
+        // A key that starts no line may come from a merge.
+        let candidates = [key, leading_key(key), "<<"];
+        let index = candidates.iter().find_map(|it| self.by_key.get(it));
         self.first_line + index.copied().unwrap_or_default() as u64
     }
 
@@ -253,6 +265,12 @@ fn option_names() -> impl Iterator<Item = &'static str> {
 fn is_option(key: &str) -> bool {
     let name = option_name(key);
     !name.contains(['.', '/']) && nearest(name, option_names()).is_some()
+}
+
+/// Returns whether `text` is an option without a space after its colon, which looks like `HOST:PORT`.
+fn starts_with_option(text: &str) -> bool {
+    text.split_once(':')
+        .is_some_and(|(start, _)| option_names().any(|name| name == start))
 }
 
 /// Strips the annotation prefix, because an annotation may be pasted with it.

@@ -224,7 +224,7 @@ fn a_mistake_names_its_site_option_and_line() {
         ("  a.test: [1 # b.test: 2", "line 3: "),
         ("  a.test: 1\n---\n  b.test: 2", "document at line 4: "),
         (
-            "  a.test:\n    to: 1\n  b.test: {}\n  to: 2",
+            "  a.test:\n    to: 1\n  b.test: 2\n  to: 2",
             "line 6: check the indentation",
         ),
         (
@@ -243,7 +243,10 @@ fn a_mistake_names_its_site_option_and_line() {
             "  a.test: &app {to: 1}\n  b.test: app",
             "site b.test: to: line 4: ",
         ),
-        ("  a.test:\n    to:3000", "site a.test: to: line 3: "),
+        (
+            "  a.test:\n    to:3000",
+            "site a.test: line 3: add a space after the colon",
+        ),
         (
             "  a.test: {to: 1, auth-url http://b.test/}",
             "site a.test: auth-url http://b.test/: line 3: write a colon and a space",
