@@ -4,8 +4,8 @@
 //! Each list of roots has a folder, with one entry for each manifest. An entry's file name holds
 //! digests of the manifest's path and text, so startup only reads the entries of manifests that have
 //! changed. An entry has the path in its first line, a checksum as a YAML comment in its second, and
-//! then the objects, without Secrets. The file `accepted` has a checksum of the entries' names, which
-//! shows that they belong together.
+//! then the objects, of Secrets only the names. The file `accepted` has a checksum of the entries'
+//! names, which shows that they belong together.
 //!
 //! Version 0.6 wrote the same entries directly into the parent folder, each on its own.
 
@@ -27,7 +27,7 @@ use portcullis_store::objects::Kind;
 use self::writer::ManifestWriter;
 use super::read::read_file;
 use super::roots::SourceRoots;
-use super::stored_text::{may_add_guard, select_objects};
+use super::stored_text::{may_add_guard, select_objects, withheld_secret};
 
 /// In bytes. An entry can be larger than its manifest, because aliases are expanded.
 const MAX_SIZE: u64 = 64 << 20;
@@ -191,8 +191,15 @@ impl StoredManifests {
 
 fn encode(path: &Path, text: &str) -> io::Result<Vec<u8>> {
     // No key is copied to disk.
-    let objects = select_objects(text, |id| id.is_none_or(|(kind, _)| kind != Kind::Secret));
-    let objects = format!("\n{objects}");
+    let mut secrets = String::new();
+    let objects = select_objects(text, |id| match id {
+        Some((Kind::Secret, name)) => {
+            secrets += &withheld_secret(&name);
+            false
+        }
+        _ => true,
+    });
+    let objects = format!("\n{objects}{secrets}");
     let path = serde_json::to_string(&path.to_string_lossy())?;
     let checksum = short_digest(objects.as_bytes());
     Ok(format!("{path}\n{CHECKSUM}{checksum:032x}{objects}").into_bytes())

@@ -31,6 +31,7 @@ use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
 use super::endpoints;
 use super::file_group::FileGroup;
 use super::read::{GroupContents, ReadError};
+use super::stored_text::WITHHELD_SECRET;
 use crate::origins::at_line;
 use crate::refusals;
 use crate::sites::entries::{self, SiteEntry};
@@ -42,6 +43,8 @@ pub struct DecodedFiles {
     pub objects: Vec<DefinedObject>,
     /// The coverage of objects that are too large or have caused a crash, each with a digest.
     pub covered: Vec<(Coverage, u64)>,
+    /// The Secrets of a stored version, which are defined but cannot be served.
+    pub withheld: Vec<DefinedObject>,
     /// The entries of site files. Their objects depend on other files.
     pub sites: Vec<SiteEntry>,
     pub site_lines: Vec<(ObjectName, SiteLines)>,
@@ -95,9 +98,7 @@ impl DecodedFiles {
     pub fn add_error(&mut self, error: Diagnostic, line: Option<u64>) {
         self.broken = true;
         self.error_line = self.error_line.or(line);
-        if self.diagnostics.len() < MAX_PER_FILE {
-            self.diagnostics.push(error);
-        }
+        self.diagnostics.push(error);
     }
 
     /// Adds the result of [`expand_sites`].
@@ -112,6 +113,7 @@ impl DecodedFiles {
         let objects = self
             .objects
             .iter()
+            .chain(&self.withheld)
             .map(|it| (it.id(), it.digest, Some(it.line)));
         objects.chain(
             self.covered
@@ -188,6 +190,12 @@ pub fn decode_accepted(unit: &FileGroup, text: &str, hasher: &impl BuildHasher) 
         .covered
         .extract_if(.., |(it, _)| ids.contains(&it.id()));
     unused.extend(covered.map(|(coverage, _)| Event::Close(coverage)));
+
+    let withheld = content.objects.extract_if(
+        ..,
+        |it| matches!(&it.object, Object::Secret(secret) if &*secret.kind == WITHHELD_SECRET),
+    );
+    content.withheld = withheld.collect();
 
     content.has_older_objects = !unused.is_empty();
     content.unused_versions = unused;
@@ -610,6 +618,11 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         self.content.broken |= !is_valid;
         for mut diagnostic in diagnostics.into_list() {
             if !is_valid && diagnostic.severity == Severity::Error {
+                // Unlike a cluster, a folder goes on with nothing of an invalid object.
+                if diagnostic.reason == Reason::LeftOut {
+                    continue;
+                }
+                diagnostic.set_effect(Effect::Refused);
                 let line = line + lines_before(&diagnostic.field, self.text);
                 self.content.error_line.get_or_insert(line);
             }

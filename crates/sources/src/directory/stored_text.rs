@@ -5,10 +5,22 @@ use portcullis_store::annotations::{OWN_PREFIX, rows};
 use portcullis_store::manifest::documents;
 use portcullis_store::objects::foreign_policy::ForeignPolicy;
 use portcullis_store::objects::{Element, Kind, ObjectName, ReadyPolicy};
+use serde_json::json;
 
 use super::endpoints;
 use crate::refusals::identify;
 use crate::sites::entries;
+
+/// The type of a stored Secret, which has only its name.
+pub(super) const WITHHELD_SECRET: &str = "portcullis.dev/withheld";
+
+/// Returns what is stored in place of a Secret. While its file is invalid, that keeps the definition
+/// in another file from taking over.
+pub(super) fn withheld_secret(name: &ObjectName) -> String {
+    let metadata = json!({"name": &*name.name, "namespace": &*name.namespace});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": WITHHELD_SECRET});
+    format!("{secret}\n---\n")
+}
 
 /// Returns the objects that `is_selected` accepts, between document separators. Sites and policies
 /// without an API have no ID.

@@ -347,6 +347,8 @@ async fn a_slowly_written_file_keeps_its_objects() {
         fs::write(folder.join("a.yaml"), text).unwrap();
     })
     .await;
+    // Only a watch shows that a file is open, and watches start after the first batch.
+    fixture.settle("watched").await;
     let mut file = fs::File::create(fixture.path("a.yaml")).unwrap();
     fixture.settle("truncated").await;
     // This part is valid YAML, so only the close event marks the end.

@@ -164,14 +164,14 @@ fn secrets_comments_and_other_kinds_are_not_stored() {
         ("users.htpasswd", "ann:hunter2\n"),
     ]);
     assert_eq!(fixture.run(), "a");
-    let [entry] = &fixture.entries()[..] else {
-        panic!()
-    };
-    assert!(!fs::read_to_string(entry).unwrap().contains("hunter2"));
-    assert_eq!(
-        entry.metadata().unwrap().permissions().mode() & 0o777,
-        0o600
-    );
+    assert_eq!(fixture.entries().len(), 2);
+    for entry in fixture.entries() {
+        assert!(!fs::read_to_string(&entry).unwrap().contains("hunter2"));
+        assert_eq!(
+            entry.metadata().unwrap().permissions().mode() & 0o777,
+            0o600
+        );
+    }
     fixture.write("1.yaml", BROKEN);
     assert_eq!(fixture.run(), "a");
 }
@@ -265,17 +265,20 @@ fn an_entry_that_is_cut_between_two_objects_is_not_used() {
 #[test]
 fn a_restored_entry_is_written_back() {
     let fixtures = [(); 2].map(|()| Fixture::new(&[("1.yaml", &map("a"))]));
+    for fixture in &fixtures {
+        fixture.run();
+    }
+    let [invalid, unreadable] = &fixtures;
+    invalid.write("1.yaml", BROKEN);
+    fs::remove_dir_all(unreadable.path("root")).unwrap();
     let entries = fixtures.each_ref().map(|fixture| {
         fixture.run();
         fixture.entries().remove(0)
     });
-    let [invalid, unreadable] = &fixtures;
-    invalid.write("1.yaml", BROKEN);
-    fs::remove_dir_all(unreadable.path("root")).unwrap();
 
     let running = fixtures.each_ref().map(Fixture::start);
     for fixture in &fixtures {
-        fs::remove_dir_all(fixture.path("cache")).unwrap();
+        fs::rename(fixture.path("cache"), fixture.path("lost")).unwrap();
     }
     let deadline = Instant::now() + 6 * REPAIR_INTERVAL;
     while !entries.iter().all(|entry| entry.exists()) {
@@ -302,6 +305,25 @@ fn a_refused_start_serves_no_edit() {
 
     fs::remove_file(fixture.path("root/new.yaml")).unwrap();
     assert_eq!(fixture.run(), "ac");
+}
+
+#[test]
+fn no_other_file_supplies_the_secret_of_a_broken_one() {
+    let secret = |value| {
+        format!(
+            "{{apiVersion: v1, kind: Secret, metadata: {{name: s}}, stringData: {{key: {value}}}}}"
+        )
+    };
+    let fixture = Fixture::new(&[("1.yaml", &secret("old"))]);
+    fixture.run();
+    fixture.write("1.yaml", BROKEN);
+    fixture.write("2.yaml", &secret("new"));
+
+    let events = fixture.start().take_batch().unwrap().events;
+    assert!(
+        !events.iter().any(|it| matches!(it, Event::Apply(_))),
+        "{events:?}"
+    );
 }
 
 #[test]

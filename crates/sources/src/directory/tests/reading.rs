@@ -119,7 +119,7 @@ fn a_settings_file_is_not_an_error() {
     assert_eq!(
         reported,
         [
-            (Severity::Error, "NotAnObject"),
+            (Severity::Info, "SettingsFile"),
             (Severity::Info, "SettingsFile")
         ]
     );
@@ -263,7 +263,7 @@ fn pem_files_with_the_same_secret_name_are_reported() {
         "{diagnostic}"
     );
     assert!(
-        diagnostic.message().contains("/Shop/tls.crt "),
+        diagnostic.message().contains("/Shop/tls.crt: "),
         "{diagnostic}"
     );
 }

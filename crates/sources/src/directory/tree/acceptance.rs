@@ -13,6 +13,7 @@ use portcullis_store::batch::FolderRefusal;
 use portcullis_store::objects::{Kind, Object};
 
 use super::super::content::{self, DecodedFiles, DefinedObject};
+use super::super::diagnostics::Capped;
 use super::super::stored_text::select_objects;
 use super::{CheckReason, ObjectId, RankedFileGroup, Tree, object_ref};
 
@@ -193,6 +194,7 @@ impl Tree {
         let mut conflicts = AHashSet::new();
         let mut edited = AHashMap::new();
         for (place, content) in &self.waiting {
+            let (mut errors, mut first_line) = (Capped::default(), None);
             for (id, digest, line) in content.definitions() {
                 let unedited = self.objects.all(&id).iter().find(|(other, _)| {
                     other.unit.is_manifest() && !self.waiting.contains_key(other)
@@ -202,13 +204,16 @@ impl Tree {
                     None => *edited.entry(id.clone()).or_insert((place, digest)),
                 };
                 if expected != digest {
-                    let error = defined_twice(&id, other);
-                    findings
-                        .entry(place.clone())
-                        .or_default()
-                        .add_error(error, line);
+                    errors.push(defined_twice(&id, other));
+                    first_line = first_line.or(line);
                     conflicts.insert(id);
                 }
+            }
+            for error in errors.into_list() {
+                findings
+                    .entry(place.clone())
+                    .or_default()
+                    .add_error(error, first_line);
             }
         }
         (findings, conflicts)

@@ -9,6 +9,7 @@ use portcullis_store::objects::Kind;
 
 use super::super::content::{DecodedFiles, DefinedObject};
 use super::super::read::Stamps;
+use super::super::stored_text::withheld_secret;
 use super::acceptance::Versions;
 use super::{ObjectId, RankedFileGroup, Tree, object_ref};
 
@@ -174,14 +175,19 @@ impl Tree {
 
         let mut texts = Vec::new();
         for place in std::mem::take(&mut self.unsaved) {
-            let known = self.units.get(&place).filter(|known| {
-                let mut kinds = known.objects.iter().map(|((kind, _), _)| *kind);
-                kinds.any(|kind| kind != Kind::Secret) || self.site_hosts.contains_key(&place)
+            let text = self.units.get(&place).and_then(|known| {
+                let text = known.text.clone()?;
+                let ids = || known.objects.iter().map(|(id, _)| id);
+                if ids().any(|id| id.0 != Kind::Secret) || self.site_hosts.contains_key(&place) {
+                    return Some(text);
+                }
+
+                // An entry is named by the digest of its text, which must not be that of a password.
+                let names: String = ids().map(|(_, name)| withheld_secret(name)).collect();
+                let is_stored = !names.is_empty() && place.unit.password_file().is_none();
+                is_stored.then(|| Arc::new(names.into()))
             });
-            texts.push((
-                place.unit.path.clone(),
-                known.and_then(|it| it.text.clone()),
-            ));
+            texts.push((place.unit.path.clone(), text));
         }
         if let Some(cache) = &self.cache {
             cache.update(texts);
