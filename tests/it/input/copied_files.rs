@@ -4,100 +4,51 @@
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually;
 
+use super::invalid_edits::is_refused;
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;
 
-const STATE: &str = "state-dir: state";
-
 /// Returns an Ingress, always with the same name.
-fn site(host: &str, path: &str) -> Ingress {
-    Ingress::new("shop", host).path("Prefix", path, "web")
+fn site(host: &str) -> Ingress {
+    Ingress::new("shop", host).path("Prefix", "/", "web")
 }
 
-fn for_office(ingress: Ingress) -> String {
-    let guarded = ingress.annotation("allowlist-source-range", "192.0.2.0/24");
-    guarded.yaml()
-}
-
-fn start(web: &Backend, setting: &str, shop: &str) -> Gateway {
-    Setup::new()
-        .setting(setting)
-        .service("web", &[web.address()])
-        .named("shop.yaml", shop)
-        .start()
-}
-
-fn status(gateway: &Gateway, host: &str, path: &str) -> u16 {
-    gateway.client().get(host, path).status
+fn status(gateway: &Gateway, host: &str) -> u16 {
+    gateway.client().get(host, "/").status
 }
 
 fn add_copy(gateway: &Gateway, text: &str) {
     gateway.write("a-copy.yaml", text);
     eventually("the copy is reported", || {
-        gateway.reasons().contains(&"Duplicate".into())
+        gateway.reasons().contains(&"Duplicate".into()) && is_refused(gateway)
     });
 }
 
 #[test]
-fn the_running_definition_stays_without_a_state_directory() {
+fn a_copy_that_differs_is_refused_until_it_is_renamed() {
     let web = Backend::echo();
-    let gateway = start(&web, "access-log: false", &site("shop.test", "/").yaml());
-    add_copy(&gateway, &site("blog.test", "/").yaml());
-    assert_eq!(status(&gateway, "shop.test", "/"), 200);
+    let gateway = Setup::new()
+        .service("web", &[web.address()])
+        .ingress(&site("shop.test"))
+        .named("a-copy.yaml", &site("shop.test").yaml())
+        .start();
+    let statuses = |gateway: &Gateway| ["shop.test", "blog.test"].map(|host| status(gateway, host));
+    assert!(!is_refused(&gateway));
 
+    let blog = site("blog.test").annotation("allowlist-source-range", "192.0.2.0/24");
+    add_copy(&gateway, &blog.yaml());
+    assert_eq!(statuses(&gateway), [200, 404]);
     for _ in 0..2 {
         gateway.restart();
-        assert_eq!(status(&gateway, "shop.test", "/"), 200);
-        assert_eq!(status(&gateway, "blog.test", "/"), 404);
+        assert_eq!(statuses(&gateway), [200, 404]);
     }
-}
+    let gateway = gateway.stop_and_start();
+    assert_eq!(statuses(&gateway), [200, 404]);
 
-#[test]
-fn active_definition_survives_edits_to_both_files_offline() {
-    let web = Backend::echo();
-    let gateway = start(&web, STATE, &site("shop.test", "/").yaml());
-
-    let gateway = gateway.stop_and_start_after(|gateway| {
-        gateway.write("a-copy.yaml", &site("blog.test", "/").yaml());
-        gateway.write("shop.yaml", &site("shop.test", "/a").yaml());
-    });
-    assert_eq!(status(&gateway, "shop.test", "/a"), 200);
-
-    let gateway = gateway.stop_and_start_after(|gateway| {
-        gateway.write("shop.yaml", &site("shop.test", "/b").yaml());
-    });
-    assert_eq!(status(&gateway, "shop.test", "/b"), 200);
-    assert_eq!(status(&gateway, "blog.test", "/"), 404);
-    assert_eq!(gateway.reasons(), ["Duplicate"]);
-}
-
-#[test]
-fn a_copy_closes_only_what_it_alone_guards() {
-    let web = Backend::echo();
-    let gateway = start(&web, STATE, &site("shop.test", "/").yaml());
-    add_copy(&gateway, &for_office(site("shop.test", "/admin")));
-    assert_eq!(status(&gateway, "shop.test", "/admin"), 503);
-    assert_eq!(status(&gateway, "shop.test", "/"), 200);
-
-    gateway.write("a-copy.yaml", &for_office(site("shop.test", "/")));
-    eventually("the whole host is closed", || {
-        status(&gateway, "shop.test", "/") == 503
-    });
-
-    gateway.write("shop.yaml", &for_office(site("shop.test", "/")));
-    eventually("the running definition has the guard", || {
-        status(&gateway, "shop.test", "/") == 403
-    });
-    assert_eq!(gateway.reasons(), ["Duplicate"]);
-
-    gateway.write("shop.yaml", &site("shop.test", "/").yaml());
-    eventually("the host is closed again", || {
-        status(&gateway, "shop.test", "/") == 503
-    });
-    std::fs::remove_file(gateway.path("manifests/a-copy.yaml")).unwrap();
-    eventually("nothing is closed", || {
-        status(&gateway, "shop.test", "/") == 200
-    });
+    let renamed = blog.yaml().replace("name: shop", "name: blog");
+    gateway.write("a-copy.yaml", &renamed);
+    eventually("the allowlist applies", || statuses(&gateway) == [200, 403]);
+    assert_eq!(gateway.reasons(), [""; 0]);
 }
 
 #[test]
@@ -108,54 +59,39 @@ fn copied_secret_file_stays_unused_after_restarts() {
              stringData: {{auth: '{name}:{{SHA}}5en6G6MezRroT3XKqkdPOmY/BfQ='}}\n"
         )
     };
-    let guarded = site("shop.test", "/")
+    // The credentials are `old:secret` and `new:secret`.
+    let logins = |gateway: &Gateway| {
+        ["b2xkOnNlY3JldA==", "bmV3OnNlY3JldA=="].map(|credentials| {
+            let fields = format!("Host: shop.test\r\nAuthorization: Basic {credentials}\r\n");
+            let request = format!("GET / HTTP/1.1\r\n{fields}\r\n");
+            gateway.client().ask(request).status
+        })
+    };
+    let guarded = site("shop.test")
         .annotation("auth-type", "basic")
         .annotation("auth-secret", "users");
     let web = Backend::echo();
     let gateway = Setup::new()
-        .setting(STATE)
         .service("web", &[web.address()])
         .ingress(&guarded)
         .named("users.yaml", &users("new"))
         .start();
     add_copy(&gateway, &users("old"));
-
-    let is_copy_ignored = |gateway: &Gateway| {
-        let diagnostics = gateway.api("diagnostics");
-        diagnostics.to_string().contains("users.yaml is in use")
-    };
+    assert_eq!(logins(&gateway), [401, 200]);
     gateway.restart();
-    assert!(is_copy_ignored(&gateway));
+    assert_eq!(logins(&gateway), [401, 200]);
+
+    // No password is stored, so nothing says which of the two was in use.
     let gateway = gateway.stop_and_start().stop_and_start();
-    assert!(is_copy_ignored(&gateway));
+    assert_eq!(logins(&gateway), [503, 503]);
 
-    // The file's last good version is lost with the process, but the old passwords do not come
-    // back.
-    gateway.write("users.yaml", "kind: [");
+    // The old passwords do not come back when only the copy can be read.
+    let gateway = gateway.stop_and_start_after(|gateway| gateway.write("users.yaml", "kind: ["));
+    assert_eq!(logins(&gateway), [503, 503]);
     gateway.restart();
-    assert_eq!(status(&gateway, "shop.test", "/"), 503);
-    let gateway = gateway.stop_and_start();
-    assert_eq!(status(&gateway, "shop.test", "/"), 503);
+    assert_eq!(logins(&gateway), [503, 503]);
 
     gateway.write("users.yaml", &users("new"));
-    eventually("the file is repaired", || {
-        status(&gateway, "shop.test", "/") == 401
-    });
-    assert!(is_copy_ignored(&gateway));
-}
-
-#[test]
-fn a_renamed_copy_is_served() {
-    let web = Backend::echo();
-    let gateway = start(&web, STATE, &site("shop.test", "/").yaml());
-    let blog = for_office(site("blog.test", "/"));
-    add_copy(&gateway, &blog);
-    assert_eq!(status(&gateway, "blog.test", "/"), 503);
-
-    gateway.write("a-copy.yaml", &blog.replace("name: shop", "name: blog"));
-    eventually("the allowlist applies", || {
-        status(&gateway, "blog.test", "/") == 403
-    });
-    assert_eq!(status(&gateway, "shop.test", "/"), 200);
-    assert_eq!(gateway.reasons(), [""; 0]);
+    std::fs::remove_file(gateway.path("manifests/a-copy.yaml")).unwrap();
+    eventually("the repair", || logins(&gateway) == [401, 200]);
 }

@@ -22,14 +22,15 @@ use portcullis::testing::TEST_TIMEOUT;
 use client::Answer;
 use fixtures::Fixtures;
 use site::Site;
-use stated_effects::Evidence;
+use stated_effects::{Evidence, is_folder_refused};
 use table::{Effect, Row, Table, read_file, read_yaml};
 
 #[test]
 fn stated_effects_are_true_and_repairs_end_them() {
     let fixtures = Fixtures::start();
     let run_table = |table: Table| {
-        let (alone, together): (Vec<_>, Vec<_>) = table.rows.iter().partition(|row| row.alone);
+        let is_alone = |row: &&Row| row.alone || row.refuses_folder();
+        let (alone, together): (Vec<_>, Vec<_>) = table.rows.iter().partition(is_alone);
         let batches = alone.chunks(1).chain([&together[..]]);
         batches
             .filter(|rows| !rows.is_empty())
@@ -63,7 +64,13 @@ fn run(fixtures: &Fixtures, settings: &str, rows: &[&Row]) -> Vec<String> {
         before.insert(&row.name, site.ask(row));
         site.write(row, &row.state(&row.mistake));
     }
-    let mut failures = wait_for_all(&site, rows, |row, all| row.stated(all).map(drop));
+    let mut failures = wait_for_all(&site, rows, |row, all| {
+        row.stated(all)?;
+        if is_folder_refused(all) != row.refuses_folder() {
+            return Err("the folder must be refused if, and only if, the row says so".into());
+        }
+        Ok(())
+    });
 
     let diagnostics = site.diagnostics();
     let problems = site.gateway.api("problems");
@@ -91,7 +98,7 @@ fn run(fixtures: &Fixtures, settings: &str, rows: &[&Row]) -> Vec<String> {
     }
     let repaired: Vec<_> = repairs.values().map(|(row, ..)| *row).collect();
     failures.extend(wait_for_all(&site, &repaired, |row, all| {
-        if row.stated(all).is_ok() {
+        if row.stated(all).is_ok() || is_folder_refused(all) {
             return Err("the repair does not end the diagnostic".into());
         }
         let (_, stated, _) = &repairs[&row.name];

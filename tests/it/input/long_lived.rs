@@ -31,6 +31,7 @@ const HOSTS: [&str; 6] = [
     "pem.example",
     "other.example",
 ];
+const NO_OBJECT: &str = "# No object.\n";
 const SECRETS: [&str; 2] = ["one", "two"];
 
 #[test]
@@ -251,8 +252,7 @@ impl<'a> Folder<'a> {
         }
     }
 
-    /// Clears the manifests that a new gateway would not use. The long-running gateway may be using
-    /// them.
+    /// Clears the manifests for which the folder is refused.
     fn remove_second_definitions(&mut self) {
         let mut check = portcullis();
         check.args(["check", "--output", "json"]).arg(&self.root);
@@ -262,7 +262,12 @@ impl<'a> Folder<'a> {
             if found["reason"] == "Duplicate" && !message.contains("uses the same name") {
                 let file = Path::new(found["file"].as_str().unwrap());
                 self.note("clear", file);
-                fs::write(file, "# No object.\n").unwrap();
+                // Only polling would find a write into a volume's hidden folder.
+                if file.starts_with(self.root.join("volume")) {
+                    self.swap_volume_to(NO_OBJECT);
+                } else {
+                    fs::write(file, NO_OBJECT).unwrap();
+                }
             }
         }
     }
@@ -369,7 +374,7 @@ impl<'a> Folder<'a> {
         }
     }
 
-    /// Writes the Secrets to files whose names sort first, so that no other file takes precedence.
+    /// Writes the Secrets that Ingresses refer to. No other file defines them.
     fn write_secrets(&mut self) {
         let secrets: Vec<_> = SECRETS
             .iter()
@@ -419,8 +424,13 @@ impl<'a> Folder<'a> {
         self.write(&key, &private);
     }
 
-    /// Replaces the volume's content as the kubelet does.
     fn swap_volume(&mut self) {
+        let manifest = self.manifest();
+        self.swap_volume_to(&manifest);
+    }
+
+    /// Replaces the volume's content as the kubelet does.
+    fn swap_volume_to(&mut self, manifest: &str) {
         let volume = self.root.join("volume");
         fs::create_dir_all(&volume).unwrap();
         self.count += 1;
@@ -430,7 +440,7 @@ impl<'a> Folder<'a> {
         let at = self.rng.usize(..self.pairs.len());
         fs::write(version.join("tls.crt"), self.pairs[at].certificates_pem()).unwrap();
         fs::write(version.join("tls.key"), &self.pairs[at].key_pem).unwrap();
-        fs::write(version.join("m.yaml"), self.manifest()).unwrap();
+        fs::write(version.join("m.yaml"), manifest).unwrap();
         let before = fs::read_link(volume.join("..data"));
         symlink(version.file_name().unwrap(), volume.join("..data_tmp")).unwrap();
         fs::rename(volume.join("..data_tmp"), volume.join("..data")).unwrap();

@@ -197,7 +197,7 @@ fn fields_of_an_ingress() {
             (
                 "spec:\n",
                 "tls: [{hosts: [app.localhost]}]\nspec:\n",
-                "it belongs directly under spec",
+                "it belongs under spec",
             ),
             (
                 "spec:\n",
@@ -259,7 +259,7 @@ fn annotations() {
             (
                 "    portcullis.dev",
                 "  portcullis.dev",
-                "it belongs under metadata.annotations",
+                "it belongs under annotations",
             ),
         ],
     );

@@ -5,6 +5,7 @@ use std::fs;
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::eventually;
 
+use super::invalid_edits::is_refused;
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;
 
@@ -164,59 +165,149 @@ fn bad_entry_opens_nothing_and_leaves_the_others_up() {
         assert_eq!(answer(gateway, "a.test/", ""), "web", "{slip}");
         assert_eq!(answer(gateway, "b.test/", ""), "api", "{slip}");
     };
+    let gateway = apps.serve(GOOD);
     for (correct, wrong) in slips {
         let slip = GOOD.replace(correct, wrong);
-        let gateway = apps.serve(&slip);
+        gateway.write("sites.yaml", &apps.file(&slip));
+        eventually(&slip, || messages(&gateway).contains("line "));
         check(&gateway, &slip);
-        assert!(messages(&gateway).contains("line "), "{slip}");
 
         gateway.write("sites.yaml", &apps.file(GOOD));
         eventually("the file is valid", || {
             !messages(&gateway).contains("line ")
         });
-        gateway.write("sites.yaml", &apps.file(&slip));
-        eventually("the mistake is reported", || {
-            messages(&gateway).contains("line ")
-        });
-        check(&gateway, &slip);
     }
 }
 
 #[test]
-fn a_guard_that_is_added_with_a_slip_is_not_lost() {
-    const OPEN: &str = "  a.test: WEB\n  a.test/admin: WEB\n  b.test: API";
-    let slips = [
-        "  a.test: WEB\n  b.test: API\n   a.test/admin: {auth-secret: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API  a.test/admin: {auth-secret: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n---\n  a.test/admin: {auth-secret: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin:\n---\n    auth-secret: users.htpasswd",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth.secret: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin: {example.com/auth-secret: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-secret:: users.htpasswd}",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin: {auth-url http://localhost:API/}",
-        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: &g\n  b.test: API",
-        "  a.test: WEB\n  b.test: API\n  a.test/admin:\n    - auth-secret: users.htpasswd",
-        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *g\n  b.test: [",
-        "  a.test: WEB\n  b.test/x: &g {auth-secret: users.htpasswd}\n  a.test/admin: *h\n  b.test: API",
-    ];
-
+fn a_path_keeps_the_guards_of_its_host() {
     let apps = Apps::start();
-    for slip in slips {
-        let gateway = apps.serve(OPEN);
-        assert_eq!(answer(&gateway, "a.test/admin", ""), "web");
+    let gateway = apps.serve(
+        r#"  password.test: {to: WEB, auth-secret: users.htpasswd}
+  snippet.test: {to: WEB, configuration-snippet: "allow 192.0.2.0/24; deny all;"}
+  snippet.test/api: {configuration-snippet: 'more_set_headers "Cache-Control: no-store";'}
+  any.test: {to: WEB, auth-secret: users.htpasswd, allowlist-source-range: 127.0.0.0/8, satisfy: any}
+  any.test/api: API
+  any.test/metrics: {allowlist-source-range: 192.0.2.9}
+  any.test/admin: {auth-secret: users.htpasswd}
+  fixed.test: WEB
+  fixed.test/internal: {fixed-response-status: 403}
+  fixed.test/internal/api: API"#,
+    );
+    gateway.write("second.yaml", &apps.file("  password.test/api: API"));
+    eventually("the second file is served", || {
+        answer(&gateway, "password.test/api", PASSWORD) == "api"
+    });
 
-        gateway.write("sites.yaml", &apps.file(slip));
-        eventually("the mistake is reported", || {
-            messages(&gateway).contains("line ")
-        });
-        assert_ne!(answer(&gateway, "a.test/admin", ""), "web", "{slip}");
-        assert_eq!(answer(&gateway, "a.test/", ""), "web", "{slip}");
-
-        let gateway = gateway.stop_and_start();
-        assert_ne!(answer(&gateway, "a.test/admin", ""), "web", "{slip}");
-        assert_eq!(answer(&gateway, "a.test/", ""), "web", "{slip}");
+    for (location, fields, expected) in [
+        ("password.test/api", "", "401"),
+        ("snippet.test/api", "", "403"),
+        ("any.test/api", "", "api"),
+        ("any.test/metrics", PASSWORD, "403"),
+        ("any.test/admin", "", "401"),
+        ("any.test/admin", PASSWORD, "web"),
+        ("fixed.test/", "", "web"),
+        ("fixed.test/internal/api", "", "403"),
+    ] {
+        assert_eq!(answer(&gateway, location, fields), expected, "{location}");
     }
+}
+
+#[test]
+fn one_empty_value_exempts_a_path_from_a_guard() {
+    let guards = [
+        ("auth-secret", "users.htpasswd, auth-realm: Staff"),
+        ("jwt-issuer", "https://localhost:API, jwt-audiences: api"),
+        (
+            "oidc-issuer",
+            "https://localhost:API, oidc-secret: login, oidc-allow: sub",
+        ),
+        ("api-key-secret", "keys, api-key-header: X-Key"),
+        (
+            "auth-url",
+            "http://localhost:API/, auth-signin: https://login.test/",
+        ),
+    ];
+    let entries = guards.map(|(name, value)| {
+        format!(
+            "  {name}.test: {{to: WEB, {name}: {value}}}\n  {name}.test/hooks: {{{name}: \"\"}}\n"
+        )
+    });
+    let denies = "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
+    let mut apps = Apps::start();
+    apps.0[1] = Backend::answering(denies, After::Close);
+
+    let gateway = apps.serve(&entries.concat());
+    for (name, _) in guards {
+        assert_ne!(
+            answer(&gateway, &format!("{name}.test/"), ""),
+            "web",
+            "{name}"
+        );
+        assert_eq!(
+            answer(&gateway, &format!("{name}.test/hooks"), ""),
+            "web",
+            "{name}"
+        );
+    }
+    assert!(!gateway.reasons().contains(&"IncompleteAnnotation".into()));
+}
+
+#[test]
+fn an_unknown_option_closes_its_entry_unless_it_is_a_harmless_slip() {
+    let apps = Apps::start();
+    let gateway = apps.serve("  a.test: WEB\n  b.test: API");
+    for (option, value, meant, expected) in [
+        ("basic_auth", "users.htpasswd", "auth-secret", "503"),
+        ("proxy-body-sise", "5m", "proxy-body-size", "web"),
+        ("password", "users.htpasswd", "auth-secret", "503"),
+        ("allow", "192.0.2.0/24", "allowlist-source-range", "503"),
+    ] {
+        let entries = format!("  a.test: {{to: WEB, {option}: {value}}}\n  b.test: API");
+        gateway.write("sites.yaml", &apps.file(&entries));
+        eventually(option, || {
+            let messages = messages(&gateway);
+            let is_named = messages.contains(&format!("\"{option}\"")) && messages.contains(meant);
+            is_named.then_some(()).ok_or(messages)
+        });
+        assert_eq!(answer(&gateway, "a.test/", ""), expected, "{option}");
+        assert_eq!(answer(&gateway, "b.test/", ""), "api", "{option}");
+        assert!(!is_refused(&gateway), "{option}");
+    }
+}
+
+#[test]
+fn a_removed_entry_is_gone() {
+    const REMAINING: &str = "  a.test: {to: WEB, auth-secret: users.htpasswd}
+  b.test: {to: WEB, websocket: true}";
+    let apps = Apps::start();
+    let gateway = apps.serve(&format!("{REMAINING}\n  a.test/api: {{auth-secret: ''}}"));
+    assert_eq!(answer(&gateway, "a.test/api", ""), "web");
+
+    gateway.write("sites.yaml", &apps.file(REMAINING));
+    eventually("the exemption ends", || {
+        answer(&gateway, "a.test/api", "") == "401"
+    });
+    gateway.write("sites.yaml", &apps.file("  # a.test: WEB"));
+    eventually("the last entry is gone", || {
+        answer(&gateway, "a.test/", "") == "404"
+    });
+}
+
+#[test]
+fn strip_prefix_changes_nothing_else() {
+    let apps = Apps([Backend::echo(), Backend::echo()]);
+    let gateway = apps.serve("  a.test/wiki: {to: WEB, strip-prefix: true}");
+    for rest in [
+        "/files/a%2Fb?to=a%2Fb&c",
+        "/a%3Bb%2Bc",
+        "/fetch/https://cdn.test/a",
+        "/",
+    ] {
+        let received = answer(&gateway, &format!("a.test/wiki{rest}"), "");
+        assert_eq!(received, format!("GET {rest}"));
+    }
+    assert_eq!(answer(&gateway, "a.test/wiki?page=1", ""), "GET /?page=1");
 }
 
 #[test]
@@ -253,21 +344,6 @@ fn stripped_prefix_cannot_bypass_a_password() {
     );
     assert_eq!(answer(&gateway, "a.test/pub/news", ""), "web");
     assert_eq!(answer(&gateway, "a.test/pub/admin", ""), "400");
-}
-
-#[test]
-fn an_invalid_entry_keeps_its_last_good_version_across_a_stop() {
-    let apps = Apps::start();
-    let gateway = apps.serve("  a.test: WEB\n  b.test: WEB");
-    gateway.write("sites.yaml", &apps.file("  a.test: 3OOO\n  b.test: API"));
-    eventually("the valid entry is applied", || {
-        answer(&gateway, "b.test/", "") == "api"
-    });
-    assert_eq!(answer(&gateway, "a.test/", ""), "web");
-
-    let gateway = gateway.stop_and_start();
-    assert_eq!(answer(&gateway, "a.test/", ""), "web");
-    assert_eq!(answer(&gateway, "b.test/", ""), "api");
 }
 
 #[test]
@@ -325,7 +401,7 @@ fn diff_and_problems_name_each_site_by_its_key() {
         .arg(gateway.path("manifests/sites.yaml"))
         .arg(draft);
     let diff = String::from_utf8(diff.output().unwrap().stdout).unwrap();
-    for (site, outcome) in [("b", "applied"), ("c", "refused"), ("d", "closes")] {
+    for (site, outcome) in [("b", "applied"), ("c", "applied"), ("d", "closes")] {
         let start = format!("site {site}.test");
         let row = diff.lines().find(|line| line.starts_with(&start));
         assert!(row.is_some_and(|row| row.contains(outcome)), "{diff}");

@@ -6,6 +6,7 @@ use std::process::Output;
 use portcullis::testing::backend::Backend;
 use serde_json::{Value, json};
 
+use super::invalid_edits::failed_start;
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::launcher::portcullis;
 use crate::fixtures::manifests::{Ingress, service};
@@ -151,14 +152,13 @@ fn statuses_beside(rules: &str) -> [u16; 3] {
 fn an_ingress_that_is_too_large_to_be_read_opens_no_path() {
     assert_eq!(statuses_beside(""), [200, 403, 200]);
     assert_eq!(statuses_beside(&"  - {}\n".repeat(100_000)), [503; 3]);
-    assert_eq!(
-        statuses_beside(&format!(
-            "a: &a [{}]\nb: [{}]",
-            "1,".repeat(1000),
-            "*a,".repeat(300)
-        )),
-        [503; 3]
-    );
+}
+
+#[test]
+fn aliases_that_multiply_refuse_the_folder() {
+    let bomb = format!("a: &a [{}]\nb: [{}]", "1,".repeat(1000), "*a,".repeat(300));
+    let log = failed_start(&ingress(&json!({}), &(rules(1) + &bomb)));
+    assert!(log.contains("TooComplex"), "{log}");
 }
 
 #[test]
@@ -203,8 +203,7 @@ fn each_host_of_a_large_refused_ingress_gets_503() {
     let wider = Ingress::new("wider", "*.test")
         .path("Prefix", "/", "web")
         .yaml();
-    let bomb = format!("a: &a [{}]\nb: [{}]", "1,".repeat(1000), "*a,".repeat(300));
-    let refused = ingress(&json!({}), &(rules(100) + &bomb));
+    let refused = ingress(&json!({}), &(rules(100) + &"  - {}\n".repeat(100_000)));
     let refused = refused.split_once("---\n").unwrap().1.to_owned();
     let gateway = Setup::new()
         .manifest([service("web", &[backend.address()]), wider, refused].join("\n---\n"))
@@ -234,7 +233,7 @@ fn too_complex_route_closes_its_hostnames_in_its_namespace() {
     };
     let listener =
         "{name: http, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}";
-    let bomb = format!("a: &a [{}]\nb: [{}]", "1,".repeat(1000), "*a,".repeat(300));
+    let many_rules = format!("rules: [{}", "{},".repeat(100_000));
     let manifests = [
         object(
             "GatewayClass",
@@ -250,7 +249,7 @@ fn too_complex_route_closes_its_hostnames_in_its_namespace() {
         ),
         route("shop", "wider", "*.test", "/"),
         route("shop", "public", "a.test", "/admin/public"),
-        route("shop", "secured", "a.test", "/admin") + &bomb,
+        route("shop", "secured", "a.test", "/admin").replace("rules: [", &many_rules),
         route("team", "guest", "a.test", "/team"),
     ];
     let gateway = Setup::new().manifest(manifests.join("\n---\n")).start();

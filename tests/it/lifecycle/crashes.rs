@@ -14,6 +14,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};
+use crate::input::invalid_edits::is_refused;
 
 const REFUSED: &str = "RefusedAfterCrash";
 
@@ -91,21 +92,28 @@ fn the_next_generation_refuses_the_object_until_it_changes() {
     limit_memory(gateway.processes()[1]);
     gateway.write("large.yaml", &large());
     eventually("the refusal in the log", || gateway.log().contains(REFUSED));
-    assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 503]);
+    // The crash came before the text was an object, so the file counts as unreadable.
+    let assert_refused = || {
+        assert!(is_refused(&gateway));
+        assert!(!gateway.admin("/api/v1/hosts").contains("/large"));
+        assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 200]);
+    };
+    assert_refused();
     eventually("the problem", || {
         gateway.admin("/api/v1/problems").contains(REFUSED)
     });
     gateway.restart();
-    assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 503]);
+    assert_refused();
 
     gateway.write(
         "large.yaml",
         &Ingress::new("large", "a.example")
             .path("Prefix", "/large", "web")
+            .annotation("allowlist-source-range", "192.0.2.0/24")
             .yaml(),
     );
     eventually("the new version", || {
-        statuses(&gateway, ["/large/1"]) == [200]
+        statuses(&gateway, ["/large/1"]) == [403]
     });
     eventually("the end of the problem", || {
         !gateway.admin("/api/v1/diagnostics").contains(REFUSED)

@@ -5,6 +5,7 @@ mod clock;
 mod faults;
 mod full_disk;
 mod kills;
+mod manifests;
 mod object_cache;
 mod over_budget;
 mod site;
@@ -16,19 +17,19 @@ use std::os::unix::fs::{MetadataExt, chown};
 use portcullis::testing::eventually;
 
 use self::faults::{Damage, contents, files};
-use self::site::{ACME, HOLDS, LOCAL_CA, STORES, Site, has_acme_state};
+use self::site::{ACME, HOLDS, LOCAL_CA, MANIFESTS, STORES, Site, has_acme_state};
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::{Folder, Launcher, portcullis};
 
 const NOT_STORED: &str = "StateNotStored";
 
-fn stop(mut gateway: Gateway) -> Folder {
+pub fn stop(mut gateway: Gateway) -> Folder {
     gateway.terminate();
     gateway.wait();
     gateway.folder
 }
 
-fn spawn(folder: Folder) -> Gateway {
+pub fn spawn(folder: Folder) -> Gateway {
     let launcher = Launcher::new(folder);
     let command = launcher.command(portcullis());
     launcher.spawn(command)
@@ -80,7 +81,16 @@ fn offline_loss_opens_nothing_and_replaces_no_key_silently() {
             damage.apply_to_all(&folder.path("state").join(store));
             folder.write("log", "");
 
-            let gateway = site.start_without_sources(folder);
+            let mut gateway = site.spawn_without_sources(folder);
+            if store == MANIFESTS {
+                assert_eq!(gateway.wait().code(), Some(1), "{case}");
+                let log = gateway.log();
+                assert!(log.contains("no accepted version is stored"), "{case}");
+                assert!(!log.contains("PRIVATE KEY"), "{case}");
+                folder = gateway.folder;
+                continue;
+            }
+            let gateway = gateway.ready();
             site.assert_denies(&gateway, &case);
 
             let report = match (store, damage) {
@@ -151,6 +161,7 @@ fn a_start_deletes_the_temporary_files_of_a_killed_process() {
 
     let of_earlier_releases = [
         "held-certificates.new",
+        "last-good-manifests/.staged-AbC123",
         "acme/.tmpAbC123",
         "local-ca/.tmpAbC123",
     ];
@@ -159,6 +170,8 @@ fn a_start_deletes_the_temporary_files_of_a_killed_process() {
         let folder = if store == HOLDS { "" } else { store };
         leftovers.push(state.join(folder).join(".draft-AbC123"));
     }
+    let entry = files(&state.join(MANIFESTS)).remove(0);
+    leftovers.push(entry.with_file_name(".draft-AbC123"));
     for path in &leftovers {
         fs::write(path, "half of a key").unwrap();
     }

@@ -33,6 +33,7 @@ Needs a cluster, and changes no request:
    AddressNotPublished, ConditionsForbidden, EventsForbidden, KindNotFound, NoLease, SeenLate, StatusContested,
    StatusForbidden, StatusRefused, UnknownSetting]
 Needs a cluster, because a folder serves an Ingress without a class: [NoIngressClass]
+Needs a cluster, because a folder with an invalid policy is refused: [LastGoodStays, LeftOut]
 Needs a cluster (cluster/grants.rs): [SecretNotGranted]
 Needs a cluster (cluster/certificate_folders.rs): [CertificateNotAllowed, MountedFileWorse]
 Needs a cluster (cluster/outage.rs, cluster/object_cache.rs): [NotWatched, StaleObjects]
@@ -51,6 +52,7 @@ Needs a CRL within two seconds, which a shared gateway can miss (it/gate.rs): [C
 Needs chains that OpenSSL judges (it/gate/verification.rs): [InvalidChain, PublicTrustLost, RootExpiring]
 Needs the serial number of a renewal (it/gate/undo.rs): [RenewalRejected]
 Needs hundreds of paths (crates/compile/src/tests/shadowed_guards.rs): [GuardsNotChecked]
+Accompanies each row with the effect `refused`: [FolderRefused]
 Needs a crash (it/crashes.rs): [RefusedAfterCrash]
 Needs a folder that disappears (it/directory.rs): [Unreadable]
 

@@ -50,7 +50,7 @@ fn binary_file_keeps_its_objects_until_it_is_deleted() {
 
     mkfifoat(CWD, &next, Mode::RUSR).unwrap();
     fs::rename(&next, &file).unwrap();
-    assert_eq!(effect_of(&gateway, "NotAFile"), "kept_previous");
+    assert_eq!(effect_of(&gateway, "NotAFile"), "refused");
     assert_eq!(status(&gateway), 200);
 
     fs::remove_file(&file).unwrap();

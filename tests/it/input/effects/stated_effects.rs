@@ -65,8 +65,7 @@ impl Evidence<'_> {
             Effect::Ignored => self.without == Some(now),
             // The fix shows that the guard stops this client.
             Effect::Unguarded => now.works(),
-            Effect::KeptPrevious => is_as_before,
-            Effect::Refused => now.backend.is_none() || is_as_before,
+            Effect::KeptPrevious | Effect::Refused => is_as_before,
         }
     }
 }
@@ -78,6 +77,10 @@ impl Diagnostic {
             Some(Effect::Closed | Effect::Disconnected | Effect::UntrustedCertificate)
         )
     }
+}
+
+pub fn is_folder_refused(all: &[Diagnostic]) -> bool {
+    all.iter().any(|found| found.reason == "FolderRefused")
 }
 
 impl Row {
@@ -134,7 +137,7 @@ pub fn check(
         Some(summary) if *summary != evidence.now.summary() => {
             return Err(format!("the client does not get {summary}"));
         }
-        None if matches!(row.says.effect, None | Some(Effect::Refused)) => {
+        None if row.says.effect.is_none() => {
             return Err("the row needs `gets`".into());
         }
         _ => {}

@@ -31,7 +31,8 @@ pub struct Row {
     pub name: String,
     /// The state without the mistake.
     pub given: State,
-    /// A working state that the mistake replaces. Without it, the gateway starts with the mistake.
+    /// A working state that the mistake replaces. Without it, the gateway starts with the mistake,
+    /// or with `given` if the mistake refuses the folder.
     pub before: Option<Patch>,
     pub mistake: Patch,
     /// Whether the mistake affects all hosts, so that the row needs its own gateway.
@@ -50,8 +51,7 @@ pub struct Row {
     pub path: Option<String>,
     /// The client sends no password, API key or certificate.
     pub anonymous: bool,
-    /// The summary of the response. It is required if there is no effect, and for `refused`, which
-    /// has two outcomes.
+    /// The summary of the response. It is required if there is no effect.
     pub gets: Option<String>,
     /// For `ignored`: the state that lacks the field, rule or object.
     pub without: Patch,
@@ -144,8 +144,11 @@ impl Table {
                     rows.iter().all(|row| row.name != name),
                     "{file} has {name} twice"
                 );
-                let row = serde_json::from_value(merged(&defaults, &fields).into())
+                let mut row: Row = serde_json::from_value(merged(&defaults, &fields).into())
                     .unwrap_or_else(|error| panic!("{file}, {name}: {error}"));
+                if row.refuses_folder() {
+                    row.before.get_or_insert_default();
+                }
                 rows.push(Row { name, ..row });
             }
         }
@@ -154,6 +157,10 @@ impl Table {
 }
 
 impl Row {
+    pub fn refuses_folder(&self) -> bool {
+        self.says.effect == Some(Effect::Refused)
+    }
+
     pub fn state(&self, patch: &Patch) -> State {
         let mut state = merged(&self.given, patch);
         state.retain(|_, parameters| !parameters.is_null());

@@ -154,7 +154,7 @@ fn local_ca_messages_mention_no_secret_or_replica() {
 fn a_mistake_next_to_a_credential_does_not_print_it() {
     let secret =
         "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {password: 8675309}}";
-    let mut setup = setup("").named("secret.yaml", secret);
+    let mut setup = setup("");
     for (name, url) in [
         ("a", "htp://u:8675309@login/"),
         ("b", "u:8675309@login/"),
@@ -164,7 +164,12 @@ fn a_mistake_next_to_a_credential_does_not_print_it() {
         setup = setup.manifest(ingress.path("Prefix", "/", "web").yaml());
     }
 
-    let diagnostics = setup.start().admin("/api/v1/diagnostics");
+    let gateway = setup.start();
+    gateway.write("secret.yaml", secret);
+    eventually("the refusal", || gateway.log().contains("FolderRefused"));
+    assert!(!gateway.log().contains("8675309"));
+
+    let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert_eq!(diagnostics.matches("InvalidAnnotation").count(), 3);
     assert!(diagnostics.contains("WrongType"), "{diagnostics}");
     assert!(!diagnostics.contains("8675309"), "{diagnostics}");

@@ -22,11 +22,12 @@ use crate::tls::gate::sites::{leaf_of, verified};
 use crate::tls::ocsp::responder::{Responder, ResponderMode};
 use crate::tls::ocsp::site::write_host;
 
+pub const MANIFESTS: &str = "last-good-manifests";
 pub const HOLDS: &str = "held-certificates.json";
 pub const ACME: &str = "acme";
 pub const LOCAL_CA: &str = "local-ca";
 pub const STORES: [&str; 7] = [
-    "last-good-manifests",
+    MANIFESTS,
     HOLDS,
     ACME,
     LOCAL_CA,
@@ -108,7 +109,11 @@ impl Site {
             .urls(&[&responder.url])
             .issue();
         responder.knows(&leaf);
+        let first = eventually("the manifests are stored", || accepted_mark(&gateway));
         write_host(&gateway.folder, "a.example", &leaf, &[&issuer.der]);
+        eventually("the last manifest is stored", || {
+            accepted_mark(&gateway).is_some_and(|mark| mark != first)
+        });
 
         let mut site = Self {
             root,
@@ -134,13 +139,6 @@ impl Site {
             !files.is_empty() && !is_draft
         };
 
-        // The last manifest is the revoked certificate's.
-        eventually("the manifests are stored", || {
-            let entries = of_store("last-good-manifests");
-            entries
-                .values()
-                .any(|entry| String::from_utf8_lossy(entry).contains("a-example"))
-        });
         for store in STORES {
             eventually(store, || is_written(store));
             if store != ACME {
@@ -167,11 +165,15 @@ impl Site {
 
     /// Starts a gateway that can learn what to deny only from the state directory.
     pub fn start_without_sources(&self, folder: Folder) -> Gateway {
+        self.spawn_without_sources(folder).ready()
+    }
+
+    pub fn spawn_without_sources(&self, folder: Folder) -> Gateway {
         self.has_lists.store(false, Ordering::SeqCst);
         self.responder.behave(ResponderMode::Cached);
         fs::write(self.geoip.path().join(DATABASE), "Invalid license key").unwrap();
         folder.write("manifests/admin.yaml", &(admin() + "\nbroken: ["));
-        spawn(folder).ready()
+        spawn(folder)
     }
 
     #[track_caller]
@@ -212,6 +214,12 @@ impl Site {
                 .any(|reason| reason == "CertificateRevoked")
         });
     }
+}
+
+/// Returns the content of the file that is written after all entries of a configuration.
+fn accepted_mark(gateway: &Gateway) -> Option<Vec<u8>> {
+    let mut all = contents(&gateway.path("state").join(MANIFESTS)).into_iter();
+    all.find_map(|(file, content)| file.ends_with("accepted").then_some(content))
 }
 
 fn serve_list(list: String, is_up: Arc<AtomicBool>) -> Backend {

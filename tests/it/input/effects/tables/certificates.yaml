@@ -60,7 +60,7 @@ groups:
     text-before-block: {mistake: {secret: {crt: "<chain>root: <ca>"}}, says: BeginWithin}
     two-keys: {mistake: {secret: {key: <private-key><p256.pkcs8.pem>}}, says: SecondKey}
     stray-certificate: {mistake: {secret: {crt: <chain><other-ca>}}, says: UnrelatedCertificate}
-    not-base64: {mistake: {secret: {typo: {stringData: data}}}, says: InvalidBase64, gets: untrusted}
+    not-base64: {mistake: {secret: {typo: {stringData: data}}}, says: InvalidBase64 refused}
     encoded-twice:
       mistake: {secret: {crt: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0tCg==}}
       says: EncodedTwice

@@ -5,11 +5,10 @@ groups:
 - given: {service: {}, ingress: {}}
   before: {}
   hostless: true
-  gets: web
   rows:
     bad-yaml: {mistake: {ingress: {service: lost, extra: "["}}, says: InvalidYaml refused}
     key-twice: {mistake: {ingress: {extra: "rules: []"}}, says: DuplicateKey refused}
-    emptied: {mistake: {ingress: {text: ""}}, says: EmptyFile kept_previous}
+    emptied: {mistake: {ingress: {text: ""}}, says: EmptyFile refused}
     no-kind: {mistake: {ingress: {typo: {"kind: Ingress": ""}}}, says: NotAnObject refused}
     bad-json:
       given:
@@ -23,28 +22,17 @@ groups:
       mistake: {ingress: {typo: {"]}}": "]"}}}
       says: InvalidJson refused
     nested: {mistake: {ingress: {item: "- ", text: "<object>status:\n<300 times item>a\n"}}, says: TooComplex refused}
-    bad-yaml-new: {before: null, mistake: {ingress: {extra: "["}}, says: InvalidYaml refused, gets: status 503}
-    bad-yaml-with-guard:
-      mistake: {ingress: {extra: "[", denylist-source-range: 10.0.0.0/8}}
-      says: GuardNotApplied closed 503
-      hostless: false
-      gets: status 503
 
-# A working object becomes invalid as a whole.
+# A working object becomes invalid, or too large.
 - given: {service: {}, ingress: {}}
   before: {}
   gets: web
   rows:
     old-version: {mistake: {ingress: {api: extensions/v1beta1}}, says: UnsupportedVersion refused}
-    old-version-new:
-      before: null
-      mistake: {ingress: {api: extensions/v1beta1}}
-      says: UnsupportedVersion refused
-      gets: status 503
     no-rules: {mistake: {ingress: {rules: ""}}, says: EmptyIngress refused, hostless: true}
     no-valid-rule: {mistake: {ingress: {label: "https://app"}}, says: NoUsableRule refused, hostless: true}
     rules-without-dash: {mistake: {ingress: {spec: "rules: <rule>"}}, says: WrongType refused, hostless: true}
-    bad-name: {before: null, mistake: {ingress: {name: My_App}}, says: InvalidName refused, gets: status 503}
+    bad-name: {mistake: {ingress: {name: My_App}}, says: InvalidName refused, hostless: true}
     too-many-ports:
       mistake: &too-many-ports
         ingress:
@@ -52,6 +40,10 @@ groups:
           item: "{path: '/#', pathType: Exact, backend: {service: {name: web, port: {number: 1#}}}}, "
       says: OverBudget kept_previous
     too-many-ports-new: {before: null, mistake: *too-many-ports, says: OverBudget closed 503, gets: status 503}
+    too-large-with-guard:
+      mistake: {ingress: {item: "{}, ", extra: "tls: [<100000 times item>]", denylist-source-range: 10.0.0.0/8}}
+      says: GuardNotApplied closed 503
+      gets: status 503
 
 # The Ingress is not read.
 - given: {service: {}, ingress: {}}
@@ -68,10 +60,10 @@ groups:
 - given: {service: {}, ingress: {}}
   hostless: true
   rows:
-    twice-in-file: {mistake: {ingress copy: {name: app, service: lost}}, says: Duplicate ignored}
+    twice-in-file: {mistake: {ingress copy: {name: app, service: lost}}, says: Duplicate refused}
     twice-in-folder:
       mistake: {ingress copy: {name: app, service: lost, file: manifests/<row>.z.yaml}}
-      says: Duplicate ignored
+      says: Duplicate refused
     settings-in-folder:
       mistake: {file: {file: manifests/settings.yaml, text: "force-ssl-redirect: true"}}
       says: SettingsFile ignored

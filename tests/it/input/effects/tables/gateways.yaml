@@ -48,23 +48,11 @@ groups:
       says: UnsupportedValue closed 500
     route-misspelled-matches:
       mistake: {route: {options: "match: [{path: {value: /api}}]"}}
-      says: UnsupportedValue closed 500
+      says: UnknownField refused
     route-bad-pattern:
       mistake: {route: {options: "matches: [{path: {type: RegularExpression, value: '/api(?!x)'}}]"}}
       path: /api
       says: UnsupportedValue closed 500
-    route-misspelled-hostnames:
-      mistake: {route: {typo: {"hostnames:": "hostname:"}}}
-      says: UnsupportedValue
-      hostless: true
-      gets: status 500
-    second-route-misspelled-hostnames:
-      given: {gateway: {label: "*"}, route all: {label: "*", service: other}, service other: {port: <other>}}
-      mistake: {route: {typo: {"hostnames:": "hostname:"}}}
-      says: UnsupportedValue
-      hostless: true
-      gets: other
-      then: web
     route-bad-sessions:
       mistake: {route: {options: "sessionPersistence: {absoluteTimeout: soon}"}}
       says: UnsupportedValue ignored
@@ -130,8 +118,8 @@ groups:
     own-address: {mistake: {gateway: {extra: "addresses: [{value: 127.0.0.1}]"}}, says: AddressNotUsable ignored}
     unlisted-port: {mistake: {gateway: {typo: {"port: 80": "port: <web>"}}}, says: PortUnavailable ignored}
     unknown-protocol: {mistake: {gateway: {typo: {HTTP: QUIC}}}, says: UnsupportedProtocol ignored}
-    listener-bad-port: {mistake: {gateway: {typo: {"port: 80": "port: 70000"}}}, says: InvalidPort ignored}
-    listener-unknown-field: {mistake: {gateway: {options: "allowedClients: office"}}, says: UnsupportedValue closed 500}
+    listener-bad-port: {mistake: {gateway: {typo: {"port: 80": "port: 70000"}}}, says: InvalidPort refused}
+    listener-unknown-field: {mistake: {gateway: {options: "allowedClients: office"}}, says: UnknownField refused}
     no-valid-listener: {mistake: {gateway: {typo: {HTTP: QUIC}}}, says: ListenersNotValid, gets: status 404}
     listener-other-kinds:
       mistake: {gateway: {options: "allowedRoutes: {kinds: [{kind: HTTPRoute}, {kind: TCPRoute}]}"}}
@@ -199,9 +187,6 @@ groups:
       says: InvalidCertificateRef kept_previous
       repair: replace_certificate
       accept_by: annotation
-    tls-listener-unknown-field:
-      mistake: {gateway: {options: "allowedClients: office"}}
-      says: UnsupportedValue disconnected
     listener-no-client-ca:
       mistake:
         gateway:
@@ -265,7 +250,6 @@ groups:
       mistake: {route: {backends: "<backend>, {name: lost, port: 80, weight: 0}"}}
       says: BackendNotFound ignored
       repair: create
-    tcp-unknown-field: {mistake: {route: {options: "matches: []"}}, says: UnsupportedValue disconnected}
     tcp-below-password:
       mistake:
         gateway: {apply-to-routes: true, auth-type: basic, auth-secret: users}

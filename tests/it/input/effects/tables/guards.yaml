@@ -25,7 +25,7 @@ groups:
       says: UnknownAnnotation closed 503
     allowlist-loses-path:
       given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
-      mistake: {ingress old: {year: 2020, allowlist-source-range: 0.0.0.0/0}}
+      mistake: {ingress old: {year: 2020, allowlist-source-range: 127.0.0.0/8}}
       says: PathConflict unguarded
     open-rule-loses-path:
       given: {ingress: {allowlist-source-range: 10.0.0.0/8}}
@@ -137,7 +137,7 @@ groups:
     expired-crl: {mistake: {secret ca: {data: {ca.crl: <expired-crl>}}}, says: RevocationListExpired, gets: status 400}
     bad-alternative-name: {mistake: {tls-ingress: {auth-tls-match-san: web}}, says: InvalidAnnotation closed 403}
     pin-without-tls:
-      mistake: {ingress: {proxy-ssl-fingerprint: "5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8"}}
+      mistake: {tls-ingress: {proxy-ssl-fingerprint: "5f0c6a1d9be2477380c4d1a6e3b95f28c7d04e1b6a9f3c5d82e7b4a0196cd3f8"}}
       says: InvalidAnnotation closed 503
     exemption-without-scope:
       mistake:

@@ -63,11 +63,10 @@ groups:
   rows:
     slice-without-label: {mistake: {service: {typo: {kubernetes.io/service-name: app}}}, says: NoService ignored}
     slice-without-address: {mistake: {service: {typo: {"[127.0.0.1]": "[]"}}}, says: NoAddress ignored}
-    slice-with-name: {mistake: {service: {typo: {127.0.0.1: localhost}}}, says: InvalidAddress ignored}
+    slice-with-name: {mistake: {service: {typo: {127.0.0.1: localhost}}}, says: InvalidAddress refused}
     slice-of-names:
       mistake: {service: {typo: {IPv4: FQDN, 127.0.0.1: localhost}}}
       says: UnsupportedAddressType refused
-      gets: status 503
 
 # The default-backend annotation replaces a backend.
 - given: {service: {}, service other: {port: <other>}, ingress: {default-backend: other}}
@@ -79,26 +78,14 @@ groups:
 # Fields.
 - given: {service: {}, ingress: {}}
   rows:
-    bad-path-type: {mistake: {ingress: {type: prefix}}, says: InvalidPathType closed 503}
-    bad-port: {mistake: {ingress: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort closed 503}
-    quoted-port: {mistake: {ingress: {typo: {"number: 80": "number: '80'"}}}, says: WrongType closed 503}
-    relative-path:
-      mistake: {ingress: {path: api}}
-      path: /api
-      says: InvalidPath
-      gets: status 404
+    bad-path-type: {mistake: {ingress: {type: prefix}}, says: InvalidPathType refused}
+    bad-port: {mistake: {ingress: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort refused}
+    quoted-port: {mistake: {ingress: {typo: {"number: 80": "number: '80'"}}}, says: WrongType refused}
+    relative-path: {mistake: {ingress: {path: api}}, says: InvalidPath refused}
     no-backend: {mistake: {ingress: {entry: {path: /, pathType: Prefix}}}, says: MissingField closed 503}
-    bad-second-host:
-      mistake: {ingress: {rules: "<rule>, {host: 'www.<row>.test:80', http: {paths: [<entry>]}}"}}
-      label: www
-      says: InvalidHost ignored
-      hostless: true
-      fixed: {ingress: {label: www}}
+    host-with-port: {mistake: {ingress: {typo: {".test'": ".test:80'"}}}, says: InvalidHost refused}
     bad-time: {mistake: {ingress: {year: last}}, says: InvalidTime ignored}
-    misspelled-paths:
-      mistake: {ingress: {typo: {"paths:": "path:"}}}
-      says: UnknownField ignored
-      without: {ingress: {rule: "{host: <host>, http: {}}"}}
+    misspelled-paths: {mistake: {ingress: {typo: {"paths:": "path:"}}}, says: UnknownField refused}
     no-paths: {mistake: {ingress: {rule: "{host: <host>}"}}, says: EmptyRule, gets: status 404}
     split-rule:
       alone: true
@@ -130,13 +117,10 @@ groups:
   then: web
   rows:
     second-no-service: {mistake: {service: null}, says: ServiceNotFound closed 503, repair: create}
-    second-bad-path-type: {mistake: {ingress: {type: prefix}}, says: InvalidPathType closed 503}
-    second-relative-path: {mistake: {ingress: {path: api}}, says: InvalidPath, gets: other}
     second-resource:
       mistake: {ingress: {backend: {resource: {kind: Bucket, name: files}}}}
       says: ResourceBackend closed 404
     second-forbidden: {mistake: {ingress: {upstream-vhost: forbidden}}, says: ForbiddenByOperator closed 404}
-    second-misspelled-paths: {mistake: {ingress: {typo: {"paths:": "path:"}}}, says: UnknownField ignored}
     second-no-paths: {mistake: {ingress: {rule: "{host: <host>}"}}, says: EmptyRule, gets: other}
     second-bad-pattern:
       mistake: {ingress: {path: "/api(", type: ImplementationSpecific, use-regex: true}}
@@ -174,11 +158,6 @@ groups:
   then: web
   rows:
     default-no-service: {mistake: {service: null}, says: ServiceNotFound closed 503, repair: create}
-    default-misspelled-paths:
-      mistake: {ingress: {typo: {"paths:": "path:"}}}
-      says: UnknownField ignored
-      without: {ingress: {rule: "{host: <host>, http: {}}"}}
-      gets: other
 
 # A canary for all requests.
 - given:
@@ -195,7 +174,6 @@ groups:
     canary-of-empty-main: {mistake: {service: {slice: ""}}, says: NoEndpoints, gets: other, repair: add_endpoint}
     canary-bad-weight: {mistake: {ingress canary: {canary-weight: all}}, says: InvalidAnnotation ignored}
     canary-bad-switch: {mistake: {ingress canary: {canary: maybe}}, says: InvalidAnnotation, gets: web}
-    canary-bad-port: {mistake: {ingress canary: {typo: {"number: 80": "number: 70000"}}}, says: InvalidPort, gets: web}
     canary-resource:
       mistake: {ingress canary: {backend: {resource: {kind: Bucket, name: files}}}}
       says: ResourceBackend ignored

@@ -1,11 +1,10 @@
 # Policies of the mesh, as clients of the public ports meet them. Pods with one address cannot share a gateway.
 groups:
 
-# An invalid policy without a last good version denies.
+# An invalid policy refuses the folder.
 - given: {service: {}, ingress: {}, pod: {}, policy: {}}
   alone: true
   hostless: true
-  gets: status 403
   rows:
     bad-action: {mistake: {policy: {action: PERMIT}}, says: InvalidAction refused}
     bad-value: {mistake: {policy: {rule: {from: office}}}, says: InvalidValue refused}
@@ -22,8 +21,8 @@ groups:
     two-targets:
       mistake:
         policy: {extra: "selector: {matchLabels: {app: web}}, targetRefs: [{group: '', kind: Service, name: web}]"}
-      says: ConflictingTargets
-      gets: web
+      says: ConflictingTargets refused
+    wildcard-selector: {mistake: {policy: {extra: "selector: {matchLabels: {app: 'w*'}}"}}, says: InvalidSelector refused}
     bad-mode: {mistake: {mtls: {mode: LAX}}, says: InvalidMode refused}
     ports-without-selector:
       mistake: {mtls: {extra: "portLevelMtls: {8080: {mode: STRICT}}"}}
@@ -34,19 +33,6 @@ groups:
   alone: true
   hostless: true
   rows:
-    last-good-policy: {before: {policy: {}}, mistake: {policy: {action: PERMIT}}, says: LastGoodStays kept_previous}
-    wildcard-selector:
-      mistake: {policy: {action: DENY, extra: "selector: {matchLabels: {app: 'w*'}}"}}
-      says: InvalidSelector
-      gets: web
-      fixed: {policy: {action: DENY}}
-      then: status 403
-    left-out:
-      mistake: {policy: {action: DENY, extra: "selector: {matchLabels: {app: 'w*'}}"}}
-      says: LeftOut
-      gets: web
-      fixed: {policy: {action: DENY}}
-      then: status 403
     principal-with-scheme:
       mistake: {policy: {action: DENY, rule: {from: [{source: {principals: ["spiffe://cluster.local/ns/a/sa/b"]}}]}}}
       says: InvalidPrincipal
@@ -79,7 +65,6 @@ groups:
           file: manifests/<row>.policy.yaml
           text: {name: app, namespace: <row>, scope: NAMESPACE, action: PERMIT, groups: []}
       says: InvalidAuthorization refused
-      gets: status 403
     compiled-name-taken:
       given: {policy: {}}
       mistake:
