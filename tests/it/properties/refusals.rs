@@ -5,12 +5,12 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::Path;
 
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
 use portcullis_sources::SourceHealth;
 use portcullis_sources::directory::DirectorySource;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::client::{PASSWORD, USERS};
 use super::servers::Servers;
@@ -45,7 +45,7 @@ pub fn is_refused(manifests: &[String]) -> bool {
 }
 
 /// Returns what can become of a whole file. `text` must contain a quoted value.
-pub fn broken_files(text: &str) -> [(&'static str, String); 8] {
+pub fn broken_files(text: &str) -> [(&'static str, String); 9] {
     let in_first_quote = text.find('"').unwrap() + 2;
     [
         ("an empty file", String::new()),
@@ -60,6 +60,10 @@ pub fn broken_files(text: &str) -> [(&'static str, String); 8] {
             "a pointer",
             "version https://git-lfs.github.com/spec/v1\nsize 412\n".into(),
         ),
+        (
+            "an API error",
+            r#"{"kind":"Status","apiVersion":"v1","code":404}"#.into(),
+        ),
         ("a failed download", "404: Not Found\n".into()),
         (
             "a conflict",
@@ -68,30 +72,48 @@ pub fn broken_files(text: &str) -> [(&'static str, String); 8] {
     ]
 }
 
-/// Returns each way to break [`GUARD`]. `None` stands for an unreadable file.
-fn damages() -> impl Iterator<Item = (&'static str, Option<String>)> {
-    let broken = broken_files(GUARD).map(|(kind, text)| (kind, Some(text)));
-    broken.into_iter().chain([("an unreadable file", None)])
+enum Damage {
+    Text(String),
+    Link(&'static str),
+    Folder,
 }
 
-fn damage(folder: &Folder, text: Option<&str>) {
-    match text {
-        Some(text) => folder.write("manifests/guard.yaml", text),
+/// Returns each way to break [`GUARD`].
+fn damages() -> impl Iterator<Item = (&'static str, Damage)> {
+    let broken = broken_files(GUARD).map(|(kind, text)| (kind, Damage::Text(text)));
+    broken.into_iter().chain([
         // Permissions do not stop root, but a link to itself does.
-        None => {
-            symlink(Path::new("guard.yaml"), folder.path("link")).unwrap();
-            fs::rename(folder.path("link"), folder.path("manifests/guard.yaml")).unwrap();
+        ("an unreadable file", Damage::Link("guard.yaml")),
+        ("a broken link", Damage::Link("../moved.yaml")),
+        ("a missing mount", Damage::Folder),
+    ])
+}
+
+impl Damage {
+    fn apply(&self, folder: &Folder) {
+        let file = folder.path("manifests/guard.yaml");
+        match self {
+            Self::Text(text) => folder.write("manifests/guard.yaml", text),
+            Self::Link(target) => {
+                symlink(target, folder.path("link")).unwrap();
+                fs::rename(folder.path("link"), file).unwrap();
+            }
+            Self::Folder => {
+                fs::create_dir(folder.path("mount")).unwrap();
+                renameat_with(CWD, folder.path("mount"), CWD, file, RenameFlags::EXCHANGE).unwrap();
+            }
         }
     }
 }
 
 #[test]
 fn a_refused_folder_does_not_start_with_nothing_stored() {
-    for (kind, text) in damages() {
+    for (kind, damage) in damages() {
         let launcher = Launcher::new(Folder::new(""));
         let open = "kind: Sites\nsites:\n  site.test: 9\n";
         launcher.folder.write("manifests/open.yaml", open);
-        damage(&launcher.folder, text.as_deref());
+        launcher.folder.write("manifests/guard.yaml", GUARD);
+        damage.apply(&launcher.folder);
 
         let command = launcher.command(portcullis());
         let mut gateway = launcher.spawn(command);
@@ -127,7 +149,7 @@ fn data_flows_while_a_folder_is_refused() {
         ),
     ];
 
-    for (kind, text) in damages() {
+    for (kind, damage) in damages() {
         let first = authority.leaf(&["tls.test"]).issue();
         let gateway = Setup::new()
             .manifest(routes.concat())
@@ -143,7 +165,7 @@ fn data_flows_while_a_folder_is_refused() {
             |gateway: &Gateway| ["login.test", "site.test"].map(|it| log_in(gateway, it, "/"));
         assert_eq!(logins(&gateway), [200, 200], "{kind}");
 
-        damage(&gateway.folder, text.as_deref());
+        damage.apply(&gateway.folder);
         eventually(kind, || gateway.reasons().contains(&"FolderRefused".into()));
         gateway.write("later.yaml", &ingress("later").yaml());
         gateway.write(
@@ -171,11 +193,54 @@ fn data_flows_while_a_folder_is_refused() {
             "{kind}"
         );
 
+        if matches!(damage, Damage::Folder) {
+            fs::remove_dir(gateway.path("manifests/guard.yaml")).unwrap();
+        }
         gateway.write("guard.yaml", GUARD);
         eventually(kind, || {
             gateway.client().get("later.test", "/").status == 200
         });
     }
+}
+
+#[test]
+fn a_restart_keeps_the_certificates_and_passwords_of_a_missing_folder() {
+    let servers = Servers::start(&["app"]);
+    let port = servers.address("app").port();
+    let pair = Authority::new("test").leaf(&["site.test"]).issue();
+    let sites = format!(
+        "kind: Sites\nsites:\n  site.test: {{to: {port}, ssl-redirect: false, auth-secret: team.htpasswd}}\n"
+    );
+    let gateway = Setup::new()
+        .manifest(sites)
+        .named("team.htpasswd", USERS)
+        .named("site.crt", &pair.certificates_pem())
+        .named("site.key", &pair.key_pem)
+        .start();
+    let certificate = || gateway.tls_client("site.test").wire.certificate();
+    let before = certificate();
+
+    fs::rename(gateway.path("manifests"), gateway.path("moved")).unwrap();
+    eventually("the refusal", || {
+        gateway.reasons().contains(&"FolderRefused".into())
+    });
+    for _ in 0..2 {
+        gateway.restart();
+        assert_eq!(certificate(), before);
+        assert_eq!(log_in(&gateway, "site.test", "/"), 200);
+    }
+}
+
+#[test]
+fn an_empty_item_does_not_remove_an_inherited_allowlist() {
+    let sites = |list: &str| {
+        [format!(
+            "kind: Sites\nsites:\n  a.test: {{to: 9, allowlist-source-range: 10.0.0.0/8}}\n  \
+             a.test/admin: {{allowlist-source-range: {list}}}\n"
+        )]
+    };
+    assert!(is_refused(&sites(r#"[""]"#)));
+    assert!(!is_refused(&sites(r#"["10.1.0.0/16"]"#)));
 }
 
 fn log_in(gateway: &Gateway, host: &str, path: &str) -> u16 {

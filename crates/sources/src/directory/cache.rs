@@ -23,6 +23,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use portcullis_base::state_files::{self, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_store::objects::Kind;
+use rustix::fs::{Access, access};
 
 use self::writer::ManifestWriter;
 use super::read::read_file;
@@ -85,8 +86,10 @@ impl ManifestCache {
 
         let index = read_index(&folder);
         let mark = read_mark(&folder);
+        // Later configurations may have been accepted, but not stored.
+        let is_writable = access(&folder, Access::WRITE_OK).is_ok();
         let (folder_of_stored, stored, kind) = match mark {
-            Some((sum, _)) if sum == checksum(&index) => {
+            Some((sum, _)) if sum == checksum(&index) && is_writable => {
                 (&*folder, index.clone(), StoredKind::Whole)
             }
             None if index.is_empty() => (store, read_index(store), StoredKind::OfVersion06),

@@ -493,6 +493,10 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
                 );
                 self.reject(line, Reason::NotAnObject, message);
             }
+            _ if (api_version, kind) == ("v1", "Status") => {
+                let message = format!("line {line}: this is an API server's error, not an object");
+                self.reject(line, Reason::NotAnObject, message);
+            }
             // Older manifests use Endpoints, which are read as EndpointSlices.
             _ if (api_version, kind) == ("v1", "Endpoints") => {
                 for slice in endpoints::slices(element) {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Detail, Diagnostic, Effect, Reason, Severity};
 use portcullis_store::manifest::files::MAX_DEPTH;
+use portcullis_store::manifest::has_manifest_extension;
 
 use super::diagnostics::file_error;
 use super::file_group::{FileGroup, RankedFileGroup, is_hidden};
@@ -210,6 +211,14 @@ impl Folders {
             match found(self.list(&folder)) {
                 Ok(Some(listing)) => {
                     self.clear_problem(&folder);
+
+                    // Docker creates such a folder if the source of a mounted file is missing.
+                    let is_empty = listing.units.is_empty() && listing.folders.is_empty();
+                    if is_empty && !self.is_mounted && has_manifest_extension(&folder) {
+                        let error = io::Error::other("it is an empty folder, not a file");
+                        self.mark_unreadable(&folder, &error);
+                    }
+
                     units.extend(self.update(&folder, listing.units, listing.has_links));
                     for gone in self.children_besides(&folder, &listing.folders) {
                         units.extend(self.remove_folder(&gone));

@@ -58,6 +58,8 @@ pub enum FileProblem {
     NotAFile,
     #[error("the path is a folder, not a file")]
     Folder,
+    #[error("the link's target does not exist: restore it, or delete the link")]
+    BrokenLink,
     #[error("no private key for this certificate was found in its folder")]
     KeyMissing,
     #[error(
@@ -92,7 +94,7 @@ pub fn with_advice(error: &io::Error) -> String {
 impl FileProblem {
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Io(_) => Reason::Unreadable,
+            Self::Io(_) | Self::BrokenLink => Reason::Unreadable,
             Self::TooLarge => Reason::TooLarge,
             Self::NotAFile | Self::Folder => Reason::NotAFile,
             Self::KeyMissing | Self::CaKeyRemoved | Self::CaInSubfolder => Reason::KeyMissing,
@@ -118,7 +120,7 @@ impl FileProblem {
     /// Returns whether the problem can disappear without a file event, as "too many open files"
     /// does.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::Io(_) | Self::Unsteady)
+        matches!(self, Self::Io(_) | Self::BrokenLink | Self::Unsteady)
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
+use portcullis_store::manifest::has_manifest_extension;
 
 use super::file_group::FileGroup;
 use super::file_group::RankedFileGroup;
@@ -23,6 +24,8 @@ pub const LAST_RETRY: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_millis(100);
 /// Maximum time to wait until a writer closes a file.
 const WRITING: Duration = Duration::from_secs(2);
+/// The same for a manifest. Its first part can be valid, and lack the guards of the rest.
+const WRITING_MANIFEST: Duration = Duration::from_secs(30);
 /// The interval at which unreadable folders are listed again.
 const RELIST: Duration = Duration::from_secs(1);
 
@@ -177,7 +180,11 @@ impl CheckSchedule {
     }
 
     pub fn write_started(&mut self, path: PathBuf, now: Instant) {
-        self.writing.entry(path).or_insert(now + WRITING);
+        let limit = match has_manifest_extension(&path) {
+            true => WRITING_MANIFEST,
+            false => WRITING,
+        };
+        self.writing.entry(path).or_insert(now + limit);
     }
 
     pub fn write_finished(&mut self, path: &Path) {

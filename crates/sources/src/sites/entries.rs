@@ -330,7 +330,8 @@ fn scalars(name: &str, value: &Element<'_>) -> Option<String> {
         Element::Number(bits) => Some(f64::from_bits(*bits).to_string()),
         Element::Bool(is_true) => Some(is_true.to_string()),
         Element::List(items) if !items.is_empty() => {
-            let texts: Option<Vec<_>> = items.iter().map(|item| scalars(name, item)).collect();
+            let text_of = |item| scalars(name, item).filter(|text| !text.is_empty());
+            let texts: Option<Vec<_>> = items.iter().map(text_of).collect();
             // Targets are separated by line breaks, because a socket path can contain a comma.
             Some(texts?.join(if name == "to" { "\n" } else { "," }))
         }

@@ -28,7 +28,7 @@ pub(super) enum FieldProblem {
     Unsupported,
     /// A required field is missing. Decoders report this themselves if they need the field.
     Missing,
-    /// A field is missing that says what a policy applies to.
+    /// A field is missing that says what a policy or a guard applies to.
     MissingTarget,
     /// An API server would reject the value, but it is served from a manifest folder, with a warning.
     Tolerated(String),
@@ -65,6 +65,8 @@ pub(super) struct Mistakes {
     errors: usize,
     unknown_keys: usize,
     closing: usize,
+    /// The fields at which decoders sum up the mentioned mistakes.
+    summarized: Vec<String>,
 }
 
 impl Mistakes {
@@ -152,16 +154,16 @@ impl Mistakes {
             return None;
         }
         let path = part.to_string();
-        self.describe(|field| {
+        self.describe(&path, |field| {
             let rest = field.strip_prefix(&path);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
         })
     }
 
     /// Like [`within`](Self::within), but for everything outside the items of these lists. Each of
-    /// those items fails closed on its own.
+    /// those items fails closed on its own. The caller reports the mistakes at `spec`.
     pub fn outside_of(&mut self, lists: &[&str]) -> Option<Box<str>> {
-        self.describe(|field| {
+        self.describe("spec", |field| {
             let is_in = |list: &&str| {
                 field
                     .strip_prefix(*list)
@@ -171,7 +173,7 @@ impl Mistakes {
         })
     }
 
-    fn describe(&mut self, is_selected: impl Fn(&str) -> bool) -> Option<Box<str>> {
+    fn describe(&mut self, part: &str, is_selected: impl Fn(&str) -> bool) -> Option<Box<str>> {
         let mut named = Vec::new();
         for mistake in &mut self.list {
             if mistake.is_closing && is_selected(&mistake.field) {
@@ -180,6 +182,9 @@ impl Mistakes {
             }
         }
 
+        if !named.is_empty() {
+            self.summarized.push(part.to_owned());
+        }
         if named.len() > MAX_NAMED {
             named.truncate(MAX_NAMED);
             named.push("and more".into());
@@ -196,11 +201,12 @@ impl Mistakes {
     /// Lets each mistake be reported on its own, and removes the decoders' summaries from `found`.
     /// Those say that a part fails closed, which is untrue if the whole object is refused.
     pub fn withdraw_summaries(&mut self, found: &mut Vec<Diagnostic>) {
-        for mistake in self.list.iter_mut().filter(|it| it.is_mentioned) {
+        for mistake in &mut self.list {
             mistake.is_mentioned = false;
-            let summary = format!("{} {}", mistake.field, mistake.problem.predicate());
-            found.retain(|it| !it.detail.to_string().starts_with(&summary));
         }
+        found.retain(|it| {
+            it.reason != Reason::UnsupportedValue || !self.summarized.contains(&it.field)
+        });
     }
 
     /// Returns the problems that no decoder has reported, each with its field.

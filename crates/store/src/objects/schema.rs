@@ -81,7 +81,7 @@ pub(super) enum FieldRole {
     Used,
     /// Without the field, the object would apply to other or more things than its author meant.
     Selects,
-    /// Without the field, a policy would apply to nothing.
+    /// Without the field, a policy or a guard would apply to nothing.
     Target,
     /// The field does not affect routing or access control.
     Harmless,

@@ -58,6 +58,16 @@ impl Tree {
             }
         }
 
+        for folder in self.folders.all_unreadable() {
+            let units = self.units.iter();
+            let below = units.filter(|(place, _)| place.unit.path.starts_with(folder));
+            for ((kind, name), _) in below.flat_map(|(_, known)| &known.objects) {
+                if *kind == Kind::Secret {
+                    secrets.insert(name.clone());
+                }
+            }
+        }
+
         let current = Unreadable {
             secrets,
             has_manifests: self.refusal.is_some(),

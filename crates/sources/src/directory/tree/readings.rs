@@ -252,6 +252,26 @@ impl Tree {
 
     /// Treats a file group as deleted once its files have been missing for long enough.
     pub(super) fn handle_missing(&mut self, place: &Arc<RankedFileGroup>, now: Instant) {
+        // Only the link's deletion removes a manifest. Without its password file, a site is closed.
+        let path = &place.unit.path;
+        let is_broken_link = place.unit.is_manifest()
+            && place.unit.password_file().is_none()
+            && self.is_tracked(place)
+            && path.is_symlink()
+            && !path.exists();
+        if is_broken_link {
+            // In a mounted volume, the target of a deleted file goes just before its link.
+            let was_readable = self.is_read(place) || self.schedule.is_missing(place);
+            if !was_readable || self.schedule.is_gone(place, now) {
+                let error = ReadError {
+                    file: path.to_path_buf(),
+                    problem: FileProblem::BrokenLink,
+                };
+                self.handle_read_error(place, &error, now);
+            }
+            return;
+        }
+
         if !self.units.contains_key(place) || self.is_deleted(place) {
             self.folders.remove(place);
             return;

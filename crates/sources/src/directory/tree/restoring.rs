@@ -118,7 +118,12 @@ impl Tree {
             {
                 let place = Arc::new(RankedFileGroup { root, unit });
                 self.restore(&place, &text);
-                self.wait(&place, DecodedFiles::deleted());
+
+                // In an unreadable folder, the file may still exist.
+                let is_above = |folder: &PathBuf| path.starts_with(folder) && path != *folder;
+                if !self.folders.all_unreadable().any(is_above) {
+                    self.wait(&place, DecodedFiles::deleted());
+                }
             }
         }
 

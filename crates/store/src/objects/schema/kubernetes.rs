@@ -6,7 +6,9 @@ use super::formats::{
     CONTROLLER, FILES, HOST_OR_EMPTY, LABEL_OR_EMPTY, LABELS, METADATA, NAME, NAME_OR_EMPTY,
     NUMBER, PATH, PORT, SELECTED_METADATA, TEXTS, WORD, document,
 };
-use super::{Element, Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, selects, used};
+use super::{
+    Element, Kind, Map, Shape, UnknownKeyPolicy, harmless, map, required, selects, target, used,
+};
 
 pub(super) fn for_kind(kind: Kind) -> Option<Shape> {
     Some(match kind {
@@ -33,7 +35,7 @@ const INGRESS: Shape = document!(Ignore, METADATA:
         ))),
         selects("rules", List(&map!(Warn:
             selects("host", HOST_OR_EMPTY),
-            used("http", map!(Warn: required("paths", List(&INGRESS_PATH)))),
+            used("http", map!(Warn: target("paths", List(&INGRESS_PATH)))),
         ))),
     ));
     .with_harmless(&["status"])
