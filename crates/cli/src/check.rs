@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use portcullis_base::causes::with_causes;
-use portcullis_base::diagnostics::{Diagnostic, Finding, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason, Severity};
 use portcullis_base::text::printable;
 use portcullis_compile::is_served;
 use portcullis_daemon::app::GeoFiles;
@@ -231,7 +231,7 @@ impl CheckResult {
         warn_about_class(&examined);
         let mut diagnostics: Vec<_> = notices.iter().map(Notice::diagnostic).collect();
         diagnostics.extend(rules_without_backend(&examined));
-        diagnostics.extend_from_slice(&examined.diagnostics);
+        diagnostics.extend(without_repetitions(&examined.diagnostics));
         Self {
             objects: examined.objects,
             examined,
@@ -239,6 +239,18 @@ impl CheckResult {
             manifests,
         }
     }
+}
+
+/// An error that refuses the folder can be found again when its object is examined. Only the refusal
+/// is kept.
+fn without_repetitions(all: &[Diagnostic]) -> Vec<Diagnostic> {
+    let key = |it: &Diagnostic| (it.object.clone(), it.field.clone(), it.message());
+    let is_refusal = |it: &Diagnostic| it.effect == Effect::Refused;
+    let refusals: HashSet<_> = all.iter().filter(|it| is_refusal(it)).map(key).collect();
+    all.iter()
+        .filter(|it| is_refusal(it) || !refusals.contains(&key(it)))
+        .cloned()
+        .collect()
 }
 
 /// Returns an error for each rule that has no backend and no other diagnostic that explains why.

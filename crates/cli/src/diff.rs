@@ -54,11 +54,6 @@ pub enum DiffError {
     /// The parser error is omitted, because it could contain parts of a Secret.
     #[error("{}:{line}: not valid YAML", file.display())]
     Yaml { file: PathBuf, line: u64 },
-    #[error("{}: a document has no {missing}", file.display())]
-    MissingField {
-        file: PathBuf,
-        missing: &'static str,
-    },
     #[error(transparent)]
     Settings(#[from] LoadError),
     #[error(transparent)]
@@ -82,9 +77,9 @@ impl DiffArgs {
             .render(&report, DiffReport::to_table)?
             .print()
             .map_err(DiffError::Write)?;
-        // The differences in the readable files are printed before the command fails.
-        if let Some(error) = report.unreadable {
-            return Err(error.into());
+        // Whether an unreadable file matters is for the gateway's source to say.
+        for error in &report.unreadable {
+            errln!("warning: not compared: {error}");
         }
         Ok(if report.fails() {
             ExitCode::FAILURE
@@ -107,9 +102,9 @@ pub struct DiffReport {
     restart: usize,
     #[serde(flatten)]
     prediction: Prediction,
-    /// The first file or document that could not be compared.
+    /// The files and documents that could not be compared.
     #[serde(skip)]
-    unreadable: Option<DiffError>,
+    unreadable: Vec<DiffError>,
 }
 
 #[derive(Serialize)]
@@ -172,7 +167,7 @@ pub fn compare(old: &Path, new: &Path) -> Result<DiffReport, DiffError> {
             .errors
             .into_iter()
             .chain(old_folder.errors)
-            .next(),
+            .collect(),
         ..DiffReport::new(changes.into_iter())
     })
 }
@@ -238,16 +233,14 @@ impl DiffReport {
             dynamic,
             changes,
             prediction: Prediction::default(),
-            unreadable: None,
+            unreadable: Vec::new(),
         }
     }
 
-    /// Returns whether the change is refused, or closes a route that worked.
+    /// Returns whether the new folder is refused, or closes a route that worked. A held certificate
+    /// does neither.
     fn fails(&self) -> bool {
-        let is_failure = |row: &DiffRow| matches!(&row.item, ChangedItem::Object { verdict, .. } if verdict.is_refused());
-        self.prediction.is_refused
-            || self.prediction.closes_route()
-            || self.changes.iter().any(is_failure)
+        self.prediction.is_refused || self.prediction.closes_route()
     }
 
     /// Renders the report as text: the changes, their totals, and their consequences.

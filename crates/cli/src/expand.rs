@@ -1,7 +1,6 @@
 //! `portcullis expand FILE`: the manifests that a site file stands for.
 
 use std::hash::RandomState;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -14,6 +13,8 @@ use portcullis_sources::sites::inheritance::resolve;
 use portcullis_sources::sites::{SiteNaming, SiteSpec};
 use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
+
+use crate::output::print_yaml;
 
 /// Print the Ingresses and Services that a site file stands for
 #[derive(Args, Debug)]
@@ -67,8 +68,7 @@ impl ExpandArgs {
             bail!("{file} has no site: expected kind: Sites, and entries under sites");
         }
 
-        // The YAML has its own escapes, so it is printed as it is.
-        io::stdout().write_all(manifests(&sites, "")?.as_bytes())?;
+        print_yaml(manifests(&sites, "")?)?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -192,6 +192,12 @@ pub fn printable_yaml(yaml: String, value: &impl Serialize) -> io::Result<String
     })
 }
 
+/// Prints `yaml` to standard output as it is. Its writer has its own escapes, and more would change
+/// the values.
+pub fn print_yaml(yaml: String) -> io::Result<()> {
+    EscapedText(yaml).print()
+}
+
 /// A child process did not start, failed, or exited early.
 #[derive(Debug, thiserror::Error)]
 #[error("{process} {what}:")]

@@ -236,7 +236,7 @@ spec:
 
 fn secret(certificate: &str) -> String {
     format!(
-        "apiVersion: v1\nkind: Secret\nmetadata: {{name: tls}}\ndata: {{tls.crt: {certificate}, tls.key: k3y}}\n"
+        "apiVersion: v1\nkind: Secret\nmetadata: {{name: tls}}\ndata: {{tls.crt: {certificate}, tls.key: azN5}}\n"
     )
 }
 
@@ -285,13 +285,13 @@ fn folders_of_manifests() {
 #[test]
 fn never_prints_secret_values() {
     let versions = Versions::new()
-        .old("tls.yaml", &secret("b2xkLXNlY3JldA"))
-        .new_version("tls.yaml", &secret("bmV3LXNlY3JldA"));
+        .old("tls.yaml", &secret("b2xkLXNlY3JldA=="))
+        .new_version("tls.yaml", &secret("bmV3LXNlY3JldA=="));
     for more in [&[][..], &["--output=json"]] {
         let answer = versions.diff("old", "new", more);
         assert_eq!(answer.code(), Some(0));
         assert!(answer.out().contains("tls.crt"), "{}", answer.out());
-        for value in ["b2xkLXNlY3JldA", "bmV3LXNlY3JldA", "k3y"] {
+        for value in ["b2xkLXNlY3JldA", "bmV3LXNlY3JldA", "azN5", "k3y"] {
             assert!(!answer.out().contains(value), "{}", answer.out());
         }
     }
@@ -317,13 +317,26 @@ fn never_quotes_invalid_secrets() {
 
 #[test]
 fn names_invalid_documents() {
+    let nameless = "apiVersion: networking.k8s.io/v1\nkind: Ingress\nspec: {}";
     let answer = Versions::new()
-        .new_version("odd.yaml", "kind: Ingress\nspec: {}")
+        .new_version("odd.yaml", nameless)
         .diff_folders();
     assert_eq!(answer.code(), Some(1));
+    for expected in ["refused as a whole", "new/odd.yaml: ", "metadata"] {
+        assert!(answer.out().contains(expected), "{}", answer.out());
+    }
+}
+
+#[test]
+fn documents_of_other_kinds_need_no_name() {
+    let component = "apiVersion: kustomize.config.k8s.io/v1alpha1\nkind: Component\n";
+    let answer = running_shop()
+        .new_version("shop.yaml", &shop().yaml())
+        .new_version("component.yaml", component)
+        .diff_folders();
     assert_eq!(
-        answer.error(),
-        "error: new/odd.yaml: a document has no metadata.name\n"
+        (answer.code(), answer.out(), answer.error()),
+        (Some(0), "No differences.\n", "")
     );
 }
 
@@ -367,7 +380,7 @@ fn ignores_fields_of_the_api_server() {
 fn includes_the_config_map_of_the_settings() {
     let config_map = |value: &str| {
         format!(
-            "kind: ConfigMap\nmetadata: {{name: settings, namespace: ingress}}\ndata: {{use-proxy-protocol: \"{value}\"}}\n"
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings, namespace: ingress}}\ndata: {{use-proxy-protocol: \"{value}\"}}\n"
         )
     };
     let answer = Versions::new()
@@ -517,7 +530,7 @@ fn an_invalid_edit_is_refused() {
     assert_eq!(versions.outcomes(), ["Ingress shop: refused"]);
 
     let answer = versions.diff_folders();
-    assert_eq!(answer.code(), Some(0));
+    assert_eq!(answer.code(), Some(1));
     for expected in [
         "refused: the last good version stays",
         "new/shop.yaml: Ingress",
@@ -527,19 +540,43 @@ fn an_invalid_edit_is_refused() {
 }
 
 #[test]
-fn an_invalid_edit_that_adds_a_guard_closes_its_paths() {
+fn an_invalid_edit_that_adds_a_guard_is_refused() {
     let guarded = shop().annotation("whitelist-source-range", "10.0.0.0/8");
     let versions = running_shop().new_version("shop.yaml", &with_invalid_path_type(&guarded));
+    assert_eq!(versions.outcomes(), ["Ingress shop: refused"]);
+    insta::assert_snapshot!("refused_edit", versions.diff_folders().out());
+}
+
+#[test]
+fn an_edit_that_closes_a_route_fails() {
+    let guarded = shop().annotation("whitelist-source-range", "10.0.0.0/88");
+    let versions = running_shop().new_version("shop.yaml", &guarded.yaml());
     assert_eq!(versions.outcomes(), ["Ingress shop: closes shop.example/"]);
-    insta::assert_snapshot!("closing_edit", versions.diff_folders().out());
+
+    let answer = versions.diff_folders();
+    assert_eq!(answer.code(), Some(1));
+    insta::assert_snapshot!("closing_edit", answer.out());
+}
+
+#[test]
+fn the_repair_of_a_refused_folder_succeeds() {
+    let answer = running_shop()
+        .old("shop.yaml", "kind: [")
+        .new_version("shop.yaml", &shop().yaml())
+        .diff_folders();
+    assert_eq!(answer.code(), Some(0), "{}", answer.out());
+    assert_eq!(
+        answer.error(),
+        "warning: not compared: old/shop.yaml:1: not valid YAML\n"
+    );
 }
 
 #[test]
 fn emptied_and_unparsable_files_keep_their_objects() {
-    for (content, code) in [("", 0), ("kind: [", 1)] {
+    for content in ["", "kind: ["] {
         let versions = running_shop().new_version("shop.yaml", content);
         assert_eq!(versions.outcomes(), ["Ingress shop: refused"]);
-        assert_eq!(versions.diff_folders().code(), Some(code));
+        assert_eq!(versions.diff_folders().code(), Some(1));
     }
 }
 
@@ -633,12 +670,13 @@ fn the_address_of_a_pod_is_compared() {
 }
 
 #[test]
-fn a_copy_with_a_further_guard_closes_its_paths() {
+fn a_copy_with_a_further_guard_is_refused() {
     let guarded = shop().annotation("whitelist-source-range", "10.0.0.0/8");
     let versions = running_shop()
         .new_version("shop.yaml", &shop().yaml())
         .new_version("copy.yaml", &guarded.yaml());
-    assert_eq!(versions.outcomes(), ["Ingress shop: closes shop.example/"]);
+    assert_eq!(versions.outcomes(), ["Ingress shop: refused"]);
+    assert_eq!(versions.diff_folders().code(), Some(1));
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl ManifestFolder {
                 match document.content {
                     // A site file was already added entry by entry.
                     Ok(_) if has_sites => {}
-                    Ok(element) => self.add_document(path, &element),
+                    Ok(element) => self.add_document(&element),
                     Err(error) => self.errors.push(DiffError::Yaml {
                         file: path.to_owned(),
                         line: error.line,
@@ -140,27 +140,22 @@ impl ManifestFolder {
     }
 
     /// Stores an object, or each item of a list, under its kind, namespace and name.
-    fn add_document(&mut self, file: &Path, element: &Element<'_>) {
+    fn add_document(&mut self, element: &Element<'_>) {
         let is_list = element
             .get_str("kind")
             .is_some_and(|kind| kind.ends_with("List"));
         if is_list && let Some(Element::List(items)) = element.get("items") {
             for item in items {
-                self.add_document(file, item);
+                self.add_document(item);
             }
             return;
         }
 
-        match DocumentKey::of(element) {
-            Ok(key) => {
-                let mut document = serde_json::to_value(element).unwrap_or_default();
-                drop_server_fields(&mut document);
-                self.define(key, document);
-            }
-            Err(missing) => self.errors.push(DiffError::MissingField {
-                file: file.to_owned(),
-                missing,
-            }),
+        // A document without a name, such as a `Component` of kustomize, defines no object.
+        if let Some(key) = DocumentKey::of(element) {
+            let mut document = serde_json::to_value(element).unwrap_or_default();
+            drop_server_fields(&mut document);
+            self.define(key, document);
         }
     }
 
@@ -222,17 +217,15 @@ impl DocumentKey {
         }
     }
 
-    /// Reads the key of a document. The error is the name of a missing field.
-    fn of(element: &Element<'_>) -> Result<Self, &'static str> {
+    /// Reads the key of a document, if it has a kind and a name.
+    fn of(element: &Element<'_>) -> Option<Self> {
         // A ztunnel `Authorization` document has its name at the top level, and may have no kind.
         let (kind, name, namespace) = if ReadyPolicy::is_meant(element) {
-            let name = element.get_str("name").ok_or("name")?;
+            let name = element.get_str("name")?;
             ("Authorization", name, element.get_str("namespace"))
         } else {
-            let kind = element.get_str("kind").ok_or("kind")?;
-            let name = element
-                .text_at(["metadata", "name"])
-                .ok_or("metadata.name")?;
+            let kind = element.get_str("kind")?;
+            let name = element.text_at(["metadata", "name"])?;
             (kind, name, element.text_at(["metadata", "namespace"]))
         };
 
@@ -241,7 +234,7 @@ impl DocumentKey {
             None if CLUSTER_SCOPED.contains(&kind) => "",
             None => "default",
         };
-        Ok(Self {
+        Some(Self {
             kind: kind.into(),
             namespace: namespace.into(),
             name: name.into(),

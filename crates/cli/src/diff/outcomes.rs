@@ -187,10 +187,6 @@ fn culprit(found: &Diagnostic) -> Option<ObjectRef> {
 }
 
 impl ChangeVerdict {
-    pub fn is_refused(&self) -> bool {
-        matches!(self.outcome, ChangeOutcome::Refused)
-    }
-
     pub fn effect(&self, change: ObjectChangeKind) -> String {
         match self.outcome {
             ChangeOutcome::Applied => APPLIED.into(),
