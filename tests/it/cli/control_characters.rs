@@ -189,8 +189,14 @@ fn responses_of_servers_are_escaped() {
 fn the_log_of_the_gateway_is_escaped() {
     for format in ["text", "json"] {
         let setup = Setup::new().setting(&format!("log-format: {format}"));
-        let gateway = setup.named(&format!("{RAW}.yaml"), "x: [").start();
+        let gateway = setup.start();
+        gateway.write(&format!("{RAW}.yaml"), "x: [");
         eventually("the problem", || gateway.log().contains("FORGED"));
         assert_escaped(format, &gateway.log());
+
+        let setup = Setup::new().setting(&format!("log-format: {format}"));
+        let mut refused = setup.named(&format!("{RAW}.yaml"), "x: [").spawn();
+        assert_eq!(refused.wait().code(), Some(1));
+        assert_escaped(format, &refused.log());
     }
 }

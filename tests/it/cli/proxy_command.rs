@@ -214,14 +214,8 @@ fn a_folder_gets_hints_about_what_has_no_effect() {
             .success()
     );
     let manifests = fs::read_to_string(home.path("site/app.yaml")).unwrap();
-    let without_tls = manifests
-        .lines()
-        .filter(|line| !line.contains("tls:") && !line.contains("- hosts:"));
-    fs::write(
-        home.path("site/app.yaml"),
-        without_tls.collect::<Vec<_>>().join("\n"),
-    )
-    .unwrap();
+    let without_tls = manifests.replace("  tls:\n  - hosts:\n    - app.test\n", "");
+    fs::write(home.path("site/app.yaml"), without_tls).unwrap();
     fs::write(home.path("site/settings.yaml"), "proxy-body-size: 8m\n").unwrap();
     let log_of = |line| {
         let _gateway = home.start(line);

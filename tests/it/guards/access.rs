@@ -6,7 +6,8 @@ use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
-use crate::fixtures::manifests::{Ingress, service};
+use crate::fixtures::manifests::Ingress;
+use crate::input::invalid_edits::{failed_start, is_refused};
 
 /// Settings that trust the addresses in `X-Forwarded-For`.
 const TRUST: [&str; 2] = [
@@ -388,18 +389,12 @@ fn client_cannot_invalidate_address_from_trusted_proxy() {
 }
 
 #[test]
-fn restriction_written_as_a_list_fails_closed() {
-    let backend = Backend::echo();
+fn restriction_written_as_a_list_is_refused() {
     let ingress = "apiVersion: networking.k8s.io/v1\nkind: Ingress\n\
         metadata: {name: web, annotations: {portcullis.dev/whitelist-source-range: [192.0.2.1]}}\n\
         spec: {rules: [{host: a.example}], defaultBackend: {service: {name: web, port: {number: 80}}}}";
-    let gateway = Setup::new()
-        .manifest(format!(
-            "{}\n---\n{ingress}",
-            service("web", &[backend.address()])
-        ))
-        .start();
-    assert_eq!(gateway.client().get("a.example", "/").status, 503);
+    let log = failed_start(ingress);
+    assert!(log.contains("expected a string, found a list"), "{log}");
 }
 
 #[test]
@@ -413,38 +408,27 @@ fn a_mistake_in_the_yaml_of_annotations_opens_no_route() {
              backend: {{service: {{name: web, port: {{number: 80}}}}}}}}]}}}}]}}\n"
         )
     };
-    let cases = [
-        (format!("[{KEY}: 192.0.2.1]"), 503),
-        (format!("{KEY}:192.0.2.1"), 503),
-        (format!("{{{KEY}:192.0.2.1}}"), 503),
-        (format!("{{{KEY}: 10}}"), 503),
-        ("{portcullis.dev/api-key-secret: null}".into(), 503),
-    ];
-    let mut setup = Setup::new().service("web", &[backend.address()]);
-    for (host, (annotations, _)) in cases.iter().enumerate() {
-        setup = setup.manifest(ingress(host, annotations));
-    }
-    let gateway = setup
-        .named("edited.yaml", &ingress(9, &format!("{{{KEY}: 192.0.2.1}}")))
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .manifest(ingress(0, "{portcullis.dev/api-key-secret: null}"))
+        .named("edited.yaml", &ingress(1, &format!("{{{KEY}: 192.0.2.1}}")))
         .start();
-    for (host, (annotations, status)) in cases.iter().enumerate() {
-        assert_eq!(
-            gateway
-                .client()
-                .get(&format!("h{host}.example"), "/")
-                .status,
-            *status,
-            "{annotations}"
-        );
+    assert_eq!(gateway.client().get("h0.example", "/").status, 503);
+    assert!(gateway.reasons().contains(&"EmptyAnnotation".into()));
+
+    for annotations in [
+        format!("[{KEY}: 192.0.2.1]"),
+        format!("{KEY}:192.0.2.1"),
+        format!("{{{KEY}:192.0.2.1}}"),
+        format!("{{{KEY}: 10}}"),
+    ] {
+        let log = failed_start(&ingress(1, &annotations));
+        assert!(log.contains("metadata.annotations"), "{log}");
     }
-    assert!(
-        gateway
-            .admin("/api/v1/diagnostics")
-            .contains("EmptyAnnotation")
-    );
-    gateway.write("edited.yaml", &ingress(9, &cases[0].0));
+
+    gateway.write("edited.yaml", &ingress(1, &format!("[{KEY}: 192.0.2.1]")));
     eventually("the error", || {
-        gateway.admin("/api/v1/diagnostics").contains("edited.yaml")
+        is_refused(&gateway) && gateway.admin("/api/v1/diagnostics").contains("edited.yaml")
     });
-    assert_eq!(gateway.client().get("h9.example", "/").status, 403);
+    assert_eq!(gateway.client().get("h1.example", "/").status, 403);
 }

@@ -627,7 +627,7 @@ fn each_issuer_has_its_own_keys_and_rules() {
         )
         .ingress(
             &site("split")
-                .own_annotation("jwt-issuers", &listed.replace("web, ci", r#""web\tci""#)),
+                .own_annotation("jwt-issuers", &listed.replace("web, ci", r#"\"web\\tci\""#)),
         )
         .named("map.yaml", &stored("ConfigMap", "data", robots.key_set()))
         .named(

@@ -225,7 +225,8 @@ fn issued_certificates_are_used_for_clients_and_backends() {
     let identity = state.issue("spiffe://cluster.local/ns/default/sa/web", "web");
     let workload = Workload::start(&identity);
     let port = free_port();
-    let account = "kind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
+    let account =
+        "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: web, namespace: default}\n";
     let gateway = host(workload.address, &state, port)
         .manifest(account)
         .start();
@@ -458,10 +459,12 @@ async fn tunnels_require_certificates_of_the_integrated_ca() {
     let (state, backend) = (State::new(), TcpBackend::echo());
     let hbone = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let account = |namespace: &str, name: &str| {
-        format!("---\nkind: ServiceAccount\nmetadata: {{name: {name}, namespace: {namespace}}}\n")
+        format!(
+            "---\napiVersion: v1\nkind: ServiceAccount\nmetadata: {{name: {name}, namespace: {namespace}}}\n"
+        )
     };
     let objects = [
-        "kind: Namespace\nmetadata: {name: istio-system}\n".to_owned(),
+        "apiVersion: v1\nkind: Namespace\nmetadata: {name: istio-system}\n".to_owned(),
         account("ingress", "gateway"),
         account("batch", "job"),
         "---\napiVersion: v1\nkind: Pod\nmetadata: {name: web-0, namespace: default, labels: {app: web}}\n\

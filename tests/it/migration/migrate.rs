@@ -243,6 +243,9 @@ fn reports_are_as_expected() {
     }
 }
 
+/// An empty file would be reported as cut off.
+const NO_OBJECTS: &str = "# no objects\n";
+
 /// Returns the exit code, the settings in the report, and the values file.
 fn migrate_installation(manifests: &str, values: &str) -> (Option<i32>, Vec<String>, Value) {
     let folder = tempfile::tempdir().unwrap();
@@ -323,10 +326,16 @@ fn line_ends_do_not_change_the_report() {
     }
 }
 
+/// The export that should have written the file may have failed.
+#[test]
+fn an_empty_file_fails() {
+    assert_eq!(migrate_installation("", "{}").0, Some(1));
+}
+
 #[test]
 fn reads_chart_values() {
     let old = "controller: { extraModules: [a], keda: { enabled: true }, image: { tag: v1 }, resources: { limits: { cpu: 1.5 } } }";
-    let (code, settings, values) = migrate_installation("", old);
+    let (code, settings, values) = migrate_installation(NO_OBJECTS, old);
     assert_eq!(
         (code, settings),
         (

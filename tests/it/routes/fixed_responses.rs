@@ -6,6 +6,7 @@ use portcullis::testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;
+use crate::input::invalid_edits::is_refused;
 use crate::routes::gateway_api::GATEWAY;
 use crate::tls::certificate_files::check;
 
@@ -86,8 +87,7 @@ fn setup(web: &Backend, cases: &[Vec<(&str, &str)>]) -> Setup {
         .secret("edge-tls", &pair);
     setup
         .manifest(GATEWAY)
-        .manifest(USERS)
-        .manifest(all.collect::<String>())
+        .manifest(USERS.to_owned() + &all.collect::<String>())
 }
 
 fn status(gateway: &Gateway, name: &str, fields: &str) -> u16 {
@@ -202,16 +202,17 @@ fn invalid_values_keep_the_backend_hidden() {
         ("fixed-response-body", &longest),
     ];
     let web = Backend::echo();
-    let unquoted = Form::IngressWithService
-        .manifest(9, &[("fixed-response-status", "403")])
-        .replace('\'', "");
+    let quoted = Form::IngressWithService.manifest(9, &[("fixed-response-status", "403")]);
     let gateway = setup(&web, &cases.map(|it| vec![it]))
-        .manifest(unquoted)
+        .named("edited.yaml", &quoted)
         .start();
     for form in FORMS {
         let statuses = [0, 1, 2, 3, 4, 5].map(|case| status(&gateway, &form.name(case), ""));
         assert_eq!(statuses, [503, 503, 503, 503, 503, 200], "{form:?}");
     }
+
+    gateway.write("edited.yaml", &quoted.replace('\'', ""));
+    eventually("the refusal of a number", || is_refused(&gateway));
     assert_eq!(status(&gateway, &Form::IngressWithService.name(9), ""), 403);
     assert_eq!(web.connections(), 0);
 }

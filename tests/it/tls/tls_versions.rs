@@ -8,10 +8,12 @@ use std::process::{Command, Stdio};
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;
+use portcullis::testing::eventually;
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;
 use crate::fixtures::gateway::{Gateway, Setup};
+use crate::input::invalid_edits::is_refused;
 
 const AES128: &str = "TLS_AES_128_GCM_SHA256";
 const AES256: &str = "TLS_AES_256_GCM_SHA384";
@@ -262,9 +264,20 @@ fn manifest_mistake_enables_no_old_version() {
     let web = Backend::echo();
     let gateway = setup(&web, &Authority::new("test"))
         .manifest(host("key", &[]) + &ingress("k2", "key", "/x", &[("ssl-protocol", "TLSv1.3")]))
-        .manifest(host("type", &strict).replace("\"TLSv1.3\"", "1.3"))
-        .manifest(host("field", &strict).replace("annotations", "anotations"))
+        .named("type.yaml", &host("type", &strict))
+        .named("field.yaml", &host("field", &strict))
         .start();
+
+    for (label, correct, mistake, reason) in [
+        ("type", "\"TLSv1.3\"", "1.3", "WrongType"),
+        ("field", "annotations", "anotations", "UnknownField"),
+    ] {
+        let edited = host(label, &strict).replace(correct, mistake);
+        gateway.write(&format!("{label}.yaml"), &edited);
+        eventually(reason, || {
+            is_refused(&gateway) && gateway.reasons().contains(&reason.into())
+        });
+    }
 
     for label in ["key", "type", "field"] {
         let [.., old_aes128, old_aes256] = probe(&gateway, label);

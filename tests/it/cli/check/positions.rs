@@ -75,7 +75,7 @@ fn problems_point_at_their_source() {
         ("ServiceNotFound", format!("{INGRESS}---\n{missing}")),
         ("ServiceNotFound", format!("x: [\n---\n---\n{missing}")),
         ("UnknownField", format!("{typo}---\n{typo}")),
-        ("Duplicate", format!("{valid}---\n{}", valid.replace("kind", "▶kind"))),
+        ("Duplicate", format!("{valid}---\n{}", valid.replace("kind", "▶kind").replace("80", "81"))),
         ("InvalidName", "apiVersion: v1\nkind: ServiceList\nitems:\n- metadata: {name: a}\n- metadata: {▶name: A}".into()),
         ("InvalidPort", "apiVersion: v1\nkind: Endpoints\nmetadata: {name: a}\nsubsets:\n- ports: [{▶port: 0}]".into()),
     ] {

@@ -7,6 +7,7 @@ use portcullis::testing::wire::Wire;
 
 use super::*;
 use crate::fixtures::site::{self, Hello};
+use crate::input::invalid_edits::is_refused;
 use crate::tls::client_certificates::setup::{ca, client};
 
 const CHALLENGE: &str = "/.well-known/acme-challenge/token";
@@ -250,6 +251,14 @@ fn selectors_see_the_name_of_a_namespace_as_a_label() {
 fn mistyped_route_does_not_fall_through_to_a_wider_one() {
     let tenants @ [shop, blog] = &tenants();
     let (parents, hosts) = ("parentRefs: [{name: edge}]", format!("hostnames: [{HOST}]"));
+    let valid = shop.object(
+        "HTTPRoute",
+        &format!("{parents}, {hosts}, rules: [{{{BACKENDS}}}]"),
+    );
+    let gateway = setup(tenants)
+        .manifest(shop.gateway(&format!("{HTTP}, {FROM_ALL}")) + &blog.route("'*.test'", "/", ""))
+        .named("route.yaml", &valid)
+        .start();
     for spec in [
         format!("{parents}, {hosts}, rules: {{{BACKENDS}}}"),
         format!("{parents}, {hosts}, rule: [{{{BACKENDS}}}]"),
@@ -257,17 +266,12 @@ fn mistyped_route_does_not_fall_through_to_a_wider_one() {
         format!("parentRefs: {{name: edge}}, {hosts}, rules: [{{{BACKENDS}}}]"),
         format!("{parents}, {hosts}, rules: [{{matches: [{{method: get}}], {BACKENDS}}}]"),
     ] {
-        let gateway = setup(tenants)
-            .manifest(
-                shop.gateway(&format!("{HTTP}, {FROM_ALL}")) + &blog.route("'*.test'", "/", ""),
-            )
-            .manifest(shop.object("HTTPRoute", &spec))
-            .start();
-        assert_eq!(answers(&gateway, ["/"]), ["500"], "{spec}");
-        assert!(
-            has_diagnostic(&gateway, "shop", "UnsupportedValue"),
-            "{spec}"
-        );
+        gateway.write("route.yaml", &shop.object("HTTPRoute", &spec));
+        eventually(&spec, || is_refused(&gateway));
+        assert_eq!(answers(&gateway, ["/"]), ["shop"], "{spec}");
+
+        gateway.write("route.yaml", &valid);
+        eventually("the repair", || !is_refused(&gateway));
     }
 }
 

@@ -1,6 +1,7 @@
 //! No option or backend in one namespace lifts the other's restrictions.
 
 use super::*;
+use crate::input::invalid_edits::is_refused;
 use crate::migration::nginx_class::{NGINX, PASSWORD, USERS};
 use crate::tls::client_certificates::setup::ca;
 
@@ -418,12 +419,16 @@ fn too_complex_owner_keeps_its_host_and_restrictions() {
         "1,".repeat(1000),
         "*a,".repeat(300)
     );
+    let owner = shop.annotated("/cart", &[(SERVER, "deny all;")]);
     let gateway = Setup::new()
         .setting("allow-snippet-annotations: true")
         .manifest(blog.own(&service("web", &[blog.backend.address()])))
-        .manifest(shop.annotated("/cart", &[(SERVER, "deny all;")]) + &anchors)
+        .named("owner.yaml", &owner)
         .manifest(blog.annotated("/", &[]))
         .start();
+
+    gateway.write("owner.yaml", &(owner + &anchors));
+    eventually("the refusal", || is_refused(&gateway));
     assert!(gateway.admin("/api/v1/diagnostics").contains("TooComplex"));
     for path in ["/cart", "/"] {
         let answer = ask(&gateway, path, "");

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::setup::{JOB, Mesh, WEB, authorization, authorization_rule};
 use crate::fixtures::manifests::{Ingress, endpoint_slice};
+use crate::input::invalid_edits::is_refused;
 
 pub const API: &str = "10.0.0.2:80";
 
@@ -71,6 +72,15 @@ impl Services {
             .write("services.yaml", &(objects.concat() + &marker.yaml()));
         eventually("the new objects", || {
             self.mesh.plain().get(&host, "/").status != 404
+        });
+    }
+
+    /// Replaces the objects with invalid ones, and waits until they are refused with `text`.
+    pub fn apply_invalid(&self, objects: &[&str], text: &str) {
+        let gateway = &self.mesh.gateway;
+        gateway.write("services.yaml", &objects.concat());
+        eventually(text, || {
+            is_refused(gateway) && gateway.admin("/api/v1/diagnostics").contains(text)
         });
     }
 

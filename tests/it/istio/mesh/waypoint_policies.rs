@@ -166,10 +166,13 @@ fn excluded_paths_cover_case_and_trailing_slash() {
     let backend = Backend::echo();
     let it = Services::before(backend.address(), &[]);
     let get = |path: &str| status(&it, &format!("GET {path}"));
-    let apply = |annotation: &str, action: &str, field: &str| {
+    let policy = |annotation: &str, action: &str, field: &str| {
         let rule = format!("to: [{{operation: {{{field}: {PATHS}}}}}]");
         let metadata = format!("metadata: {{annotations: {{{annotation}}}, ");
-        let policy = targeted(SERVICE, action, &rule).replace("metadata: {", &metadata);
+        targeted(SERVICE, action, &rule).replace("metadata: {", &metadata)
+    };
+    let apply = |annotation: &str, action: &str, field: &str| {
+        let policy = policy(annotation, action, field);
         it.apply(&[WAYPOINT, &it.api(LABEL, "http"), &policy]);
     };
 
@@ -179,7 +182,6 @@ fn excluded_paths_cover_case_and_trailing_slash() {
         ("portcullis.dev/guard-path-variants: tru", 403, true),
         ("portcullis.dev/guard-path-variants: 'false'", 200, false),
         ("portcullis.dev/guard-path-variant: 'false'", 403, false),
-        ("portcullis.dev/guard-path-variants: true", 403, false),
     ] {
         for (action, field) in [("DENY", "paths"), ("ALLOW", "notPaths")] {
             apply(annotation, action, field);
@@ -196,6 +198,11 @@ fn excluded_paths_cover_case_and_trailing_slash() {
         assert_eq!(VARIANTS.map(get), [403; 8], "{action}");
         assert_eq!(["/admin", "/Keys/1"].map(get), [200; 2], "{action}");
     }
+
+    let unquoted = policy("portcullis.dev/guard-path-variants: true", "DENY", "paths");
+    it.apply_invalid(&[WAYPOINT, &it.api(LABEL, "http"), &unquoted], "in quotes");
+    assert_eq!(VARIANTS.map(get), [403; 8]);
+    assert_eq!(get("/admin"), 200, "the last accepted policy serves");
 }
 
 #[test]

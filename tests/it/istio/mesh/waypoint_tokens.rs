@@ -245,15 +245,6 @@ fn rules_that_cannot_be_enforced_close_the_service() {
     let it = Services::before(backend.address(), &[]);
     let many = |count| Value::from(vec![json!({"issuer": "https://a.example"}); count]);
     for (rules, text) in [
-        (json!([{"audiences": ["a"]}]), "issuer is required without"),
-        (
-            json!([{"issuer": "https://a.example", "audience": ["a"]}]),
-            "audience",
-        ),
-        (
-            json!([{"issuer": "a", "jwks": "{}"}]),
-            "not a JSON Web Key Set",
-        ),
         (json!([{"issuer": "a"}]), "cannot be fetched"),
         (many(65), "more than 64 jwtRules"),
     ] {
@@ -269,4 +260,28 @@ fn rules_that_cannot_be_enforced_close_the_service() {
         it.mesh.gateway.log().contains("\" 200 ")
     });
     assert!(!it.mesh.gateway.full_log().contains("hidden"));
+}
+
+#[test]
+fn invalid_rules_are_refused_and_change_nothing() {
+    let backend = Backend::echo();
+    let it = Services::before(backend.address(), &[]);
+    let api = it.api(LABEL, "http");
+    let valid = authentication(json!([{"issuer": "https://a.example"}]));
+    for (rules, text) in [
+        (json!([{"audiences": ["a"]}]), "issuer is required without"),
+        (
+            json!([{"issuer": "https://a.example", "audience": ["a"]}]),
+            "audience",
+        ),
+        (
+            json!([{"issuer": "a", "jwks": "{}"}]),
+            "not a JSON Web Key Set",
+        ),
+    ] {
+        it.apply(&[WAYPOINT, &api, &valid]);
+        it.apply_invalid(&[WAYPOINT, &api, &authentication(rules)], text);
+        assert_eq!(status(&it, "/", ""), 200, "{text}");
+        assert_eq!(status(&it, "/", &bearer("no-token")), 401, "{text}");
+    }
 }

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::migrate_installation;
+use super::{NO_OBJECTS, migrate_installation};
 
 fn written(controller: Value) -> (Vec<String>, Value) {
     let (code, settings, values) =
-        migrate_installation("", &json!({"controller": controller}).to_string());
+        migrate_installation(NO_OBJECTS, &json!({"controller": controller}).to_string());
     assert_eq!(code, Some(0));
     (settings, values["controller"].clone())
 }
@@ -127,7 +127,7 @@ fn ingress_nginx_defaults_are_written_unless_overridden() {
         .as_object_mut()
         .unwrap()
         .remove("failurePolicy");
-    let (_, _, values) = migrate_installation("", "{}");
+    let (_, _, values) = migrate_installation(NO_OBJECTS, "{}");
     assert_eq!(values["ingressNginxDefaults"], true);
     for (key, default) in defaults["controller"].as_object().unwrap() {
         assert!(

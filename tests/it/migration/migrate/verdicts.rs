@@ -244,7 +244,7 @@ fn unread_input_fails() {
         "---\nkind: Ingress\n\tmetadata: {}\n",
         "---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {}}\n",
         "---\n{apiVersion: v2, kind: Service, metadata: {name: web}}\n",
-        &valid,
+        &ingress("a", "/other", &[]),
     ] {
         let (code, report) = report(&(valid.clone() + more), json!({}));
         assert_eq!(
@@ -253,6 +253,12 @@ fn unread_input_fails() {
             "{more}"
         );
     }
+}
+
+#[test]
+fn identical_duplicates_are_read() {
+    let (code, report) = report(&ingress("a", "/", &[]).repeat(2), json!({}));
+    assert_eq!((code, &report["unread"]), (Some(0), &json!([])));
 }
 
 #[test]

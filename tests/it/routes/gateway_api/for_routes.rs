@@ -1,6 +1,7 @@
 //! Annotations on a Gateway. `properties::access` combines its guards with all route features.
 
 use super::*;
+use crate::input::invalid_edits::is_refused;
 
 const SWITCH: &str = "portcullis.dev/apply-to-routes: 'true'";
 const PASSWORD: &str = "portcullis.dev/auth-secret: users";
@@ -151,14 +152,13 @@ fn a_mistake_closes_all_routes() {
     eventually("the open route", || {
         status(&gateway, "a.example", "/a", "") == 200
     });
-    // The last good version lacks the guard that the unreadable one adds.
+    // A refused edit changes nothing, even if it adds a guard.
     gateway.write(
         "gateway.yaml",
         &annotated(&format!("{SWITCH}, {PASSWORD}")).replace("listeners: [", "listeners: [["),
     );
-    eventually("the closed route", || {
-        status(&gateway, "a.example", "/a", "") >= 500
-    });
+    eventually("the refusal", || is_refused(&gateway));
+    assert_eq!(status(&gateway, "a.example", "/a", ""), 200);
 }
 
 #[test]

@@ -47,6 +47,10 @@ cases:
     with: {rewrite-target: /new}
     path: /old
     steps: [{ask: GET /old/a, has: [web> GET /new HTTP]}]
+  strip-prefix:
+    with: {strip-prefix: /old}
+    path: /old
+    steps: [{ask: "GET /old/a%20b?c", has: ["web> GET /a%20b?c HTTP"]}]
   headers:
     with: {custom-headers: fields, upstream-vhost: "$service_name.$namespace:$service_port"}
     steps: [{has: ["< x-listed: <host>", "web> host: web.shop:80"]}]

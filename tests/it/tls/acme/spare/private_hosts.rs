@@ -105,7 +105,10 @@ fn a_name_that_a_private_renewal_has_lost_is_not_ordered() {
 fn nothing_is_ordered_while_the_secret_that_may_cover_a_host_is_missing() {
     let wildcard = Ingress::new("all", "*.corp.example").path("Prefix", "/", "web");
     for (setting, manifest) in [
-        ("default-ssl-certificate: default/corp", String::new()),
+        (
+            "default-ssl-certificate: default/corp",
+            "# no Ingress\n".to_owned(),
+        ),
         ("", wildcard.tls("corp").yaml()),
     ] {
         let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
