@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_snapshot::mesh::policies;
 use portcullis_snapshot::mesh::policies::MeshPolicy;
 use portcullis_snapshot::mesh::workloads::{DestinationWorkload, WorkloadMap};
@@ -154,6 +154,11 @@ fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Re
             rejected
                 .diagnostics
                 .push(format!("{}: {}", diagnostic.field, diagnostic.message()))
+        }
+
+        // The error refuses the whole folder, so its last accepted version serves.
+        if diagnostic.effect == Effect::Refused && diagnostic.file.is_some() {
+            rejected.in_force = "last-good";
         }
 
         // A policy with this name is compiled from other objects, and that one is in force.

@@ -12,6 +12,7 @@ pub(crate) mod zone;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_admin::monitor::repairs::Mode;
 use portcullis_base::clock::now;
 use portcullis_base::pod::PodIdentity;
 use portcullis_settings::Settings;
@@ -71,7 +72,9 @@ impl ControlInputs {
         last_good: Vec<LastGood>,
         settings: &Settings,
     ) {
-        let cache = state_dir::manifest_cache(settings);
+        // The folders of `proxy` and `demo` are temporary, so no later start could use a copy.
+        let is_lasting = Mode::of(settings) == Mode::Folder;
+        let cache = state_dir::manifest_cache(settings).filter(|_| is_lasting);
         let task = spawn_local(source.run(last_good, cache, self.batch_sender.clone()));
         self.source_task = Some(task.abort_handle());
     }
