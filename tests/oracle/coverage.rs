@@ -28,6 +28,7 @@ const WITHOUT_CASE: &[&str] = &[
     // Only Portcullis has these.
     "acme-spare",
     "api-key-",
+    "auth-ca-secret",
     "auth-tls-client-cert-headers",
     "auth-tls-match-san",
     "auth-tls-scope",
@@ -43,6 +44,7 @@ const WITHOUT_CASE: &[&str] = &[
     "proxy-protocol",
     "proxy-ssl-fingerprint",
     "ssl-protocols",
+    "strip-prefix",
     "wait-for-backend",
 ];
 

@@ -119,7 +119,7 @@ fn unserved_requests_are_refused() {
 #[test]
 fn rules_without_a_route_are_refused() {
     let valid = ingress("a", "/", &[]);
-    let other_rule = "  - {host: '${HOST}', http: {paths: []}}\n";
+    let other_rule = "  - {host: '${HOST}'}\n";
     let in_other_namespace = |yaml: String| yaml.replace("namespace: default", "namespace: other");
     for (manifests, name, expected) in [
         (

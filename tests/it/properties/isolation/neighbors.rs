@@ -357,7 +357,7 @@ fn vary(rng: &mut Rng, object: &mut Value, owner: Option<&Owner>) {
             object["spec"]["rules"][0]["host"] = json!(owner.map(own_host));
         }
         (true, 2, _) => {
-            let path = json!({"pathType": "Unknown", "path": "app(", "backend": {}});
+            let path = json!({"pathType": "ImplementationSpecific", "path": "/app(", "backend": ingress_backend("missing")});
             object["spec"]["rules"][0]["http"]["paths"]
                 .as_array_mut()
                 .unwrap()
@@ -375,7 +375,9 @@ fn vary(rng: &mut Rng, object: &mut Value, owner: Option<&Owner>) {
             object["spec"]["rules"][0]["filters"] = json!([filter]);
         }
         (false, 3, _) => {
-            object["spec"]["rules"][0]["filters"] = json!([{"type": "Unknown"}]);
+            let unknown = json!({"group": "example.com", "kind": "Unknown", "name": "filter"});
+            let filter = json!({"type": "ExtensionRef", "extensionRef": unknown});
+            object["spec"]["rules"][0]["filters"] = json!([filter]);
         }
         _ => {}
     }

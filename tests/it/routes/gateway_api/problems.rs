@@ -29,9 +29,11 @@ fn expect_only_problems_of(kind: &str, manifest: &str) {
 
 #[test]
 fn a_closed_listener_is_a_problem_of_its_gateway() {
+    let validation =
+        "validation: {caCertificateRefs: [{group: '', kind: ConfigMap, name: absent}]}";
     expect_only_problems_of(
         "Gateway",
-        &format!("{GATEWAY}  tls: {{fronted: {{default: {{}}}}}}\n"),
+        &format!("{GATEWAY}  tls: {{frontend: {{default: {{{validation}}}}}}}\n"),
     );
 }
 
