@@ -62,7 +62,7 @@ ARG COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     set -e; \
-    touch build.rs crates/*/src/lib.rs src/lib.rs src/main.rs; \
+    touch build.rs crates/*/src/lib.rs src/main.rs; \
     export MACHINE="$(cat /machine)" BUILD_COMMIT="$COMMIT"; \
     if [ "$PROFILE" != pgo ]; then \
         program=$(.ci/build-static "$PROFILE"); \

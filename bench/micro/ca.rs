@@ -4,17 +4,18 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use portcullis::ca::accounts::{AccountOptions, reconcile_all};
-use portcullis::ca::csr::{self, CertifiableKey};
-use portcullis::ca::identity::WorkloadNames;
-use portcullis::ca::key::{CaPrivateKey, KeyAlgorithm};
-use portcullis::ca::ownership::NamespaceOwners;
-use portcullis::ca::roots::{RootOptions, load_or_create};
-use portcullis::ca::store::ServiceAccount;
-use portcullis::ca::store::directory::DirectoryStore;
-use portcullis::ca::store::memory::MemoryStore;
-use portcullis::store::objects::ObjectName;
-use portcullis::tls::spiffe::SpiffeId;
+use portcullis_ca::accounts::{AccountOptions, reconcile_all};
+use portcullis_ca::csr;
+use portcullis_ca::csr::CertifiableKey;
+use portcullis_ca::identity::WorkloadNames;
+use portcullis_ca::key::{CaPrivateKey, KeyAlgorithm};
+use portcullis_ca::ownership::NamespaceOwners;
+use portcullis_ca::roots::{RootOptions, load_or_create};
+use portcullis_ca::store::ServiceAccount;
+use portcullis_ca::store::directory::DirectoryStore;
+use portcullis_ca::store::memory::MemoryStore;
+use portcullis_store::objects::ObjectName;
+use portcullis_tls::spiffe::SpiffeId;
 use time::OffsetDateTime;
 
 fn sign(criterion: &mut Criterion) {

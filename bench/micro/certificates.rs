@@ -5,16 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
-use portcullis::compile::{Compiled, compile};
-use portcullis::settings::Settings;
-use portcullis::store::objects::{
+use portcullis_base::clock::Timestamp;
+use portcullis_certs::keys::KeyPair;
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_store::objects::{
     Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost,
     TlsSecretName,
 };
-use portcullis::store::{Event, Store};
-use portcullis::tls::keys::KeyPair;
-use portcullis::tls::tickets::Tickets;
-use portcullis_base::clock::Timestamp;
+use portcullis_store::{Event, Store};
+use portcullis_tls::tickets::Tickets;
 
 const SIZES: [usize; 4] = [100, 1_000, 10_000, 100_000];
 

@@ -47,7 +47,7 @@ fn main() {
     let gateway = Gateway::start(&plane.kubeconfig(), &["--log-level=warn"]);
     gateway.expect_http(&host(INGRESSES - 1), 200);
 
-    portcullis::tls::install_provider();
+    portcullis_certs::crypto::install_provider();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -4,19 +4,19 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
-use portcullis::compile::{Compiled, compile};
-use portcullis::settings::Settings;
-use portcullis::snapshot::paths::patterns::PathPattern;
-use portcullis::snapshot::paths::{PathMap, PathMatch, canonical_path};
-use portcullis::snapshot::rewrites::PathTarget;
-use portcullis::store::objects::{
+use portcullis_base::clock::Timestamp;
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch, canonical_path};
+use portcullis_snapshot::routing::rewrites::PathTarget;
+use portcullis_store::objects::{
     EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressPath, IngressRule, Metadata,
     Object, ObjectName, PathType, PortProtocol, Service, ServiceKind, ServicePort, ServicePortRef,
     SliceEndpoint,
 };
-use portcullis::store::{Event, Store};
-use portcullis::tls::tickets::Tickets;
-use portcullis_base::clock::Timestamp;
+use portcullis_store::{Event, Store};
+use portcullis_tls::tickets::Tickets;
 
 const SIZES: [usize; 4] = [100, 1_000, 10_000, 100_000];
 

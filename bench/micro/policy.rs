@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use base64::Engine;
 use criterion::{Criterion, criterion_group, criterion_main};
-use portcullis::node::Node;
-use portcullis::snapshot::policies::{ConnectionAttributes, MeshPolicy, WorkloadPolicies};
-use portcullis::store::objects::document;
-use portcullis::tls::spiffe::SpiffeId;
+use portcullis_base::document::Element;
+use portcullis_snapshot::mesh::policies::{ConnectionAttributes, MeshPolicy, WorkloadPolicies};
+use portcullis_store::objects::policy_document;
+use portcullis_tls::spiffe::SpiffeId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -35,8 +35,8 @@ fn block(at: u8) -> Arc<MeshPolicy> {
 
 fn with_rules(action: &str, rules: Value) -> Arc<MeshPolicy> {
     let document = json!({"name": "policy", "action": action, "groups": [{"rules": rules}]});
-    let document = Node::deserialize(&document).expect("any JSON");
-    Arc::new(document::decode(&document).expect("a document that reads"))
+    let document = Element::deserialize(&document).expect("any JSON");
+    Arc::new(policy_document::decode(&document).expect("a document that reads"))
 }
 
 fn decide(c: &mut Criterion) {

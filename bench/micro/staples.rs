@@ -7,24 +7,24 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use portcullis::clock;
-use portcullis::compile::{Compiled, compile};
-use portcullis::settings::Settings;
-use portcullis::snapshot::Snapshot;
-use portcullis::snapshot::gateways::SiteKey;
-use portcullis::store::objects::{
+use portcullis_base::clock;
+use portcullis_base::clock::Timestamp;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::ocsp::response::verify;
+use portcullis_certs::ocsp::status::{OcspReport, OcspState};
+use portcullis_certs::ocsp::testing::{Ca, Issued, UnsignedResponse};
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::objects::{
     Ingress, IngressRule, IngressTls, Metadata, Object, ObjectName, Secret, SecretOrigin, TlsHost,
     TlsSecretName,
 };
-use portcullis::store::{Event, Store};
-use portcullis::tls::accept::{AcceptOutcome, Hello, HelloAction as HelloAnswer, TlsPort, accept};
-use portcullis::tls::hello::HelloReader;
-use portcullis::tls::keys::KeyPair;
-use portcullis::tls::ocsp::response::verify;
-use portcullis::tls::ocsp::status::{OcspReport, OcspState};
-use portcullis::tls::ocsp::testing::{Ca, Issued, UnsignedResponse};
-use portcullis::tls::tickets::Tickets;
-use portcullis_base::clock::Timestamp;
+use portcullis_store::{Event, Store};
+use portcullis_tls::accept::{AcceptOutcome, Hello, HelloAction as HelloAnswer, TlsPort, accept};
+use portcullis_tls::hello::HelloReader;
+use portcullis_tls::tickets::Tickets;
 use rustls::client::Resumption;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -35,7 +35,7 @@ const ROUNDS: usize = 21;
 const HANDSHAKES: u64 = 200;
 
 fn main() {
-    portcullis::tls::install_provider();
+    portcullis_certs::crypto::install_provider();
     let ca = Ca::new("issuer");
     let leaf = ca
         .leaf()

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| portcullis::testing::fuzz::renewal_info(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| portcullis_testing::fuzz::renewal_info(bytes));

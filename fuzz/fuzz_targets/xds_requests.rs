@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| portcullis::testing::fuzz::xds_requests(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| portcullis_testing::fuzz::xds_requests(bytes));

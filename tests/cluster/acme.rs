@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::{Pebble, served};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::{Pebble, served};
 use serde_json::{Map, json};
 
 use super::chart::{helm, rendered};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::TcpListener;
 
-use portcullis::testing::tcp::TcpBackend;
+use portcullis_testing::tcp::TcpBackend;
 
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;

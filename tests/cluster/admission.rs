@@ -2,10 +2,10 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::hellos::assert_one_hello;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::client::Client;
+use portcullis_testing::hellos::assert_one_hello;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 use serde_json::{Value, json};
 

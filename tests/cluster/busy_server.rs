@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
-use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::process::Process;
+use portcullis_testing::{eventually, ports};
 use serde_json::json;
 
 use super::backend::Backend;

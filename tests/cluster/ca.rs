@@ -19,8 +19,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use super::backend::Backend;

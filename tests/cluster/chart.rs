@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use clap::Parser;
-use portcullis::diagnostics::Severity;
-use portcullis::settings::flags::ServeArgs;
-use portcullis::settings::load::{ConfigMapSettings, Notice};
-use portcullis::store::objects::ObjectName;
+use portcullis_base::diagnostics::Severity;
+use portcullis_settings::flags::ServeArgs;
+use portcullis_settings::load::{ConfigMapSettings, Notice};
+use portcullis_store::objects::ObjectName;
 use serde_json::Value;
 
 use super::control_plane::GOGC;

@@ -1,6 +1,6 @@
 //! Client certificates with CAs in Secrets of any type.
 
-use portcullis::testing::{curl, eventually};
+use portcullis_testing::{curl, eventually};
 
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};

@@ -8,7 +8,7 @@ mod lifecycle;
 mod ocsp;
 mod redirects;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use rustls::pki_types::CertificateDer;
 
 use super::backend::Backend;

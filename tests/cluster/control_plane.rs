@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use portcullis::testing::{eventually, ports, process};
+use portcullis_testing::{eventually, ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 

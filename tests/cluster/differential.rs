@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use fastrand::Rng;
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use super::backend::{Backend, service_manifest};

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::{Pebble, served};
 use portcullis_certs::keys::KeyPair;
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::{Pebble, served};
 use serde_json::json;
 
 use super::gateway::Gateway;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports, process};
+use portcullis_testing::client::Client;
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};

@@ -7,8 +7,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::LazyLock;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::backend::Backend;
@@ -108,7 +108,7 @@ fn each_gateway_gets_a_service_whose_ports_all_replicas_use() {
     }
     // Target ports are random, so the replicas use addresses that no other test has.
     let start = |address| {
-        let ports = portcullis::testing::ports::free();
+        let ports = portcullis_testing::ports::free();
         let flags = format!(
             "--source=kubernetes --workers=1 --configmap=portcullis/portcullis --publish-service=portcullis/portcullis \
              --bind-address={address} --http-port={} --https-port={} --admin-port={}",

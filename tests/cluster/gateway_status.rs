@@ -1,7 +1,7 @@
 //! Status updates within the CRDs' limits and alongside other controllers, with the Helm chart's
 //! permissions.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::control_plane::ControlPlane;

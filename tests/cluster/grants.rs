@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::backend::Backend;

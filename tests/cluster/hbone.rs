@@ -3,10 +3,10 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::hbone::{ConnectResponse, NodeProxy};
-use portcullis::testing::tcp::{TcpBackend, echo};
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::hbone::{ConnectResponse, NodeProxy};
+use portcullis_testing::tcp::{TcpBackend, echo};
+use portcullis_testing::{eventually, ports};
 use tokio::runtime::{Builder, Runtime};
 
 use super::backend::Backend;

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use self::certificates::Pool;

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::{eventually, faketime, open_files};
 use portcullis_base::clock::now;
 use portcullis_base::pem;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::{eventually, faketime, open_files};
 use serde_json::{Value, json};
 
 use super::busy_server::ThrottlingProxy;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use super::backend::Backend;

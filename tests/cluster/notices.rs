@@ -1,7 +1,7 @@
 //! The leader's reports other than problems with objects: new certificates, a missing address, and
 //! a GatewayClass's Helm release.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::certificates::Authority;
 use super::gateway::Gateway;

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 
 use super::backend::Backend;
 use super::certificates::Authority;

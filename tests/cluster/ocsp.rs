@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use portcullis::testing::eventually;
-use portcullis::tls::ocsp::testing::{Ca, Issued};
 use portcullis_base::clock::now;
+use portcullis_certs::ocsp::testing::{Ca, Issued};
+use portcullis_testing::eventually;
 
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;

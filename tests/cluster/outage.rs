@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::backend::Backend;
 use super::certificates::Authority;

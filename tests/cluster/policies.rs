@@ -3,8 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::sync::LazyLock;
 
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};

@@ -6,9 +6,9 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::openssl::{Handshake, connect};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::openssl::{Handshake, connect};
 
 use super::backend::Backend;
 use super::balancer::Balancer;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::json;
 
 use super::control_plane::ControlPlane;

@@ -11,7 +11,7 @@ use super::gateway::Gateway;
 use super::policies::apply_crds;
 use super::secrets::{create_secret, ingress};
 use super::status::expect_addresses;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::{Value, json};
 
 pub const RBAC: &str = include_str!("../../config/kubernetes/rbac.yaml");

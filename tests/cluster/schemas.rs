@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use portcullis::store::objects::{Kind, known_fields};
-use portcullis::testing::eventually;
+use portcullis_store::objects::{Kind, known_fields};
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use super::control_plane::ControlPlane;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::backend::Backend;
 use super::certificates::Authority;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::backend::Backend;
 use super::certificates::{Authority, Pair};

@@ -1,7 +1,7 @@
 //! Routes that accept the cluster's ServiceAccount tokens.
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::backend::Backend;

@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::Value;
 
 use super::backend::Backend;

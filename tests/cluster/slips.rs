@@ -12,8 +12,8 @@ use std::{env, fs};
 
 use http::Method;
 use kube::core::{ApiResource, GroupVersionKind};
-use portcullis::api_server::{Api, ApiError, connect};
-use portcullis::testing::eventually;
+use portcullis_kube::{Api, ApiError, connect};
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 

@@ -1,6 +1,6 @@
 //! Ingress status and Events.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::backend::Backend;
 use super::control_plane::ControlPlane;

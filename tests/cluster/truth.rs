@@ -18,7 +18,7 @@ mod visits;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 
 use self::judge::Judge;
 use self::rounds::{Violations, one_in, pick, seeds};

@@ -1,7 +1,7 @@
 //! Other implementations' policies in a cluster: how they are found and reported, and how their
 //! targets fail closed.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::backend::Backend;

@@ -1,6 +1,6 @@
 //! Zone hints that the EndpointSlice controller writes, with the permissions from the manifests.
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::json;
 
 use super::backend::Backend;

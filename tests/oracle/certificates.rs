@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis_testing::certificates::{Authority, PemPair};
 
 pub struct Certificates {
     /// The CA, whose certificate is in the Secrets `ca` and `client`.

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::http2::Http2;
-use portcullis::testing::message::Response;
+use portcullis_testing::client::Client;
+use portcullis_testing::http2::Http2;
+use portcullis_testing::message::Response;
 
 use crate::case::{CHUNKED, Case, Request};
 use crate::certificates::CERTIFICATES;

@@ -25,7 +25,7 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use portcullis::testing::TEST_TIMEOUT;
+use portcullis_testing::TEST_TIMEOUT;
 use rustix::process::Signal;
 
 use case::Case;

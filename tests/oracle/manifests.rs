@@ -1,7 +1,7 @@
 //! The cases as Kubernetes objects.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::testing::certificates::PemPair;
+use portcullis_testing::certificates::PemPair;
 use serde_json::{Value, json};
 
 use crate::case::{Case, Map, USERS, field};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
-use portcullis::testing::message::Fields;
+use portcullis_testing::message::Fields;
 
 use crate::case::{Case, STEP};
 use crate::client::Reply;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::message::Request;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::message::Request;
 
 use crate::case::{Case, STEP};
 use crate::certificates::CERTIFICATES;

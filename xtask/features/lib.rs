@@ -5,4 +5,4 @@
 //! Builds for users select only the `portcullis` package, as `cargo install` does, and have none of
 //! these features.
 
-use portcullis as _;
+use portcullis_testing as _;

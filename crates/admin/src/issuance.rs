@@ -80,7 +80,3 @@ impl IssuanceProgress {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{IssuanceProgress as Progress, IssuanceView as Issuance};

@@ -95,7 +95,3 @@ fn routes(snapshot: &Snapshot) -> impl Iterator<Item = &Route> {
         .chain(snapshot.solver_routes())
         .map(|route| &**route)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CertificateInUse as Served, Rfc3339Time as Time};

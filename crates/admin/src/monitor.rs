@@ -341,7 +341,3 @@ fn run(monitor: &Weak<Monitor>) {
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{MonitorResults as Observed, health_report as survey};

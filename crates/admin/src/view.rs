@@ -198,10 +198,6 @@ fn describe(source: &SourceStatus) -> String {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::FallbackStatus as Fallback;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -402,13 +402,6 @@ pub fn refuse_as_if_crashed(retry_at: Option<Timestamp>, work: impl FnOnce() -> 
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ContentVersion as Version, CrashMark as Mark, CrashRecord as Record, MarkActivity as Activity,
-    ProcessExit as Exit, SizedVersion as Content, lift_refusal as lift,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

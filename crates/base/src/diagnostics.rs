@@ -303,10 +303,3 @@ impl fmt::Display for Short<'_> {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    CertificateReplacement as Replacement, FilePosition as Position,
-    ReplacementAlternative as Alternative, SecretGrant as Grant,
-};

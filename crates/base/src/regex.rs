@@ -354,7 +354,3 @@ impl fmt::Debug for BoundedRegex {
         fmt::Debug::fmt(&self.0.text, f)
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{MatchExtent as Extent, RegexOptions as Options};

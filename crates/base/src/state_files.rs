@@ -89,10 +89,6 @@ pub fn stage_unsynced_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<N
     Ok(file)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{LoadedState as Loaded, StateBytes as Content};
-
 #[cfg(test)]
 mod tests {
     use std::fs;

@@ -103,9 +103,3 @@ pub fn account_name(secret: &ObjectName) -> Option<ObjectName> {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    AccountHistory as History, SecretChangeCauses as Causes, SecretUpdateError as SecretError,
-};

@@ -266,7 +266,3 @@ fn service_account(subject: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{AuthenticatedCaller as Caller, CallerCredentials as Credentials};

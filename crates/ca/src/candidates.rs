@@ -338,7 +338,3 @@ fn self_signed_key(
         own: Some(own),
     })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CandidateKey as OfferedKey, CandidateResult as Offer, KeyOrigin as Place};

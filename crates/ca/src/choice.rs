@@ -445,7 +445,3 @@ fn why_not_first_choice(choice: &SignerChoice<'_>) -> Option<KeyRejection> {
 fn has_same_key(one: &CandidateKey, other: &CandidateKey) -> bool {
     one.authority.signer().has_key_of(other.authority.signer())
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::KeyRejection as Refusal;

@@ -526,7 +526,3 @@ fn options_for(secret: &ObjectName, state: &CaState) -> RootOptions {
         ..state.options.clone()
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{RotateKeyOptions as Advance, TrustChange as Changed};

@@ -540,7 +540,3 @@ fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::CaController as Controller;

@@ -177,7 +177,3 @@ impl KeyKind {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::CertifiableKey as PublicKey;

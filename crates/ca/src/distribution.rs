@@ -465,7 +465,3 @@ fn workload_namespaces(namespaces: &[Namespace]) -> impl Iterator<Item = &Namesp
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::Distributor as Role;

@@ -426,7 +426,3 @@ fn covers(host: &str, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::HostRequestError as HostError;

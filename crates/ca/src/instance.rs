@@ -745,7 +745,3 @@ async fn follow_pods(store: KubernetesStore, sink: PodSink) {
 fn now() -> OffsetDateTime {
     OffsetDateTime::now_utc()
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::CaListeners as Listeners;

@@ -188,7 +188,3 @@ impl KeyGenerator {
             .unwrap_or(Err(KeyError::Generation))
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::CaPrivateKey as PrivateKey;

@@ -63,7 +63,3 @@ mod source_limit;
 pub mod store;
 pub mod webhook;
 mod write_backoff;
-
-// Former names.
-#[doc(hidden)]
-pub use self::candidates as offers;

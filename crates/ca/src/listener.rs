@@ -279,7 +279,3 @@ async fn wait_until_idle(calls: &mut watch::Receiver<CallCounts>) {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::GrpcServices as Services;

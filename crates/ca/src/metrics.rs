@@ -369,7 +369,3 @@ impl CaMetrics {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::CaMetrics as Metrics;

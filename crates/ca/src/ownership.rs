@@ -170,11 +170,6 @@ impl<'a> InstallationWriter<'a> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn claim(&self, labels: &ObjectLabels, roots: &RootBundle) -> NamespaceOwner {
-        Self::namespace_owner(self, labels, roots)
-    }
-
     /// Puts the current roots into `field` and labels the Secret.
     pub fn with_roots(&self, mut secret: RawSecret, field: &str) -> RawSecret {
         let replaced = RootBundle::from_pem_lossy(secret.bytes(field));
@@ -230,11 +225,3 @@ pub fn are_unrelated(roots: &RootBundle, own: &RootBundle) -> bool {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    InstallationWriter as Writer, NamespaceOwner as Claim, NamespaceOwners as Claims,
-    ObjectOwnership as Ownership, belongs_to_another_mesh as is_of_another_mesh,
-    set_service_label as set_claim,
-};

@@ -233,7 +233,3 @@ pub(crate) fn trust_bundle(
         trust_domains: vec![trust_domain.into()],
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::PublishedTrust as Published;

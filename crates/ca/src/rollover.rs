@@ -244,7 +244,3 @@ fn is_signed_by(secret: &RawSecret, roots: &RootBundle, now: OffsetDateTime) -> 
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{RotationReadiness as Readiness, RotationStep as Step};

@@ -427,7 +427,3 @@ impl RootList {
         });
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{RootRotation as Rotation, RotationPhase as Phase};

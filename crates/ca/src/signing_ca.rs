@@ -328,7 +328,3 @@ fn warn_about_ignored_files(signer: &ActiveSigner) {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::ActiveSigner as Signer;

@@ -200,7 +200,3 @@ pub trait CaStore: Send + Sync {
         async { Ok(None) }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{AccountList as Accounts, ServiceAccountRef as Account};

@@ -352,7 +352,3 @@ pub(crate) fn sha256<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Sha256 {
     }
     Sha256::from_output(context.finish())
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{IssuerKind as Origin, KeyPairAlgorithm as Algorithm, KeyPairPart as Part};

@@ -365,7 +365,3 @@ impl AwaitedCertificate {
         Arc::ptr_eq(&self.certificate, &other.certificate) && self.since == other.since
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{AwaitedCertificate as Awaited, CertificateBinding as Binding};

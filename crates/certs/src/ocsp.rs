@@ -16,7 +16,3 @@ pub mod testing;
 pub use response::{ResponseError, Staple};
 pub use stapled::Stapled;
 pub use status::{OcspReport, OcspState};
-
-// Former names.
-#[doc(hidden)]
-pub use self::OcspReport as OcspStatus;

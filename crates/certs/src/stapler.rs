@@ -138,10 +138,3 @@ fn random_fraction() -> f64 {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    HttpOcspClient as HttpFetch, OcspCache as Cache, OcspClient as Fetch,
-    StaplerEnvironment as Environment, StaplerSettings as OcspSettings, StaplerUpdate as Update,
-};

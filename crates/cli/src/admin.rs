@@ -301,10 +301,6 @@ impl AdminReply {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::AdminOutput as Output;
-
 #[cfg(test)]
 mod tests {
     use super::*;

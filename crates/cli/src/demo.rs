@@ -138,7 +138,3 @@ async fn rotate(
     }
     Ok(None)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::DemoPorts as Ports;

@@ -361,7 +361,3 @@ fn shown(value: &serde_json::Value) -> String {
         text
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::DiffReport as Report;

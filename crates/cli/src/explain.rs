@@ -84,7 +84,3 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
     }
     table.render(layout)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ExplainRequestArgs as ExplainArgs;

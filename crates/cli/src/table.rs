@@ -254,7 +254,3 @@ fn write_line<'a>(
     }
     out.line("");
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{TableLayout as Layout, TextTable as Table};

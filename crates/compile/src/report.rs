@@ -136,7 +136,7 @@ impl CompileReport {
         self.by_subject.is_empty()
     }
 
-    #[doc(hidden)]
+    /// Replaces the diagnostics of `subject`.
     pub fn set(&mut self, subject: ReportSubject, mut found: Vec<Diagnostic>) {
         if found.is_empty() {
             // Removing a missing key would still copy a part of the map.
@@ -191,7 +191,3 @@ fn display_order(diagnostic: &Diagnostic) -> impl Ord {
         diagnostic,
     )
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CompileReport as Report, ReportSubject as Subject};

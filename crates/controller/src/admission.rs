@@ -63,9 +63,3 @@ impl AdmissionWebhook {
         listener::serve(self.listener, self.tls, answer, self.stop).await;
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    AdmissionCandidate as Candidate, AdmissionWebhook as Admission, InvalidReview as ReviewError,
-};

@@ -281,7 +281,3 @@ fn no_lease(error: &str) -> Diagnostic {
         format!("Status and Events are not written, because the leader election failed: {error}."),
     )
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::CertificateRotation as Rotation;

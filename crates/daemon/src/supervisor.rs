@@ -376,7 +376,3 @@ impl Supervisor {
         self.status = status;
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ShutdownOptions as Shutdown;

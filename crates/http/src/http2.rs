@@ -32,11 +32,3 @@ pub use frame::{ErrorCode, Http2Reset, Violation};
 pub use handles::{Http2RequestStream, Http2ResponseStream};
 pub use request::{FieldCollector, HeadFault, Kind as BlockKind, RequestHead, parse_length};
 pub use stream::register_waker;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ControlFrameBudget as Budget, Http2Config as Config, Http2End as End,
-    Http2RequestStream as RequestStream, Http2Reset as Reset,
-    Http2ResponseStream as ResponseStream, StreamRequest as Request,
-};

@@ -20,10 +20,3 @@ pub use connection::{Http3Connection, Http3End};
 pub use error::{ErrorCode, Http3Violation};
 pub use request::{Http3RequestStream, IncomingRequest};
 pub use response::Http3ResponseStream;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    Http3End as End, Http3RequestStream as RequestStream, Http3ResponseStream as ResponseStream,
-    Http3Violation as Violation,
-};

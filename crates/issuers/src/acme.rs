@@ -76,10 +76,3 @@ pub fn check_files(
     }
     errors.into_iter()
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    AcmeActivity as Activity, AcmeCertificateRequest as Request, AcmeSubject as Subject,
-    ChallengeSolver as Solver, WantedCertificates as Wanted,
-};

@@ -237,9 +237,3 @@ impl RevocationChecker {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    RevocationEnvironment as Environment, RevocationOptions as Options, RevocationUpdate as Update,
-};

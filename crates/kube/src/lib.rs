@@ -351,7 +351,3 @@ async fn read_body(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
     }
     Ok(bytes)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ApiBackoff as Retries;

@@ -200,7 +200,6 @@ impl Deadlines {
     }
 
     /// Advances the time and returns when the next deadline is due.
-    #[doc(hidden)]
     pub fn advance(&self, ticks: u64) -> Option<Tick> {
         let now = Tick(self.now().0.saturating_add(ticks));
         self.0.now.set(now);

@@ -169,10 +169,6 @@ fn is_no_ipv6(error: &io::Error) -> bool {
     ) || error.raw_os_error() == Some(rustix::io::Errno::AFNOSUPPORT.raw_os_error())
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::listen_exclusively as claim;
-
 #[cfg(test)]
 mod tests {
     use std::net::TcpStream;

@@ -46,7 +46,3 @@ impl LivenessProbe {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::LivenessProbe as Probe;

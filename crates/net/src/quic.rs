@@ -23,7 +23,3 @@ pub use connection::QuicConnection;
 pub use endpoint::{EndpointSocket, GroupSecret, QuicEndpoint};
 pub use limits::TransportLimits;
 pub use stream::{Aborted, RecvStream, SendStream};
-
-// Former names.
-#[doc(hidden)]
-pub use self::QuicAttempt as Attempt;

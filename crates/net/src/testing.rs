@@ -114,7 +114,3 @@ impl<T> CheckOutcome for Result<T, String> {
         self
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::CheckOutcome as Outcome;

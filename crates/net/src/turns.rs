@@ -123,10 +123,6 @@ impl Turns {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::StreamRank as Place;
-
 #[cfg(test)]
 mod tests {
     use super::*;

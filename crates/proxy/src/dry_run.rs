@@ -286,7 +286,3 @@ fn relay(
         outcome,
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DryRunConnection as Arrival, DryRunOutcome as DryRun};

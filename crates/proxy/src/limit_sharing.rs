@@ -240,7 +240,3 @@ impl SharingTask {
         });
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::LimitServerHealth as Health;

@@ -181,7 +181,3 @@ async fn drain(worker: &Rc<Worker>, limit: Duration) {
     // The runtime drops the remaining requests.
     worker.state.journal.abort_all("shutdown_timeout");
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::WorkerCommand as Command;

@@ -303,7 +303,3 @@ choice! {
         Off = "off",
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SourceKind as Source;

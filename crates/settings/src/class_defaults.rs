@@ -98,7 +98,3 @@ impl Settings {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ConnectionLifetime as Lifetime;

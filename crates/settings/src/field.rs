@@ -150,7 +150,3 @@ pub(super) const fn kebab_case<const N: usize>(name: &str) -> [u8; N] {
     }
     key
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{SettingField as Field, SettingUnit as Unit};

@@ -43,7 +43,3 @@ pub mod yaml;
 
 pub use field::{ChangeClass, ChangeCounts, SettingChange};
 pub use schema::Settings;
-
-// Former names.
-#[doc(hidden)]
-pub use self::class_defaults as dialect;

@@ -748,7 +748,3 @@ fn unknown_setting(key: &str) -> SettingError {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{LoadedSettings as Loaded, SettingOrigin as Origin, SettingsInputs as Inputs};

@@ -213,10 +213,6 @@ impl SettingScalar for LogLineFormat {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::LogSegment as Piece;
-
 #[cfg(test)]
 mod tests {
     use http::header::USER_AGENT;

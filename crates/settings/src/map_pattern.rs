@@ -71,10 +71,6 @@ impl SettingScalar for MapPattern {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::MapPatternKind as Compared;
-
 #[cfg(test)]
 mod tests {
     use super::*;

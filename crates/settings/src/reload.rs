@@ -223,7 +223,3 @@ fn may_be_change(event: notify::Result<notify::Event>) -> bool {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::SettingsReload as Reload;

@@ -585,10 +585,3 @@ impl<'de> Deserialize<'de> for ScalarText {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    InvalidSettingValue as Invalid, SettingScalar as Scalar, SettingUnit as Unit,
-    SettingValue as Value,
-};

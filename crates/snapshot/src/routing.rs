@@ -22,7 +22,3 @@ pub mod solvers;
 pub mod streams;
 pub mod subrequests;
 pub mod traces;
-
-// Former names.
-#[doc(hidden)]
-pub use self::fail_closed as closure;

@@ -54,7 +54,3 @@ impl SnapshotReader {
         self.0.load()
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{SharedSnapshot as Shared, SnapshotReader as Reader};

@@ -497,7 +497,3 @@ fn inputs(directive: &Directive) -> impl Iterator<Item = &str> {
     let values = entries.iter().flat_map(|entry| &entry.arguments);
     sources.chain(values).flat_map(|text| variable_names(text))
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SnippetDefinitions as Definitions;

@@ -123,7 +123,3 @@ impl fmt::Display for SnippetCauses {
         )
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{SnippetCause as Cause, SnippetCauses as Causes};

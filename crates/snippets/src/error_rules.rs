@@ -32,7 +32,3 @@ pub enum PageStatus {
     /// `=200`: a fixed status.
     Fixed(StatusCode),
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ErrorPageTarget as Page;

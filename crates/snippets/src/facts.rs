@@ -319,7 +319,3 @@ pub(super) fn first_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &
     };
     pairs.find_map(value).unwrap_or_default()
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{FactProvider as Facts, UpstreamResponse as Upstream};

@@ -159,7 +159,3 @@ impl ResponseRule {
         matches!(self, Self::Add { .. })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ExpiresRule as Expiry;

@@ -320,7 +320,3 @@ fn split(text: &str) -> Result<Vec<syntax::Directive>, SnippetError> {
     }
     syntax::directives(text).ok_or(SnippetError::Malformed)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{BlockContext as Context, SnippetOrigin as Origin};

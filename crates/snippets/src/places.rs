@@ -243,10 +243,6 @@ fn named<'a>(names: impl Iterator<Item = &'a str>, instead: &'static str) -> Sni
     causes
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::VariableContext as Place;
-
 #[cfg(test)]
 mod tests {
     use super::*;

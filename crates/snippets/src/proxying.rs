@@ -112,7 +112,3 @@ impl ProxyOptions {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::UpstreamService as ServicePort;

@@ -84,7 +84,3 @@ pub(super) fn interval(rate: &str) -> Option<u64> {
     };
     (seconds * 1_000_000_000).checked_div(number.parse().ok()?)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::RateLimitZone as Zone;

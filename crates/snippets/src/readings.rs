@@ -322,7 +322,3 @@ fn name_and_value(pair: &[u8]) -> (&[u8], &[u8]) {
 pub(crate) fn cost_of(value: &[u8]) -> usize {
     OCCURRENCE_COST + BYTE_COST * value.len()
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::PossibleValues as Values;

@@ -234,10 +234,6 @@ pub fn edit(
     is_changed
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{ReplacementPattern as Search, ResponseReplacement as Replacement};
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

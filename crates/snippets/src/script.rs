@@ -458,10 +458,3 @@ impl Run<'_> {
         outcome
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    IfBlock as Branch, IfCondition as Condition, ReturnDirective as Reply,
-    ScriptStatement as Statement,
-};

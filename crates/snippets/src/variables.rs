@@ -614,7 +614,3 @@ pub fn user(headers: &Fields) -> Option<Vec<u8>> {
         .eq_ignore_ascii_case(b"Basic ")
         .then(|| name.to_vec())
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::DefinedVariables as Defined;

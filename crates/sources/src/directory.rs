@@ -290,7 +290,3 @@ async fn blocking(mut tree: Tree, work: impl FnOnce(&mut Tree) + Send + 'static)
         },
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DirectorySource as Directory, file_group as unit};

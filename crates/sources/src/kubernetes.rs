@@ -298,7 +298,3 @@ fn targets(settings: &Settings) -> Vec<WatchTarget> {
     }
     targets
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::WatchedResource as Resource;

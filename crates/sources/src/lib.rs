@@ -18,7 +18,3 @@ pub use portcullis_base::object_status::ObjectStatus;
 pub use portcullis_store::batch::{
     Batch, FileDiagnostics, FolderRefusal, LastGood, ObjectDiagnostics, SourceHealth, WatchState,
 };
-
-// Former names.
-#[doc(hidden)]
-pub use self::SourceHealth as Health;

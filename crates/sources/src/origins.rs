@@ -92,7 +92,3 @@ pub(crate) fn at_line(mut diagnostic: Diagnostic, line: u64) -> Diagnostic {
     diagnostic.detail = format!("line {line}: {}", diagnostic.detail).into();
     diagnostic.with_position(FilePosition::Text { line, column: None })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::FileOrigins as Origins;

@@ -195,9 +195,3 @@ fn ingress(
         ("spec", spec),
     ])
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    SiteLocation as Location, SiteNaming as Names, SiteSpec as Site, SiteTarget as Target,
-};

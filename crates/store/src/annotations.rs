@@ -559,7 +559,3 @@ fn nearest_known(name: &str) -> Option<&'static str> {
         .min()?;
     (distance <= known.len().div_ceil(4)).then_some(known)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::NoEffectReason as Treatment;

@@ -125,7 +125,3 @@ pub struct WatchState {
     /// Set while objects come from the on-disk cache: the time at which they were last current.
     pub stale_since: Option<Timestamp>,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SourceHealth as Health;

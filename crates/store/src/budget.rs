@@ -334,7 +334,3 @@ impl Store {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{BudgetLimit as Limit, BudgetMeasure as Measure};

@@ -223,13 +223,4 @@ impl Store {
             None => MissingSecretReason::NotRead { grant },
         }
     }
-
-    #[doc(hidden)]
-    pub fn absence_of(&self, name: &ObjectName) -> MissingSecretReason {
-        Self::missing_secret_reason(self, name)
-    }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::MissingSecretReason as Absence;

@@ -178,10 +178,6 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
     urls.into_iter().enumerate().map(check).collect()
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::CrlDownload as Download;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -434,10 +434,6 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::ManifestDocument as Document;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -147,7 +147,3 @@ impl Object {
         self.identity().1
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DecodedDocument as Decoded, PolicyClause as Clause};

@@ -498,7 +498,3 @@ impl fmt::Display for GuardedScope<'_> {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::GuardScopes as Protects;

@@ -358,7 +358,3 @@ impl TlsSecret {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CanaryRole as Role, PathRule as Rule, RouteOwner as Owner};

@@ -364,7 +364,3 @@ fn class_name(class: &Class) -> Option<&str> {
 fn lower_case(names: &[Box<str>]) -> impl Iterator<Item = Box<str>> {
     names.iter().map(|name| name.to_ascii_lowercase().into())
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::reads_shared_variables as are_read_by;

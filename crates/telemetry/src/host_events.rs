@@ -187,10 +187,6 @@ impl SharedHostEvents {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::HostErrorEvent as HostError;
-
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;

@@ -151,10 +151,6 @@ impl WorkerNegotiations {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::ParameterUsage as Usage;
-
 #[cfg(test)]
 mod tests {
     use super::*;

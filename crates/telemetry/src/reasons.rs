@@ -205,7 +205,3 @@ impl HostErrorCause {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::HostErrorCause as Cause;

@@ -451,10 +451,6 @@ pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::RouteCounters as Counters;
-
 #[cfg(test)]
 mod tests {
     use super::*;

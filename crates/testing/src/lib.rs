@@ -1,6 +1,5 @@
-//! Support for the suites in `tests/`, which import it as `portcullis::testing`: certificates,
-//! backends that record requests, and clients that send arbitrary bytes. Functions block, and panic
-//! on errors.
+//! Support for the suites in `tests/`: certificates, backends that record requests, and clients
+//! that send arbitrary bytes. Functions block, and panic on errors.
 
 pub mod backend;
 pub mod client;

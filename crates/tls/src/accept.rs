@@ -444,7 +444,3 @@ pub(super) fn hello_error(error: io::Error) -> HandshakeError {
         None => HandshakeError::Closed(error),
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::AcceptedConnection as Accepted;

@@ -409,7 +409,3 @@ impl ExpectedPeer for AnyServer {
         false
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{TrustedRoots as Roots, TrustedRootsError as RootsError};

@@ -255,10 +255,3 @@ impl SubjectAndIssuer {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ChainVerification as Verification, PresentedCertificate as ClientCertificate,
-    SslClientVariables as Details,
-};

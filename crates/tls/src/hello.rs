@@ -201,7 +201,3 @@ impl AsyncWrite for HelloReader {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::HelloReader as Incoming;

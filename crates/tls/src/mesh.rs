@@ -354,7 +354,3 @@ fn chain_expiry(chain: &[CertificateDer<'_>], now: Timestamp) -> Timestamp {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::MeshIdentityError as IdentityError;

@@ -309,7 +309,3 @@ impl std::fmt::Debug for Trust {
             .finish_non_exhaustive()
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::PeerRole as Purpose;

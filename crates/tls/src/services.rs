@@ -192,7 +192,3 @@ impl ServiceClient {
         self.0.connect(name, stream).await
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ServiceProtocol as Protocol;

@@ -3,14 +3,14 @@
 use std::fs;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::authority::verify;
-use portcullis::ca::bundle::RootBundle;
-use portcullis::ca::certificate::ParsedCertificate;
-use portcullis::ca::client::connect;
-use portcullis::ca::csr::CertifiableKey;
-use portcullis::ca::proto::{IstioCertificateRequest, IstioCertificateResponse};
-use portcullis::testing::eventually;
-use portcullis::testing::recording::{Recording, StreamData};
+use portcullis_ca::authority::verify;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::certificate::ParsedCertificate;
+use portcullis_ca::client::connect;
+use portcullis_ca::csr::CertifiableKey;
+use portcullis_ca::proto::{IstioCertificateRequest, IstioCertificateResponse};
+use portcullis_testing::eventually;
+use portcullis_testing::recording::{Recording, StreamData};
 use portcullis_tls::path::PeerRole;
 use prost::Message;
 

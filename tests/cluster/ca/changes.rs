@@ -1,9 +1,8 @@
 //! Which changes in the cluster the CA reacts to.
 
-use portcullis::api_server;
-use portcullis::ca::store::CaStore;
-use portcullis::ca::store::kubernetes::{KubernetesStore, WatchOptions};
-use portcullis::testing::eventually;
+use portcullis_ca::store::CaStore;
+use portcullis_ca::store::kubernetes::{KubernetesStore, WatchOptions};
+use portcullis_testing::eventually;
 
 use super::{cluster, command, json};
 
@@ -48,13 +47,13 @@ fn a_new_pod_causes_no_reconciliation() {
         pods: true,
     };
 
-    portcullis::tls::install_provider();
+    portcullis_certs::crypto::install_provider();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     let store = runtime.block_on(async {
-        let api = api_server::connect(Some(&plane.kubeconfig())).await;
+        let api = portcullis_kube::connect(Some(&plane.kubeconfig())).await;
         KubernetesStore::follow(api.unwrap(), &needs)
     });
     let mut pod_changes = store.pod_changes().unwrap();

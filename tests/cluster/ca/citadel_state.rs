@@ -7,7 +7,7 @@ use std::process::Command;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{KeyPair, RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::testing::openssl::certificate_pem;
+use portcullis_testing::openssl::certificate_pem;
 use rustls::pki_types::PrivatePkcs1KeyDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::{Authority, ControlPlane, command, json, kubeconfig_of};
 

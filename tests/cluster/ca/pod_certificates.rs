@@ -5,10 +5,10 @@ use std::fs;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::authority::verify;
-use portcullis::ca::bundle::RootBundle;
-use portcullis::ca::certificate::ParsedCertificate;
-use portcullis::testing::{curl, eventually, ports};
+use portcullis_ca::authority::verify;
+use portcullis_ca::bundle::RootBundle;
+use portcullis_ca::certificate::ParsedCertificate;
+use portcullis_testing::{curl, eventually, ports};
 use portcullis_tls::path::PeerRole;
 use serde_json::{Value, json};
 use time::OffsetDateTime;

@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::certificate::ParsedCertificate;
+use portcullis_ca::certificate::ParsedCertificate;
 use serde_json::Value;
 
 use super::citadel_state::CitadelState;

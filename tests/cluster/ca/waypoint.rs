@@ -3,9 +3,9 @@
 
 use std::net::Ipv4Addr;
 
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::eventually;
-use portcullis::testing::hbone::NodeProxy;
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::eventually;
+use portcullis_testing::hbone::NodeProxy;
 
 use super::installing::{install_chart, start_ca, start_gateway};
 use super::{ControlPlane, identity};

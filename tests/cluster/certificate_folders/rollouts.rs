@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 use serde_json::json;
 use tempfile::{TempDir, tempdir};
 

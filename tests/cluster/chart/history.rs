@@ -1,6 +1,6 @@
 //! State that an upgrade, a rollback or pruning must not lose.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::{Objects, deployed, helm, run, succeeded};

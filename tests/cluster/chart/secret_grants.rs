@@ -1,6 +1,6 @@
 //! The gateway's permissions with `rbac.secretAccess: granted`.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::{Objects, helm, rendered, run};

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::super::certificates::Authority;
 use super::super::secrets::{create_secret, rotate_secret};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 
 use super::super::backend::{Backend, service_manifest};
 use super::{Site, plain};

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::super::backend::Backend;
 use super::super::control_plane::ControlPlane;

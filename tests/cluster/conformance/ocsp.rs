@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::eventually;
-use portcullis::testing::openssl::{Responder, certificate_pem};
-use portcullis::tls::ocsp::testing::Ca;
+use portcullis_certs::ocsp::testing::Ca;
+use portcullis_testing::eventually;
+use portcullis_testing::openssl::{Responder, certificate_pem};
 
 use super::Site;
 

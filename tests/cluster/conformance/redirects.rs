@@ -1,6 +1,6 @@
 //! Rows E15 and R1 to R8: redirects.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::{Site, plain, secrets};
 

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use http::Method;
 use kube::core::{ApiResource, GroupVersionKind};
-use portcullis::api_server::{Api, connect};
-use portcullis::testing::eventually;
+use portcullis_kube::{Api, connect};
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
@@ -25,7 +25,7 @@ pub struct Connection {
 
 impl Connection {
     pub fn new(kubeconfig: &Path) -> Self {
-        portcullis::tls::install_provider();
+        portcullis_certs::crypto::install_provider();
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         Self {
             api: runtime.block_on(connect(Some(kubeconfig))).unwrap(),

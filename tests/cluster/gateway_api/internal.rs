@@ -37,7 +37,7 @@ fn apply_sites(plane: &ControlPlane, web: &Backend) {
 /// Returns the replica, and its shared HTTP port. Target ports are random, so `address` must be one
 /// that no other test has.
 fn start(plane: &ControlPlane, address: [u8; 4]) -> (Gateway, SocketAddr) {
-    let ports = portcullis::testing::ports::free();
+    let ports = portcullis_testing::ports::free();
     let shared = SocketAddr::from((address, ports[0]));
     let flags = format!(
         "--source=kubernetes --workers=1 --configmap=portcullis/portcullis --publish-service=portcullis/portcullis \

@@ -4,10 +4,10 @@
 
 use std::path::Path;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 use portcullis_base::pem;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::{DAY, stored, until_fallbacks, until_no_key_is_stored, write_secret};
 use crate::backend::Backend;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use super::{HOST, Site, serves, stored, until_fallbacks, until_no_key_is_stored};
 use crate::gateway::Gateway;

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use portcullis::admin::view::{PendingRestart, View};
-use portcullis::admin::{AdminState, serve};
-use portcullis::compile::Compiled;
-use portcullis::monitor::Monitor;
-use portcullis::monitor::configuration::Configuration;
-use portcullis::settings::Settings;
-use portcullis::snapshot::shared::SharedSnapshot;
-use portcullis::telemetry::histogram::{APPLY_BOUNDS, Histogram};
-use portcullis::tls::tickets::Tickets;
+use portcullis_admin::monitor::Monitor;
+use portcullis_admin::monitor::configuration::Configuration;
+use portcullis_admin::view::{PendingRestart, View};
+use portcullis_admin::{AdminState, serve};
 use portcullis_base::clock::now;
+use portcullis_compile::Compiled;
+use portcullis_settings::Settings;
+use portcullis_snapshot::shared::SharedSnapshot;
+use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
+use portcullis_tls::tickets::Tickets;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -127,7 +127,7 @@ fn prints_the_status_as_table_and_json() {
 
 #[test]
 fn explains_a_refused_connection() {
-    let [address] = portcullis::testing::ports::free_addresses().map(|address| address.to_string());
+    let [address] = portcullis_testing::ports::free_addresses().map(|address| address.to_string());
     for command in ["certs", "status"] {
         let output = output_of(&[command, "--admin", &address]);
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), ""));

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 
 use crate::fixtures::golden::assert_golden;
 use crate::fixtures::launcher::portcullis;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Output, Stdio};
 
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::eventually;
 use serde_json::Value;
 use tempfile::TempDir;
 

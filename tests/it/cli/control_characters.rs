@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::text::is_unprintable;
+use portcullis_base::text::is_unprintable;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;
@@ -49,7 +49,7 @@ fn run(folder: &Path, line: &str) -> String {
 
 /// Returns [`RAW`] as a YAML scalar.
 fn quoted() -> String {
-    portcullis::text::printable_json(&json!(RAW).to_string())
+    portcullis_base::text::printable_json(&json!(RAW).to_string())
 }
 
 #[test]

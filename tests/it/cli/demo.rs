@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::backend::refusing_address;
-use portcullis::testing::process::Process;
+use portcullis_testing::backend::refusing_address;
+use portcullis_testing::process::Process;
 use rustix::process::Signal;
 
 use crate::fixtures::launcher::portcullis;

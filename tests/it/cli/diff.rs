@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use tempfile::TempDir;
 
 use crate::fixtures::launcher::portcullis;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::Grpc;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::Grpc;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -1,9 +1,9 @@
 //! The gateway on a developer's machine: the start, redirects, HSTS and messages about common
 //! mistakes.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

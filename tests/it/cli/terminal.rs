@@ -2,9 +2,9 @@
 
 use std::process::{Command, Stdio};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use crate::cli::explain::run_against;
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Stdio;
 
-use portcullis::testing::ports;
+use portcullis_testing::ports;
 
 use crate::fixtures::launcher::portcullis;
 

@@ -1,7 +1,7 @@
 //! Routes that proxy to the gateway's own admin port.
 
-use portcullis::testing::client::Client;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::client::Client;
+use portcullis_testing::{eventually, ports};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};

@@ -1,8 +1,8 @@
 //! API keys from a Secret. `properties::access` combines them with the other features.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

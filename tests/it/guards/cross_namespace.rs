@@ -1,8 +1,8 @@
 //! Annotations that refer to objects in another namespace (`allow-cross-namespace-resources`).
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;

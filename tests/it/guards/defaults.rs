@@ -3,11 +3,11 @@
 use std::fs;
 use std::net::TcpStream;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::wire::Wire;
 use serde_json::{Value, json};
 
 use super::tokens::Issuer;

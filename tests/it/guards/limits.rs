@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::http2::{get, receive};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::http2::{get, receive};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

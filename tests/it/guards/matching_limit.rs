@@ -1,6 +1,6 @@
 //! The work that one request can cause in matching, snippets and variables.
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -8,11 +8,11 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use data_encoding::BASE64URL_NOPAD as BASE64;
 use percent_encoding::percent_decode_str;
-use portcullis::clock;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::process::Process;
-use portcullis::testing::{curl, eventually, ports};
+use portcullis_base::clock;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::process::Process;
+use portcullis_testing::{curl, eventually, ports};
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;

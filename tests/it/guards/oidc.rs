@@ -9,10 +9,10 @@ pub mod provider;
 mod renewal;
 mod vendors;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Request;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Request;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 

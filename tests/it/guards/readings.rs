@@ -3,7 +3,7 @@
 
 mod applied;
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

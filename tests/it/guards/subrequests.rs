@@ -1,8 +1,8 @@
 //! Requests for `auth-url` and `mirror-target` whose URL names one of the gateway's hosts.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -4,10 +4,10 @@ mod creation_order;
 mod neighbors;
 mod restrictions;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::Value;

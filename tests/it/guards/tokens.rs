@@ -3,12 +3,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::message::{Request, Response};
-use portcullis::testing::wire::Wire;
 use portcullis_base::clock;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::message::{Request, Response};
+use portcullis_testing::wire::Wire;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 

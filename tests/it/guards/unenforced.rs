@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;

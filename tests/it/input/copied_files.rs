@@ -1,8 +1,8 @@
 //! Objects that are defined twice, because a manifest was copied. `properties::slips` tries copies
 //! of every kind.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use super::invalid_edits::is_refused;
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use portcullis::testing::TEST_TIMEOUT;
+use portcullis_testing::TEST_TIMEOUT;
 
 use client::Answer;
 use fixtures::Fixtures;

@@ -1,9 +1,9 @@
 //! Which edits to a manifest are applied, and how a refused folder shows.
 //! `properties::slips` covers the edits that an API server refuses.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;

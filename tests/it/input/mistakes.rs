@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::Setup;
 use crate::tls::certificate_files::check;

@@ -1,7 +1,7 @@
 //! A settings file that becomes empty, as after `render > settings.yaml` has failed.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;

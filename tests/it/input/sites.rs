@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 
 use super::invalid_edits::is_refused;
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Output;
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 use serde_json::{Value, json};
 
 use super::invalid_edits::failed_start;

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::ca::store::CaStore;
-use portcullis::ca::store::directory::DirectoryStore;
-use portcullis::testing::certificates::Authority;
+use portcullis_ca::store::CaStore;
+use portcullis_ca::store::directory::DirectoryStore;
+use portcullis_testing::certificates::Authority;
 
 use crate::fixtures::launcher::portcullis;
 

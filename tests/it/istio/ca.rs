@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::process::Process;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::process::Process;
 use serde_json::Value;
 
 use crate::fixtures::launcher::portcullis;

@@ -10,14 +10,14 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use base64::Engine as _;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::hellos::assert_one_hello;
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{TEST_TIMEOUT, ports};
-use portcullis::testing::{eventually, eventually_async};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::hellos::assert_one_hello;
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{TEST_TIMEOUT, ports};
+use portcullis_testing::{eventually, eventually_async};
 use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -544,7 +544,7 @@ fn secrets_get_custom_names_and_the_root_causes_no_problem() {
     let chain =
         base64::prelude::BASE64_STANDARD.decode(secret["data"]["cert-chain.pem"].as_str().unwrap());
     let leaf =
-        portcullis::ca::certificate::ParsedCertificate::first_from_pem(&chain.unwrap()).unwrap();
+        portcullis_ca::certificate::ParsedCertificate::first_from_pem(&chain.unwrap()).unwrap();
     assert_eq!(leaf.dns_names, ["web.example"]);
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert!(!diagnostics.contains("istio-ca-secret"), "{diagnostics}");

@@ -19,12 +19,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::hellos::assert_one_hello;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::hellos::assert_one_hello;
+use portcullis_testing::wire::Wire;
 use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};
 
 use crate::fixtures::gateway::Setup;
@@ -330,8 +330,8 @@ fn mesh_port_does_not_serve_hosts_with_client_certificates() {
 
 #[test]
 fn mesh_port_presents_a_supported_key_type() {
-    use portcullis::testing::certificates::Authority;
-    use portcullis::tls::keys::Algorithm;
+    use portcullis_certs::keys::KeyPairAlgorithm;
+    use portcullis_testing::certificates::Authority;
     use rustls::CipherSuite;
 
     use crate::properties::handshakes::{AES_128, tls12_config};
@@ -343,8 +343,8 @@ fn mesh_port_presents_a_supported_key_type() {
     let second_entry = format!("tls: [{{hosts: [{HOST}], secretName: rsa}}, ");
     let setup = Setup::new()
         .manifest(setup::bundle(&ca.root(), ""))
-        .secret("ecdsa", &pair(Algorithm::EcdsaP256))
-        .secret("rsa", &pair(Algorithm::Rsa))
+        .secret("ecdsa", &pair(KeyPairAlgorithm::EcdsaP256))
+        .secret("rsa", &pair(KeyPairAlgorithm::Rsa))
         .manifest(ingress.tls("ecdsa").yaml().replace("tls: [", &second_entry));
     let mesh = Mesh::start(setup, ca, backend.address(), &[]);
 

@@ -4,10 +4,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::{Mutex, mpsc};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::{Folder, Launcher, portcullis};

@@ -4,11 +4,11 @@
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 
-use portcullis::testing::client::Client;
-use portcullis::testing::frames::{FrameClient, GOAWAY, HEADERS, PREFACE, SETTINGS};
-use portcullis::testing::process::Process;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::client::Client;
+use portcullis_testing::frames::{FrameClient, GOAWAY, HEADERS, PREFACE, SETTINGS};
+use portcullis_testing::process::Process;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 use rustix::process::Signal;
 use tempfile::TempDir;
 

@@ -4,12 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 
-use portcullis::crash_marks::{self, CrashRecord, RefusedVersion, WORDS};
-use portcullis::sources::directory::DirectorySource;
-use portcullis::store::objects::{Kind, ObjectName};
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
-use portcullis::testing::process::{freeze, has_exited};
+use portcullis_base::crash_marks;
+use portcullis_base::crash_marks::{CrashRecord, RefusedVersion, WORDS};
+use portcullis_sources::directory::DirectorySource;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
+use portcullis_testing::process::{freeze, has_exited};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::fixtures::gateway::{Gateway, Setup};

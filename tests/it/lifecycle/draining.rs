@@ -5,12 +5,12 @@ use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::frames::{
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::frames::{
     self, DATA, END_STREAM, Frame, FrameClient, HEADERS, WINDOW_UPDATE,
 };
-use portcullis::testing::http2::{get, receive};
-use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
+use portcullis_testing::http2::{get, receive};
+use portcullis_testing::{TEST_TIMEOUT, eventually, eventually_async};
 
 use crate::fixtures::gateway::Gateway;
 

@@ -1,9 +1,9 @@
 //! An idle gateway accepts the same load with any number of workers, and its limits apply to all
 //! workers together.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -4,10 +4,10 @@ use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::frames::{self, DATA, END_STREAM, FrameClient};
-use portcullis::testing::{eventually, open_files};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::frames::{self, DATA, END_STREAM, FrameClient};
+use portcullis_testing::{eventually, open_files};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -13,10 +13,10 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use portcullis::settings::ChangeClass;
-use portcullis::settings::schema::FIELDS;
-use portcullis::testing::process::{freeze, has_exited, own_memory};
-use portcullis::testing::{TEST_TIMEOUT, eventually, open_files, ports};
+use portcullis_settings::ChangeClass;
+use portcullis_settings::schema::FIELDS;
+use portcullis_testing::process::{freeze, has_exited, own_memory};
+use portcullis_testing::{TEST_TIMEOUT, eventually, open_files, ports};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, OnceLock};
 
-use portcullis::net::listen;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis_net::listen;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 use tempfile::TempDir;
 
 use crate::fixtures::gateway::{Gateway, Setup};

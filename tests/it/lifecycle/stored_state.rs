@@ -14,7 +14,7 @@ mod workload_ca;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use self::faults::{Damage, contents, files};
 use self::site::{ACME, HOLDS, LOCAL_CA, MANIFESTS, STORES, Site, has_acme_state};

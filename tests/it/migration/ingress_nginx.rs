@@ -4,8 +4,8 @@
 use std::fmt::Write;
 use std::fs;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use crate::fixtures::golden::assert_golden;

@@ -8,9 +8,9 @@ mod responses;
 mod server_names;
 mod sessions;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{eventually, ports};
 use serde_json::json;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::{eventually, eventually_async};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::{eventually, eventually_async};
 use serde_json::Value;
 
 use crate::cli::explain::run_against;

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::client::Client;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::client::Client;
+use portcullis_testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::{Gateway, Setup};

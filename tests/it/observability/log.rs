@@ -1,8 +1,8 @@
 //! Log lines about objects and settings.
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use crate::fixtures::site::{Plan, Site, bound, pair};
 

@@ -1,6 +1,6 @@
 //! Metrics for handshakes and changes.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use crate::fixtures::site::{Plan, Site, bound, ingress, pair};
 

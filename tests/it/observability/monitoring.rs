@@ -7,9 +7,9 @@ mod prometheus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use portcullis::testing::eventually;
 use portcullis_base::clock::Timestamp;
 use portcullis_certs::lifetime::warning_period;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use crate::fixtures::site::{Plan, ingress};

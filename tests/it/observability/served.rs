@@ -5,10 +5,10 @@ use std::io::Read;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;

@@ -5,10 +5,10 @@ mod replies;
 use std::net::{SocketAddr, TcpListener};
 
 use data_encoding::HEXLOWER;
-use portcullis::telemetry::traces::otlp::{ExportRequest, KeyValue, Span};
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::Grpc;
+use portcullis_telemetry::traces::otlp::{ExportRequest, KeyValue, Span};
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::Grpc;
 use prost::Message;
 
 use crate::fixtures::gateway::Gateway;

@@ -4,10 +4,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;

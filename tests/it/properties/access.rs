@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::mem::replace;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::message::{Fields, Request};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::message::{Fields, Request};
 
 use self::cluster::{API_KEY, Cluster};
 use self::model::{Expectation, Receiver, Site, Value, forged};

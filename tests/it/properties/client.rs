@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, Request};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::http2::Http2;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::{Wire, client_config, mutual_config};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::http2::Http2;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::{Wire, client_config, mutual_config};
 use rustls::pki_types::{CertificateDer, ServerName};
 use socket2::{Domain, Socket, Type};
 use tokio::runtime::{self, Runtime};
@@ -348,7 +348,7 @@ async fn exchange_http2(client: &mut Http2, probe: &Probe) -> Option<Response> {
             let _ = stream.send_trailers(map(&probe.trailers));
         }
     }
-    portcullis::testing::http2::receive(response).await.ok()
+    portcullis_testing::http2::receive(response).await.ok()
 }
 
 async fn exchange_http3(client: &Http3, probe: &Probe) -> Option<Response> {

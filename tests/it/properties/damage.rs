@@ -7,8 +7,8 @@ mod mistakes;
 mod sites;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use self::mistakes::{Damage, Demand};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::thread;
 
 use fastrand::Rng;
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use self::requests::{KINDS, Kind, Pause, Site};
 use super::{Violations, seeds};

@@ -5,10 +5,10 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::{Wire, client_config, mutual_config};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::{Wire, client_config, mutual_config};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 use serde_json::{Value, json};

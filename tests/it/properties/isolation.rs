@@ -10,9 +10,9 @@ mod neighbors;
 mod owners;
 
 use fastrand::Rng;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use self::answers::{Answer, observe};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis_testing::certificates::{Authority, PemPair};
 use serde_json::{Value, json};
 
 /// Formats the objects with one document per line.

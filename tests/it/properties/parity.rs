@@ -14,7 +14,7 @@ mod visitors;
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use self::sites::{Form, SERVICES, SHARED_PATH, Site, namespaces};

@@ -6,10 +6,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis_sources::SourceHealth;
 use portcullis_sources::directory::DirectorySource;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::client::{PASSWORD, USERS};

@@ -6,8 +6,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::message::Request;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::message::Request;
 
 /// The request header with a probe's number.
 pub const PROBE: &str = "x-probe";

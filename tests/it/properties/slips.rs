@@ -19,7 +19,7 @@ use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::{env, thread};
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use self::probes::Prober;
 use self::setups::edits::Slip;

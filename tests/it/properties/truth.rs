@@ -7,8 +7,8 @@ mod visits;
 
 use std::net::SocketAddr;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::ports;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::ports;
 
 use self::judge::Judge;
 use self::sites::{BACKENDS, Mode, Round};

@@ -4,8 +4,8 @@ use std::future::poll_fn;
 
 use h2::server::Builder;
 use http::{Request, Response};
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::http2::receive;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::http2::receive;
 
 use crate::fixtures::gateway::Gateway;
 use crate::protocols::http3::client::{DATA, Http3, frame, head, parse, soon};

@@ -4,10 +4,10 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use portcullis::testing::TEST_TIMEOUT;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::message::Response;
+use portcullis_testing::TEST_TIMEOUT;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::Gateway;
 

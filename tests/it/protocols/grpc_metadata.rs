@@ -2,7 +2,7 @@
 
 use h2::server::Builder;
 use http::{HeaderMap, Request, Response};
-use portcullis::testing::http2::receive_body;
+use portcullis_testing::http2::receive_body;
 
 use crate::fixtures::gateway::Gateway;
 use crate::upstream::http2_backends;

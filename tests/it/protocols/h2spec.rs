@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;

@@ -1,8 +1,8 @@
 //! The case of header names over HTTP/1 (`preserve-header-case`).
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::http2::get;
-use portcullis::testing::message::Fields;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::http2::get;
+use portcullis_testing::message::Fields;
 
 use crate::fixtures::gateway::Gateway;
 

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::message::Request;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::message::Request;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 
 use crate::fixtures::gateway::Gateway;
 

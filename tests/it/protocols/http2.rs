@@ -5,14 +5,14 @@ use std::net::TcpStream;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request};
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::frames::{
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::frames::{
     self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, Frame, FrameClient,
 };
-use portcullis::testing::frames::{HEADERS, PING, RST_STREAM, StreamOutcome, WINDOW_UPDATE};
-use portcullis::testing::http2::{Http2, get, post, receive};
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
+use portcullis_testing::frames::{HEADERS, PING, RST_STREAM, StreamOutcome, WINDOW_UPDATE};
+use portcullis_testing::http2::{Http2, get, post, receive};
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{TEST_TIMEOUT, eventually, eventually_async};
 
 use crate::fixtures::gateway::Gateway;
 

@@ -3,14 +3,12 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::mpsc::{Receiver, channel};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::frames::{
-    self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS,
-};
-use portcullis::testing::frames::{
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::frames::{self, ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS};
+use portcullis_testing::frames::{
     GOAWAY, PING, PRIORITY, RST_STREAM, SETTINGS, StreamOutcome, WINDOW_UPDATE,
 };
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 
 use crate::fixtures::gateway::Gateway;
 

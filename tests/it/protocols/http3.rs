@@ -11,9 +11,9 @@ mod rules;
 use std::net::{SocketAddr, UdpSocket};
 
 use futures_util::future::join_all;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::grpc::Grpc;
-use portcullis::testing::{eventually, eventually_async};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::grpc::Grpc;
+use portcullis_testing::{eventually, eventually_async};
 
 use self::client::{DATA, Http3, NO_ERROR, REQUEST_REJECTED, RESERVED};
 use self::client::{block, frame, head, parse, receive, reset, soon};

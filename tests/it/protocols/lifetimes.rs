@@ -9,10 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 use h2::server::Builder;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
-use portcullis::testing::frames::GOAWAY;
-use portcullis::testing::tcp::TcpBackend;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
+use portcullis_testing::frames::GOAWAY;
+use portcullis_testing::tcp::TcpBackend;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};

@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{self, Receiver};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::wire::{Wire, server_config};
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::wire::{Wire, server_config};
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -2,11 +2,11 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Request;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Request;
+use portcullis_testing::wire::Wire;
 
 use crate::fixtures::gateway::Gateway;
 

@@ -6,13 +6,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::frames::{
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::frames::{
     DATA, END_STREAM, FrameClient, GOAWAY, HEADERS, RST_STREAM, StreamOutcome, WINDOW_UPDATE, get,
 };
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -4,13 +4,13 @@ use std::io::Read;
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::frames::WINDOW_UPDATE;
-use portcullis::testing::frames::{
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::frames::WINDOW_UPDATE;
+use portcullis_testing::frames::{
     self, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, StreamOutcome,
 };
-use portcullis::testing::{eventually, open_files};
+use portcullis_testing::{eventually, open_files};
 
 use crate::fixtures::gateway::Gateway;
 

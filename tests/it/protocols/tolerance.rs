@@ -1,9 +1,9 @@
 //! `tolerant-http`: messages and paths that are not quite valid, but have one meaning.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::frames::{self, END_STREAM};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::frames::{self, END_STREAM};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -4,9 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::net::udp::dropped;
-use portcullis::testing::process::freeze;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis_net::udp::dropped;
+use portcullis_testing::process::freeze;
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -1,6 +1,6 @@
 //! Upgrades must not open a tunnel for further HTTP requests.
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

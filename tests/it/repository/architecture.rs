@@ -2,12 +2,11 @@
 //! it.
 
 mod imports;
-mod public_paths;
 mod workspace;
 
 use std::collections::BTreeSet;
 
-use portcullis::settings::schema::FIELDS;
+use portcullis_settings::schema::FIELDS;
 
 use self::workspace::{Workspace, is_within};
 

@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::Path;
 
-use portcullis::net::listen::bind;
-use portcullis::net::secure_execution::undo_side_effects;
+use portcullis_net::listen::bind;
+use portcullis_net::secure_execution::undo_side_effects;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ pub mod markdown;
 mod recipes;
 mod versions;
 
-use portcullis::testing::curl;
+use portcullis_testing::curl;
 
 use self::markdown::{Page, code_blocks};
 

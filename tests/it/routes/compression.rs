@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 
 use flate2::read::GzDecoder;
 use http::HeaderValue;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::http2::get;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::http2::get;
 
 use crate::fixtures::gateway::Gateway;
 

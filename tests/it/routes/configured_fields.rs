@@ -1,8 +1,8 @@
 //! Configured headers: which components see them, and what they cannot change. `tests/oracle` has
 //! the cases that can be compared with nginx.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

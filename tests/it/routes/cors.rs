@@ -1,10 +1,10 @@
 //! CORS: `enable-cors` and `cors-*`.
 
 use http::Request;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -1,7 +1,7 @@
 //! Error pages: `custom-http-errors` and the default backend.
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

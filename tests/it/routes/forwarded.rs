@@ -1,10 +1,10 @@
 //! Forwarded headers and redirects.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::message::Request;
-use portcullis::testing::{eventually, http2};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::message::Request;
+use portcullis_testing::{eventually, http2};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -16,11 +16,11 @@ mod sessions;
 
 use std::net::{SocketAddr, TcpStream};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, ports};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
@@ -315,7 +315,7 @@ fn solver_takes_only_its_challenge_from_a_catch_all_route() {
 
 #[test]
 fn the_documentation_lists_the_supported_features() {
-    use portcullis::compile::gateways::features::SUPPORTED;
+    use portcullis_compile::routing::gateways::features::SUPPORTED;
     const MARKER: &str = "<!-- Generated: cargo xtask generate pages -->\n\n";
     assert!(
         SUPPORTED.is_sorted() && SUPPORTED.len() <= 64,

@@ -1,7 +1,7 @@
 //! Header fields that routes set: `configuration-snippet` and `custom-headers`.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -1,7 +1,7 @@
 //! Copies of requests for another server (`mirror-target`), and routes without an access log.
 
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

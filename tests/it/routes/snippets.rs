@@ -8,7 +8,7 @@ mod rewrites;
 mod tls;
 mod variables;
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

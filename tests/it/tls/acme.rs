@@ -18,10 +18,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::{Pebble, served};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::{Pebble, served};
 use serde_json::json;
 
 use crate::cli::proxy_command::curl;

@@ -1,8 +1,8 @@
 //! TLS to backends: `proxy-ssl-*`.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

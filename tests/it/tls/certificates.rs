@@ -7,9 +7,9 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::tls::keys::KeyPairAlgorithm;
+use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::fixtures::site::{Answer, Hello, Plan, Site, bound, ingress, pair, secret};

@@ -13,13 +13,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::http2::{Http2, post};
-use portcullis::testing::message::Request;
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::http2::{Http2, post};
+use portcullis_testing::message::Request;
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;
@@ -538,7 +538,7 @@ async fn connections_are_not_reused_for_stricter_hosts() {
         (200, 421, 421)
     );
     // Without SNI, the default host applies, which requires no certificate.
-    let mut nameless = portcullis::testing::client::Client::tls(edge.gateway.https, None);
+    let mut nameless = portcullis_testing::client::Client::tls(edge.gateway.https, None);
     assert_eq!(nameless.get(A, "/").status, 421);
     assert!(backend.requests().iter().all(|request| {
         request.field("host") == Some(OPEN) || request.field("ssl-client-verify") == Some("SUCCESS")

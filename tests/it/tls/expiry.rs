@@ -1,9 +1,9 @@
 //! One list of everything that expires.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;

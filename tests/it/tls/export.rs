@@ -5,12 +5,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-use portcullis::local_ca::LocalCa;
-use portcullis::names::HostPattern;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_issuers::local_ca::LocalCa;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 use serde_json::{Map, json};
 use tempfile::TempDir;
 

@@ -20,11 +20,11 @@ mod withdrawals;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::Gateway;
 use sites::{Pki, SOURCES, Source, leaf_of, through_interruptions, verified};

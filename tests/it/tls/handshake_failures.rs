@@ -7,12 +7,12 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use portcullis::testing::backend::refusing_address;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::wire::{Wire, client_config};
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::backend::refusing_address;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::wire::{Wire, client_config};
 use quinn::crypto::rustls::QuicClientConfig;
 
 use crate::cli::explain::run_against;

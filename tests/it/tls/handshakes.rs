@@ -4,11 +4,11 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::tls::client::{Alpn, ClientTls};
-use portcullis::tls::keys::KeyPairAlgorithm;
+use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_tls::client::{Alpn, ClientTls};
 
 use crate::fixtures::site::{Answer, Hello, Plan, Site, bound, ingress, pair, record};
 

@@ -6,12 +6,12 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::hellos::{COMMON_CLIENTS, GroupChoice, assert_one_hello};
-use portcullis::testing::wire::client_config_with;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::hellos::{COMMON_CLIENTS, GroupChoice, assert_one_hello};
+use portcullis_testing::wire::client_config_with;
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::NamedGroup;
 use rustls::ProtocolVersion::{TLSv1_2, TLSv1_3};

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::eventually;
-use portcullis::tls::ocsp::response::verify;
-use portcullis::tls::ocsp::testing::{Ca, Issued};
 use portcullis_base::clock::{Timestamp, now};
+use portcullis_certs::ocsp::response::verify;
+use portcullis_certs::ocsp::testing::{Ca, Issued};
+use portcullis_testing::eventually;
 
 use responder::{Responder, ResponderMode};
 use site::{Plan, Seen, Site};

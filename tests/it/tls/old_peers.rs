@@ -5,11 +5,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -242,7 +242,7 @@ fn rsa_only_small_buffer_client_is_served_with_known_suite() {
         "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let backend = Backend::answering(response, portcullis::testing::backend::After::Close);
+    let backend = Backend::answering(response, portcullis_testing::backend::After::Close);
     let snippet = (
         "configuration-snippet",
         "more_set_headers 'X-Tls: $ssl_protocol $ssl_cipher';",

@@ -4,11 +4,11 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 

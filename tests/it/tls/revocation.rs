@@ -7,13 +7,13 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use portcullis::clock::now;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::openssl::certificate_pem;
+use portcullis_base::clock::now;
 use portcullis_certs::ocsp::testing::{Ca, UnsignedResponse};
 use portcullis_certs::revocation::testing::UnsignedList;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::openssl::certificate_pem;
 use serde_json::{Value, json};
 
 use crate::fixtures::site::{Plan, Site, bound};

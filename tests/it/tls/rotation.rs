@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::{TEST_TIMEOUT, eventually_async};
-use portcullis::tls::client::{Alpn, BackendTlsStream, ClientTls};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::{TEST_TIMEOUT, eventually_async};
+use portcullis_tls::client::{Alpn, BackendTlsStream, ClientTls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

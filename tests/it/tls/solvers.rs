@@ -4,9 +4,9 @@ mod gateways;
 mod guards;
 mod hosts;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};

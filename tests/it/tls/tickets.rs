@@ -6,10 +6,10 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::openssl::{Handshake, connect};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::openssl::{Handshake, connect};
 use serde_json::Value;
 
 use crate::fixtures::gateway::{Gateway, Setup};

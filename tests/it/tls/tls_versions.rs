@@ -6,9 +6,9 @@ mod listeners;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;

@@ -1,8 +1,8 @@
 //! Annotations for backends that do not know their public URL, or that need a particular form of
 //! HTTP.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
 
 use crate::fixtures::gateway::Gateway;
 

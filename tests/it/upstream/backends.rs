@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{HeaderMap, HeaderValue, Request};
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::http2::{Http2, post, receive};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::http2::{Http2, post, receive};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, endpoint_slice, service};
@@ -135,7 +135,7 @@ async fn failing_grpc_backends_result_in_a_grpc_status() {
         .await
         .unwrap();
     assert_eq!(answer.field("grpc-status"), Some("14"));
-    portcullis::testing::eventually("the failure in the metrics", || {
+    portcullis_testing::eventually("the failure in the metrics", || {
         gateway.admin("/metrics").contains(r#"status="502""#)
     });
 }
@@ -264,7 +264,7 @@ fn terminating_endpoints_are_used_last() {
         .start();
     gateway.write("web.yaml", &service("web", &[old.address()]));
     let mut client = gateway.client();
-    portcullis::testing::eventually("the service", || client.get("a.example", "/").status == 200);
+    portcullis_testing::eventually("the service", || client.get("a.example", "/").status == 200);
     let terminating = endpoint_slice(
         "web",
         0,
@@ -281,7 +281,7 @@ fn terminating_endpoints_are_used_last() {
             + &terminating
             + &endpoint_slice("web", 1, new.address(), "{ready: true}")),
     );
-    portcullis::testing::eventually("the new endpoint", || {
+    portcullis_testing::eventually("the new endpoint", || {
         assert_eq!(
             client.get("a.example", "/").status,
             200,
@@ -290,7 +290,7 @@ fn terminating_endpoints_are_used_last() {
         !new.requests().is_empty()
     });
     gateway.write("web.yaml", &service("web", &[]));
-    portcullis::testing::eventually("no endpoint", || client.get("a.example", "/").status == 503);
+    portcullis_testing::eventually("no endpoint", || client.get("a.example", "/").status == 503);
 }
 
 /// Returns a backend that closes the keep-alive connection on every second request to `/stale`.
@@ -362,7 +362,7 @@ fn the_idle_connection_limit_is_dynamic() {
     ask();
     assert_eq!((backend.connections(), backend.open_connections()), (1, 1));
     gateway.set("upstream-keepalive-connections: 0");
-    portcullis::testing::eventually("the end of the idle connection", || {
+    portcullis_testing::eventually("the end of the idle connection", || {
         backend.open_connections() == 0
     });
     ask();

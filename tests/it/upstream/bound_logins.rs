@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::client::Client;
-use portcullis::testing::http2::{Http2, get};
-use portcullis::testing::{eventually, eventually_async};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::client::Client;
+use portcullis_testing::http2::{Http2, get};
+use portcullis_testing::{eventually, eventually_async};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

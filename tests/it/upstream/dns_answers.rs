@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::eventually;
-use portcullis::testing::tcp::TcpBackend;
+use portcullis_testing::eventually;
+use portcullis_testing::tcp::TcpBackend;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

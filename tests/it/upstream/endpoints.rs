@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::unreachable::Unreachable;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::unreachable::Unreachable;
 use serde_json::{Value, json};
 
 use crate::cli::explain::run_against;

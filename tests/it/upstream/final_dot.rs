@@ -7,8 +7,8 @@ use std::thread;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;

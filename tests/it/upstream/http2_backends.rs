@@ -13,10 +13,10 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::{Builder, SendResponse};
 use http::{Request, Response};
-use portcullis::testing::backend::Backend;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::http2::{Http2, post, receive};
-use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async, open_files};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::http2::{Http2, post, receive};
+use portcullis_testing::{TEST_TIMEOUT, eventually, eventually_async, open_files};
 use tokio::sync::Notify;
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -4,8 +4,8 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

@@ -4,10 +4,10 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::http2::post;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::http2::post;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};

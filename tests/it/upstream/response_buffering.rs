@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::http2::{get, receive};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::http2::{get, receive};
 use tempfile::TempDir;
 
 use crate::fixtures::gateway::Gateway;
@@ -92,7 +92,7 @@ async fn the_backend_is_free_before_the_client_reads() {
 
     let mut client = site.gateway.http2(A).await;
     let (response, _) = client.begin(get(A, "/"), true).await.unwrap();
-    portcullis::testing::eventually_async("the backend to finish", async || {
+    portcullis_testing::eventually_async("the backend to finish", async || {
         site.sent.load(Ordering::Relaxed) == 2
     })
     .await;

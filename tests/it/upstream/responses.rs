@@ -1,7 +1,7 @@
 //! Responses of backends. Ambiguous ones result in 502, and their connection is not reused
 //! (response queue poisoning).
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use crate::fixtures::gateway::Gateway;
 

@@ -9,12 +9,12 @@ use std::thread;
 use bytes::Bytes;
 use h2::server::Builder;
 use http::{HeaderMap, Response};
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::frames::{self, FrameClient};
-use portcullis::testing::http2::{post, receive};
-use portcullis::testing::message::Request;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::frames::{self, FrameClient};
+use portcullis_testing::http2::{post, receive};
+use portcullis_testing::message::Request;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

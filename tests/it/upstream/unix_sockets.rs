@@ -6,10 +6,10 @@ use std::os::unix::net::UnixListener;
 use std::thread;
 
 use http::Request;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::{Grpc, message_of};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::{Grpc, message_of};
 use tempfile::TempDir;
 
 use crate::fixtures::gateway::{Gateway, Setup};

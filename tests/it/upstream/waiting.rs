@@ -7,13 +7,13 @@ use std::sync::{Arc, RwLock};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::frames::FrameClient;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::http2::{post, receive};
-use portcullis::testing::{eventually, open_files};
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::frames::FrameClient;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::http2::{post, receive};
+use portcullis_testing::{eventually, open_files};
 use serde_json::json;
 use socket2::{SockAddr, Socket, Type};
 

@@ -9,9 +9,9 @@ use std::{fmt, fs};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use portcullis::testing::certificates::PemPair;
 use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::pem;
+use portcullis_testing::certificates::PemPair;
 use rcgen::{CertificateParams, CertifiedIssuer, DnType, KeyPair, PublicKeyData};
 use rustls_pki_types::CertificateDer;
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::eventually;
 use portcullis_base::pem;
+use portcullis_testing::eventually;
 
 use super::certificates::{HOSTS, Key, Pool, Served};
 use super::edits::{History, Step};

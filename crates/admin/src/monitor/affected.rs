@@ -157,7 +157,3 @@ pub fn listener_hosts(listener: &Listener) -> impl Iterator<Item = &HostPattern>
         .map(|host| &host.pattern)
         .chain(relayed)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::listener_hosts as hosts_of;

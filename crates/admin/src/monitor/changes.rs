@@ -148,10 +148,6 @@ impl ChangeLog {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::RecentChange as Change;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -425,7 +425,3 @@ fn is_about_client_ca(diagnostic: &Diagnostic) -> bool {
 fn is_error(diagnostic: &Diagnostic) -> bool {
     diagnostic.severity == Severity::Error
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::HostChecks as Checks;

@@ -551,7 +551,3 @@ impl HostVerdict {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::HealthReport as Survey;

@@ -199,7 +199,3 @@ fn total_handshakes(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
         failed: failed.sum::<u64>() as u32,
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::TrafficHistory as History;

@@ -629,7 +629,3 @@ fn distinct_counters<'a>(routes: impl Iterator<Item = &'a Arc<Route>>) -> Vec<&'
     all.dedup_by(|a, b| std::ptr::eq(*a, *b));
     all
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{BackendShare as Share, host_rules as rules_of};

@@ -238,7 +238,3 @@ impl Inventory {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::CertificatePaths as CertificateFiles;

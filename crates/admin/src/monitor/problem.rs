@@ -59,11 +59,6 @@ impl ServingProblem {
         )
     }
 
-    #[doc(hidden)]
-    pub fn is_of_responses(&self) -> bool {
-        Self::is_from_responses(self)
-    }
-
     /// Returns a key that is equal for the hosts that one row can describe.
     pub fn group(&self) -> impl Ord + Hash + Copy {
         // A Gateway or an Ingress can have several Secrets, each with its own missed renewal.
@@ -127,10 +122,6 @@ pub fn plural(count: usize, noun: &str) -> String {
     }
     format!("{digits} {noun}{}", if count == 1 { "" } else { "s" })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{ServingProblem as Problem, ServingState as State};
 
 #[cfg(test)]
 mod tests {

@@ -223,7 +223,3 @@ pub fn relays(snapshot: &Snapshot) -> Vec<RelayedPort> {
     all.sort_by_key(|relay| relay.port);
     all
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{ListeningPort as Port, PortTransport as Transport, RelayedPort as Relay};

@@ -385,10 +385,6 @@ fn median_wait(samples: &[TrafficSample], min_samples: usize) -> Option<f64> {
     Some(waits.get(waits.len() / 2)?.milliseconds())
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{CompactCount as Count, TrafficSample as Sample, TrafficSeries as Series};
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -166,7 +166,3 @@ impl fmt::Display for Kind {
         f.write_str(self.as_str())
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::RouteTraffic as Traffic;

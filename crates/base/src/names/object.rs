@@ -245,7 +245,3 @@ pub fn is_subdomain(text: &str) -> bool {
     };
     text.len() <= 253 && text.split('.').all(part)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{NameOrigin as Origin, site_key as site_of};

@@ -214,7 +214,3 @@ fn caller_node<'a>(
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::PodIndex as Pods;

@@ -330,7 +330,3 @@ impl IssuerState {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{IssuerKeySource as KeySource, TokenIssuers as Issuers};

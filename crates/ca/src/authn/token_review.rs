@@ -166,7 +166,3 @@ impl ReviewStatus {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::TokenReviewError as ReviewError;

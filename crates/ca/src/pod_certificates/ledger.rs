@@ -207,7 +207,3 @@ fn parse(text: &str) -> Option<OffsetDateTime> {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::ExpiryLedger as Ledger;

@@ -231,10 +231,3 @@ impl SignerDecision {
 
 #[cfg(test)]
 pub(super) mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    PodCertificateRequest as Request, PodSignError as SignError, RequestDenial as Denial,
-    SignerDecision as Answer,
-};

@@ -224,7 +224,3 @@ impl CaStore for MemoryStore {
         Ok(self.readable()?.cluster_trust_bundles.get(name).cloned())
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::MemoryContents as Contents;

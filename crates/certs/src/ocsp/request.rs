@@ -125,10 +125,6 @@ fn serial(contents: &[u8]) -> der::Result<SerialNumber> {
     SerialNumber::from_der(&element)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{EncodedOcspRequest as Request, OcspRequestError as RequestError};
-
 #[cfg(test)]
 mod tests {
     use super::super::testing::Ca;

@@ -127,7 +127,3 @@ impl OcspReport {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{NegativeStatus as Withdrawal, OcspReport as OcspStatus};

@@ -240,7 +240,3 @@ fn is_orphan(path: &Path) -> bool {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CachedResponses as Stored, OcspCache as Cache};

@@ -128,7 +128,3 @@ fn call(order: &OcspQuery) -> Call {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{HttpOcspClient as HttpFetch, OcspClient as Fetch, OcspQuery as Order};

@@ -182,10 +182,6 @@ fn decrement(counts: &mut HashMap<Arc<str>, usize>, key: &Arc<str>) {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{OcspQueue as Queue, OcspTicket as Ticket};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -65,7 +65,3 @@ impl Default for StaplerSettings {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::StaplerSettings as OcspSettings;

@@ -372,10 +372,3 @@ impl CompiledPolicies {
             .chain(self.levels.namespaces())
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    CompiledPolicies as Policies, EffectiveMtls as Transport, MeshSettings as Mesh,
-    PolicyReferences as References, WaypointTarget as Target,
-};

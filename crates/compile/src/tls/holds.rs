@@ -234,10 +234,6 @@ fn is_provided(
     is_named && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{HeldCertificates as Holds, HoldSlot as Slot};
-
 #[cfg(test)]
 mod tests {
     use super::*;

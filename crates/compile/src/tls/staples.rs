@@ -466,7 +466,3 @@ fn staple_finding(used: &CertificateUse, status: &OcspReport) -> Option<Finding>
         }
     })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::StatusDemand as Demand;

@@ -125,10 +125,6 @@ async fn read(file: &Path) -> Result<Vec<u8>, CertificateFilesError> {
         .map_err(|error| CertificateFilesError::Read(file.to_owned(), error))
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::WebhookCertificateFiles as CertificateFiles;
-
 #[cfg(test)]
 mod tests {
     use super::*;

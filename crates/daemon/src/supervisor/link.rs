@@ -216,7 +216,3 @@ impl Messages {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SupervisorLink as Link;

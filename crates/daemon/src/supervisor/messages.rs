@@ -208,10 +208,6 @@ impl PortSetting {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{PortSetting as Port, StartMessage as Start, SupervisorStatus as Status};
-
 #[cfg(test)]
 pub(super) mod tests {
     use serde::de::DeserializeOwned;

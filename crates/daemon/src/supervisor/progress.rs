@@ -103,10 +103,6 @@ impl From<OwnedFd> for SharedProgress {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::GenerationProgress as Progress;
-
 #[cfg(test)]
 mod tests {
     use rustix::fs::{MemfdFlags, ftruncate, memfd_create};

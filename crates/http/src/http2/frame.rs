@@ -177,7 +177,3 @@ impl Violation {
         Self::new(ErrorCode::ENHANCE_YOUR_CALM, what)
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::Http2Reset as Reset;

@@ -32,7 +32,3 @@ const SIZE_BITS: u32 = 5;
 const NAME_BITS: u32 = 4;
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{HpackDecoder as Decoder, HpackField as Field, HpackName as Name};

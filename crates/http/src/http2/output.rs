@@ -226,7 +226,3 @@ impl FrameBuffer {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::FrameBuffer as Output;

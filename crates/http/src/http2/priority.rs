@@ -55,10 +55,6 @@ impl PriorityUpdates {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::PriorityUpdates as Updates;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -277,7 +277,3 @@ impl ControlReader {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SeenIds as Seen;

@@ -139,7 +139,3 @@ pub fn write(kind: u64, output: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)
     let length = (output.len() - start) as u32 | 2 << 30;
     output[start - 4..start].copy_from_slice(&length.to_be_bytes());
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::FramePiece as Piece;

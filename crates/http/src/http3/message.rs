@@ -189,7 +189,3 @@ impl Drop for MessageReader {
         self.quota.release(self.block.len());
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::RequestPart as Part;

@@ -150,7 +150,3 @@ pub fn encode_field(name: &str, value: &[u8], indexing: Indexing, output: &mut V
     encode_integer(0, 7, value.len(), output);
     output.extend_from_slice(value);
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::QpackDecoder as Decoder;

@@ -104,7 +104,3 @@ async fn sleep_for(duration: Option<Duration>) {
         None => pending().await,
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ControlTimeouts as Timeouts;

@@ -272,7 +272,3 @@ impl SpillQueue {
         self.is_over_budget = false;
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::BufferOverflow as Overflow;

@@ -265,7 +265,3 @@ fn parse_trailers(section: &[u8]) -> Option<HeaderMap> {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::DecodedPart as Decoded;

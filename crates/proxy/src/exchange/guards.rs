@@ -726,10 +726,3 @@ impl Drop for ExchangeGuard {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    CredentialGrant as Grant, ExchangeOrigin as Origin, ExchangePeer as Peer, MeshDenial as Denial,
-    UserCredentials as Credentials,
-};

@@ -346,7 +346,3 @@ pub fn exceeds(headers: &Fields, limit: usize) -> bool {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::with_dashes as dashed;

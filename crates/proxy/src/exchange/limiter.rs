@@ -424,10 +424,6 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::InFlightSlot as Slot;
-
 #[cfg(test)]
 mod tests {
     use portcullis_snapshot::access::limits::{StatedGlobalLimit, StatedLimits};

@@ -131,10 +131,6 @@ impl SetCookies {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::find_all as of;
-
 #[cfg(test)]
 mod tests {
     use portcullis_base::fields::AsValue;

@@ -399,10 +399,3 @@ impl ProviderCache {
 
 #[cfg(test)]
 mod tests;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    DocumentFetchResult as Fetched, DocumentLookup as Lookup, FetchTicket as Fetch,
-    IdentityProviders as Providers, ProviderDocuments as Documents, VerifiedJwt as Verified,
-};

@@ -467,7 +467,3 @@ impl Drop for RequestRecord {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{AttemptRecorder as Attempts, RequestRecord as Record};

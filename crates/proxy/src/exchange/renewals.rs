@@ -152,10 +152,6 @@ impl RenewalTable {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{PendingRenewal as Pending, RenewalResult as Renewal};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -245,10 +245,6 @@ impl Drop for SpoolFile {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{SpoolQuota as Room, SpoolRead as Read};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -97,7 +97,3 @@ impl StoredBody {
         Poll::Ready(Some(Ok(data)))
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::StoredBody as Stored;

@@ -207,10 +207,6 @@ pub enum StreamOutcome {
     Closed,
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::FrameClient as Frames;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -182,7 +182,3 @@ impl fmt::Display for Notice {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SettingOrigin as Origin;

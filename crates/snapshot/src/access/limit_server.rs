@@ -35,7 +35,3 @@ pub struct LimitServerAccount {
     pub username: Option<Zeroizing<Vec<u8>>>,
     pub password: Zeroizing<Vec<u8>>,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::LimitServerAccount as Account;

@@ -220,7 +220,3 @@ impl fmt::Debug for OidcCredentials {
             .finish_non_exhaustive()
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{LoginCondition as Condition, OidcCredentials as Credentials};

@@ -40,7 +40,3 @@ pub enum JwksSource {
     Url(Box<str>),
     Inline(Arc<KeySet>),
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{IdentityProvider as Provider, JwksSource as KeySource};

@@ -91,10 +91,6 @@ fn effective_address(address: IpAddr) -> IpAddr {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::ForbiddenAddress as Reserved;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -152,10 +152,6 @@ pub struct Hashing {
     pub subset: usize,
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::AffinityToken as Token;
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

@@ -567,10 +567,6 @@ impl Ejection {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{AttemptRole as Role, EjectionOutcome as Outcome};
-
 #[cfg(test)]
 mod tests {
     use super::*;

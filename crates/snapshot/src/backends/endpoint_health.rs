@@ -332,10 +332,6 @@ impl EndpointHealth {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{ConnectPermit as Trial, EndpointFailure as Failure};
-
 #[cfg(test)]
 mod tests {
     use super::*;

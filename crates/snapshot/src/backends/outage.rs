@@ -86,10 +86,6 @@ impl BackendOutage {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::BackendOutage as Outage;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -180,12 +180,3 @@ pub fn canonical_network(network: IpNet) -> IpNet {
     }
     network
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    AttributeValues as Values, DecisionReason as Reason, MeshAction as Action,
-    MeshCondition as Condition, MeshDecision as Decision, MeshMatch as Match,
-    MeshPolicy as Authorization, MeshPolicyScope as Scope, MeshRule as Rule,
-    MeshRuleGroup as Group, PeerServiceAccount as ServiceAccount,
-};

@@ -192,10 +192,6 @@ fn has_policies(workloads: &[DestinationWorkload]) -> bool {
     workloads.iter().any(|workload| workload.policies.any())
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{DestinationWorkload as Workload, WorkloadMap as Workloads};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -240,10 +240,6 @@ impl ValueMatch {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::RoutingHead as Head;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -321,10 +321,6 @@ fn vary_by_origin(headers: &mut Fields) {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::AllowedOrigins as Origins;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

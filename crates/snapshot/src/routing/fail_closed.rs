@@ -106,9 +106,3 @@ impl fmt::Display for FailClosedCause {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    FailClosed as Closure, FailClosedCause as Cause, annotation_fault as fault_of_annotation,
-};

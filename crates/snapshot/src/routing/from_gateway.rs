@@ -22,7 +22,3 @@ pub struct GatewayDefault {
     /// The route has the annotation too.
     pub is_overridden: bool,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::GatewayDefault as StatedDefault;

@@ -542,7 +542,3 @@ pub(super) fn specificity(pattern: &HostPattern) -> (bool, usize) {
         HostPattern::Any => (false, 0),
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{ListenerSite as Site, RoutingApi as Api};

@@ -221,11 +221,6 @@ impl HostConfig {
             && self.is_guest(route)
     }
 
-    #[doc(hidden)]
-    pub fn binds(&self, route: &Route) -> bool {
-        Self::is_restricted_guest(self, route)
-    }
-
     /// Returns whether this host belongs to a large refused Ingress, whose hosts share one route
     /// that answers 503.
     pub fn is_refused(&self) -> bool {
@@ -589,7 +584,3 @@ impl RouteAction {
         matches!(self, Self::Fail | Self::Refuse(_))
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{HostConfig as Host, PassthroughHost as PassedHost};

@@ -55,7 +55,3 @@ pub struct UrlMirror {
     pub host: Option<RequestText>,
     pub gets_body: bool,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{RouteMirrors as Mirrors, UrlMirror as Mirror};

@@ -451,7 +451,3 @@ fn compare(a: &str, b: &str) -> Ordering {
         None => a.len().cmp(&b.len()),
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::nginx_spelling as respelled;

@@ -430,10 +430,6 @@ fn parse_pieces(text: &str, own: &[Box<str>]) -> Result<Vec<LocationPiece>, Loca
     Ok(pieces)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::LocationTemplate as Location;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -193,11 +193,6 @@ impl RoutePolicy {
         Some((&from.gateway, from.guards.as_ref()?))
     }
 
-    #[doc(hidden)]
-    pub fn of_gateway(&self) -> Option<(&ObjectName, &Self)> {
-        Self::gateway_guards(self)
-    }
-
     /// Returns the request fields that tell the backend who the client is, except the API key name
     /// and the login user. No client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {

@@ -103,10 +103,6 @@ impl Snapshot {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{Http01Solver as Solver, Http01Token as Token};
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

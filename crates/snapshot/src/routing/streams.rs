@@ -24,7 +24,3 @@ pub struct TcpService {
     /// The PROXY protocol header that the backend gets first.
     pub proxy_header: Option<ProxyVersion>,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::Layer4Services as Streams;

@@ -483,10 +483,3 @@ pub fn is_same_resource(url: &Uri, other: &RequestedUrl<'_>) -> bool {
     host.as_deref() == other.host
         && canonical_path(url.path()).is_ok_and(|path| path == other.canonical)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ReceiverReason as Reach, SubrequestEntry as Target, SubrequestPurpose as Purpose,
-    SubrequestResolution as Resolution,
-};

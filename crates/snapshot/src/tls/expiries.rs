@@ -46,7 +46,3 @@ impl ExpiryRole {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{ExpiryRole as Role, ExpirySource as Source};

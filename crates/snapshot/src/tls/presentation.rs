@@ -192,7 +192,3 @@ impl Snapshot {
             && self.may_use_for_name(&binding.certificate, listener, name)
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{CertificateChoice as Presented, HandshakeClient as Client};

@@ -242,7 +242,3 @@ fn alternatives(values: &PossibleValues<'_>, own: &[u8]) -> Vec<AlternativeReadi
     others.dedup();
     others
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ReadingForm as Form;

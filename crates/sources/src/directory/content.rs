@@ -692,7 +692,3 @@ fn lines_before(field: &str, document: &str) -> u64 {
 
 /// Maximum depth of nested lists.
 const MAX_LIST_DEPTH: usize = 4;
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DecodedFiles as Content, DefinedObject as Defined};

@@ -242,7 +242,3 @@ pub fn is_ca_bundle(path: &Path) -> bool {
 pub fn is_volume(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == "..data")
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{FileGroup as Unit, RankedFileGroup as Place};

@@ -97,7 +97,3 @@ impl FileListing {
         Ok(entries)
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::FileListing as Listing;

@@ -124,7 +124,3 @@ impl DecodeObject for BackendTlsPolicy {
         })
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::TlsPolicyTarget as PolicyTarget;

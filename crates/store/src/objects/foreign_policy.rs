@@ -272,12 +272,6 @@ fn has_routes(kind: &str) -> bool {
             .any(|end| kind.ends_with(end))
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ForeignPolicyTarget as PolicyTarget, PolicyPurpose as Purpose, TargetSelection as Selection,
-};
-
 #[cfg(test)]
 mod tests {
     use serde::Deserialize;

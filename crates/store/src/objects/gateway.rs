@@ -562,7 +562,3 @@ fn decode_tls_options(tls: &Field<'_>) -> Result<Option<TlsOptions>, Box<str>> {
     }
     Ok(options)
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::InheritedAnnotations as ForRoutes;

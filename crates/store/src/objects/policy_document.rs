@@ -22,7 +22,3 @@ pub fn to_yaml<'a>(
     let documents: Vec<_> = policies.into_iter().map(print).collect::<Result<_, _>>()?;
     Ok(documents.join("---\n"))
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::recover_scope as reach;

@@ -191,10 +191,6 @@ pub fn metadata_map(document: &Element<'_>, key: &str) -> BTreeMap<String, Strin
     )
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::ServiceAccountRef as Account;
-
 #[cfg(test)]
 mod tests {
     use super::*;

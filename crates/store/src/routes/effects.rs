@@ -710,10 +710,3 @@ impl BackendEffects {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    AddressLists as Sources, StatedClientAuth as ClientCertificates, StatedExternalAuth as Login,
-    SubrequestServer as LoginServer,
-};

@@ -57,7 +57,3 @@ impl SharedPatterns {
         }
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ParsedPattern as Parsed;

@@ -92,7 +92,3 @@ fn parse(
     }
     Ok(ObjectName::new(other, name))
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::ReferenceUse as Use;

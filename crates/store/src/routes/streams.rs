@@ -197,10 +197,6 @@ impl StreamService {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::entry_field as field_of;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -253,10 +253,6 @@ impl CustomLine<'_> {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::LogDetails as Details;
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

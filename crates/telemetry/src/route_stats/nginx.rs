@@ -107,7 +107,3 @@ impl NginxSeries {
         (sum, bounds.zip(counts))
     }
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{NginxMeasure as Measure, NginxSeries as Series};

@@ -135,10 +135,6 @@ impl ExportRequest {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{OtlpResource as Resource, SpanStatus as Status};
-
 #[cfg(test)]
 mod tests {
     use super::*;

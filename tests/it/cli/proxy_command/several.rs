@@ -4,9 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use portcullis::testing::backend::{Backend, refusing_address};
-use portcullis::testing::client::Client;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::client::Client;
+use portcullis_testing::{eventually, ports};
 use rustix::process::Signal;
 
 use super::{Home, Running, curl};

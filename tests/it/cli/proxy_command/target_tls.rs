@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::{eventually, ports};
 
 use super::{Home, curl};
 

@@ -2,8 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 use serde_json::json;
 
 use super::{ingress, start};

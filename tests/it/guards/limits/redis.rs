@@ -4,8 +4,8 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 
-use portcullis::testing::process::{Process, freeze};
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::process::{Process, freeze};
+use portcullis_testing::{eventually, ports};
 use rustix::process::Signal;
 use tempfile::TempDir;
 

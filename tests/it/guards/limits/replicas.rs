@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::ingress;
@@ -243,7 +243,7 @@ fn an_unusable_server_is_reported_without_any_request() {
             "the cluster is down",
         ),
     ] {
-        let [bus] = portcullis::testing::ports::free_addresses();
+        let [bus] = portcullis_testing::ports::free_addresses();
         let redis = Redis::with(
             &format!(
                 "port PORT\n{}",
@@ -390,7 +390,7 @@ fn tls_and_the_password_follow_the_secret() {
 #[test]
 #[ignore = "requires redis-server: cargo xtask test it"]
 fn redis_cluster_counts_on_the_node_with_the_slot() {
-    let (backend, buses) = (Backend::echo(), portcullis::testing::ports::free::<2>());
+    let (backend, buses) = (Backend::echo(), portcullis_testing::ports::free::<2>());
     let nodes = buses.map(|bus| {
         Redis::with(
             &format!(
@@ -439,7 +439,7 @@ fn redis_cluster_counts_on_the_node_with_the_slot() {
 #[test]
 #[ignore = "requires redis-server: cargo xtask test it"]
 fn redis_cluster_survives_losing_the_node_in_its_url() {
-    let (backend, buses) = (Backend::echo(), portcullis::testing::ports::free::<2>());
+    let (backend, buses) = (Backend::echo(), portcullis_testing::ports::free::<2>());
     let [mut seed, other] = buses.map(|bus| {
         let cluster =
             format!("cluster-enabled yes\ncluster-port {bus}\ncluster-require-full-coverage no");

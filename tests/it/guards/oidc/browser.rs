@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::message::Response;
+use portcullis_testing::client::Client;
+use portcullis_testing::message::Response;
 use serde_json::Value;
 
 use super::provider::Provider;

@@ -1,7 +1,7 @@
 //! A login combined with other features. `properties::access` combines it with more of them at
 //! random.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::{HOST, Site, ann, namespace, visit};

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use percent_encoding::percent_decode_str;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::message::Request;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::message::Request;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 

@@ -2,8 +2,8 @@
 
 use std::thread;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::open_files;
+use portcullis_testing::client::Client;
+use portcullis_testing::open_files;
 
 use super::*;
 

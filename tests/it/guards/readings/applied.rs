@@ -1,6 +1,6 @@
 //! Another reading's guards are applied to the request, on Ingresses and on HTTPRoutes.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 use serde_json::json;
 
 use super::{OFFICE, assert_statuses, route, site};

@@ -4,8 +4,8 @@ mod guest_limits;
 mod options;
 mod responses;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::json;

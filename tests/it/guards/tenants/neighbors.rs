@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use portcullis::testing::wire::Wire;
+use portcullis_testing::wire::Wire;
 
 use super::*;
 use crate::fixtures::site::{self, Hello};

@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpStream};
 
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::Wire;
 
 use super::fixtures::{API_KEY, Fixtures};
 use super::table::{Row, Transport};

@@ -1,7 +1,7 @@
 //! Applies a diagnostic's `repair` as a program would.
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::client::Answer;

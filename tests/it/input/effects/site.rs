@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 
 use super::client::{self, Answer};
 use super::fixtures::Fixtures;

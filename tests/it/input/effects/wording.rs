@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::fixtures::DAY;
 use crate::fixtures::launcher::{Gateway, portcullis};

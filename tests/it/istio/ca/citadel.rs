@@ -6,11 +6,11 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::certificate::ParsedCertificate;
-use portcullis::ca::renewal::StoredChain;
-use portcullis::testing::client::Client;
-use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis_ca::certificate::ParsedCertificate;
+use portcullis_ca::renewal::StoredChain;
+use portcullis_testing::client::Client;
+use portcullis_testing::process::Process;
+use portcullis_testing::{eventually, ports};
 use serde_json::Value;
 
 use super::{Service, State};

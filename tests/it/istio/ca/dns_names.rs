@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::{Service, State};
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use super::State;

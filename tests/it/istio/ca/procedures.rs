@@ -6,11 +6,11 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::mesh_traffic::{Credentials, Traffic};
-use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::mesh_traffic::{Credentials, Traffic};
+use portcullis_testing::process::Process;
+use portcullis_testing::{eventually, ports};
 use serde_json::{Value, json};
 
 use super::{Service, State};

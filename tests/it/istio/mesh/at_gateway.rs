@@ -1,6 +1,6 @@
 //! DENY policies hold for Ingresses and routes, also where ztunnel or a waypoint would not apply them.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 use serde_json::json;
 
 use super::services::Services;

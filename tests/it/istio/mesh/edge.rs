@@ -4,11 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::wire::{Wire, mutual_server_config};
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::wire::{Wire, mutual_server_config};
+use portcullis_testing::{eventually, ports};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Handle};

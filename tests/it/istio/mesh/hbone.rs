@@ -8,13 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use http::{Method, Uri};
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::hbone::{ConnectResponse, NodeProxy};
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::{TEST_TIMEOUT, eventually, eventually_async};
 use portcullis_base::clock::now;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::hbone::{ConnectResponse, NodeProxy};
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::{TEST_TIMEOUT, eventually, eventually_async};
 
 use super::setup::{
     Ca, GATEWAY, JOB, Mesh, WEB, authorization, authorization_rule, bundle, peer_authentication,
@@ -239,7 +239,7 @@ async fn accepts_only_connect_to_known_workloads() {
         assert_eq!(answer.status, 400, "{authority}");
     }
     assert_eq!(backend.accepted(), 0);
-    let [gone] = portcullis::testing::ports::free_addresses();
+    let [gone] = portcullis_testing::ports::free_addresses();
     assert_eq!(proxy.tunnel(gone).await.status, 503);
     proxy
         .tunnel(backend.address)

@@ -1,8 +1,8 @@
 //! The header `x-forwarded-client-cert` in all modes.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::message::Request;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::message::Request;
 
 use super::setup::{Ca, GATEWAY, Mesh, WEB, bundle};
 use crate::fixtures::gateway::Setup;

@@ -5,11 +5,11 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::mpsc;
 
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::tcp::{TcpBackend, echo};
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::tcp::{TcpBackend, echo};
 
 use super::setup::{
     Ca, GATEWAY, JOB, WEB, authorization, authorization_rule, bundle, peer_authentication, pod,

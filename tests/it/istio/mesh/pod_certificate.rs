@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually_async, ports};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually_async, ports};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::process::Stdio;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually_async;
-use portcullis::testing::hbone::NodeProxy;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually_async;
+use portcullis_testing::hbone::NodeProxy;
 
 use super::setup::{Mesh, NOTHING, WEB, pod};
 use crate::fixtures::launcher::portcullis;

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::tcp::TcpBackend;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::tcp::TcpBackend;
 
 use super::setup::{Ca, GATEWAY, JOB, Mesh, WEB, bundle};
 use crate::fixtures::gateway::Setup;

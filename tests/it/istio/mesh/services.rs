@@ -3,11 +3,11 @@
 use std::cell::Cell;
 use std::net::SocketAddr;
 
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::hbone::{ConnectResponse, NodeProxy};
-use portcullis::testing::tcp::TcpBackend;
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::hbone::{ConnectResponse, NodeProxy};
+use portcullis_testing::tcp::TcpBackend;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 

@@ -3,12 +3,12 @@
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
-use portcullis::testing::ports;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
+use portcullis_testing::ports;
+use portcullis_testing::wire::Wire;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::launcher::portcullis;

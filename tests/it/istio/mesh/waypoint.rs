@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 
 use http::Request;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::Grpc;
-use portcullis::testing::http2::Http2;
-use portcullis::testing::recording::Recording;
-use portcullis::testing::tcp::{self, TcpBackend};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::Grpc;
+use portcullis_testing::http2::Http2;
+use portcullis_testing::recording::Recording;
+use portcullis_testing::tcp::{self, TcpBackend};
 use tokio::net::TcpStream;
 
 use super::services::{API, Services};

@@ -1,7 +1,7 @@
 //! AuthorizationPolicies for the requests at a waypoint.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 
 use super::services::{API, Services};
 use super::setup::{authorization, peer_authentication};

@@ -1,9 +1,9 @@
 //! RequestAuthentications at a waypoint, and policies about their tokens.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use portcullis::supervisor::channel::Channel;
-use portcullis::supervisor::messages::{FromGeneration, ToGeneration};
-use portcullis::testing::backend::Backend;
-use portcullis::testing::client::Client;
-use portcullis::testing::process::{has_exited, own_memory};
-use portcullis::testing::{eventually_async, open_files};
+use portcullis_daemon::supervisor::channel::Channel;
+use portcullis_daemon::supervisor::messages::{FromGeneration, ToGeneration};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::client::Client;
+use portcullis_testing::process::{has_exited, own_memory};
+use portcullis_testing::{eventually_async, open_files};
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
 use serde_json::json;

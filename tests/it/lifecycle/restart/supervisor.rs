@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
 use rustix::process::Signal;
 use tokio::runtime::{Builder, Runtime};
 

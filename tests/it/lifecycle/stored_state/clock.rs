@@ -3,11 +3,11 @@
 use std::fs;
 use std::net::TcpStream;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::wire::Wire;
-use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::wire::Wire;
+use portcullis_testing::{eventually, faketime};
 use serde_json::json;
 
 use super::{stop, until_reported};

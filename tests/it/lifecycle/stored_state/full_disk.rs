@@ -6,8 +6,8 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use portcullis::testing::eventually;
-use portcullis::testing::process::Process;
+use portcullis_testing::eventually;
+use portcullis_testing::process::Process;
 use tempfile::TempDir;
 
 use super::assert_writes_resume;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::faults::{self, Damage, contents, files};
 use super::site::{ACME, HOLDS, LOCAL_CA, STORES, Site};

@@ -3,7 +3,7 @@
 use std::fs;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::site::MANIFESTS;
 use super::{spawn, stop};

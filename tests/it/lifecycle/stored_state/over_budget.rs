@@ -1,7 +1,7 @@
 //! The last good version of an object in a folder, after an edit has put it over its budget.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use super::until_reported;
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::{eventually, geoip};
-use portcullis::tls::ocsp::testing::Ca;
 use portcullis_base::clock::now;
+use portcullis_certs::ocsp::testing::Ca;
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::{eventually, geoip};
 use serde_json::{Value, json};
 
 use super::faults::{Contents, contents};

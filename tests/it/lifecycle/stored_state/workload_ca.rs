@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::process::{Command, Output};
 
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::{eventually, ports};
 use serde_json::Value;
 
 use super::faults::{self, Damage, contents, files};

@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Output;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;

@@ -1,10 +1,10 @@
 //! `X-Accel-Redirect`, and the other `X-Accel-*` fields.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::http2::post;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::http2::post;
+use portcullis_testing::message::Response;
 
 use super::{A, NGINX, OWN, PASSWORD, USERS, answering, with_login, with_password};
 use crate::fixtures::gateway::{Gateway, Setup};

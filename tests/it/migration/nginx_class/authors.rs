@@ -1,6 +1,6 @@
 //! The operator's limits on Ingress authors.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{A, USERS, with_password};
 use crate::fixtures::gateway::Setup;

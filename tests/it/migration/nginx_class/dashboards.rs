@@ -1,7 +1,7 @@
 //! Log lines and metrics have the same form as in ingress-nginx.
 
-use portcullis::testing::eventually;
 use portcullis_settings::log_line::NGINX_DEFAULT;
+use portcullis_testing::eventually;
 
 use super::{A, NGINX, answering};
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -1,6 +1,6 @@
 //! Behind load balancers and CDNs.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{A, NGINX, OWN};
 use crate::fixtures::gateway::{Gateway, Setup};

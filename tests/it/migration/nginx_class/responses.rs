@@ -1,7 +1,7 @@
 //! Details of ingress-nginx's requests and responses.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 
 use super::{A, NGINX, OWN, answering};
 use crate::fixtures::gateway::{Gateway, Setup};

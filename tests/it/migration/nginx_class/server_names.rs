@@ -1,7 +1,7 @@
 //! One server name for all hosts, as a CDN sends it.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 
 use super::{NGINX, OWN};
 use crate::fixtures::gateway::Setup;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{A, NGINX, OWN, answering};
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Instant;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
 use tempfile::TempDir;
 
 use super::prometheus::Prometheus;

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::process::Process;
-use portcullis::testing::{eventually, ports};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::process::Process;
+use portcullis_testing::{eventually, ports};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -7,9 +7,9 @@ use std::thread;
 
 use data_encoding::BASE64_NOPAD;
 use http::{HeaderMap, Response};
-use portcullis::testing::grpc::{message_of, send};
-use portcullis::testing::http2::receive_body;
-use portcullis::testing::{eventually, open_files};
+use portcullis_testing::grpc::{message_of, send};
+use portcullis_testing::http2::receive_body;
+use portcullis_testing::{eventually, open_files};
 
 use super::exporting_to;
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value as Json, json};
 

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use http::HeaderValue;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::http2::post;
-use portcullis::testing::message::Response;
-use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::http2::post;
+use portcullis_testing::message::Response;
+use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
 
 use super::manifests::{marker, services};
 use crate::fixtures::gateway::{Gateway, Setup};

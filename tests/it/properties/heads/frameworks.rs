@@ -2,7 +2,7 @@
 //! with the gateway.
 
 use percent_encoding::percent_decode_str;
-use portcullis::testing::message::Request;
+use portcullis_testing::message::Request;
 
 use super::Part;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::TcpStream;
 
-use portcullis::testing::message::Fields;
-use portcullis::testing::{TEST_TIMEOUT, eventually};
+use portcullis_testing::message::Fields;
+use portcullis_testing::{TEST_TIMEOUT, eventually};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::owners::{COPY, Owner};

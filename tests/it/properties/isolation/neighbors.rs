@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use super::owners::{Owner, Platform};

@@ -1,7 +1,7 @@
 //! Random sites, each in its own namespace and domain.
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use serde_json::Value;
 
 use crate::properties::client::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use crate::properties::client::OFFICE_NETWORK;

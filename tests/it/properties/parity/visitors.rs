@@ -5,9 +5,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::{Wire, mutual_config};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::{Wire, mutual_config};
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};

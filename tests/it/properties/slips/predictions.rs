@@ -12,9 +12,9 @@
 use std::fs;
 use std::path::Path;
 
-use portcullis::cli::{check, diff};
-use portcullis::diagnostics::{Diagnostic, Reason, Severity};
-use portcullis::settings::load::SettingsInputs;
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_cli::{check, diff};
+use portcullis_settings::load::SettingsInputs;
 use serde_json::Value;
 
 use super::probes::Prober;
@@ -28,7 +28,7 @@ const ROUNDS_FOR_ALL: u64 = 12;
 
 #[test]
 fn check_and_diff_agree_with_a_running_gateway() {
-    portcullis::tls::install_provider();
+    portcullis_certs::crypto::install_provider();
     assert_for_each_setup(wrong_predictions);
 }
 

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::fs;
 use std::net::SocketAddr;
 
-use portcullis::testing::hbone::NodeProxy;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::Wire;
 use portcullis_base::clock::now;
+use portcullis_testing::hbone::NodeProxy;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::Wire;
 use portcullis_tokens::testing::Signer;
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};

@@ -2,13 +2,13 @@
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::grpc::Grpc;
-use portcullis::testing::message::Request;
-use portcullis::testing::ports;
-use portcullis::testing::tcp::TcpBackend;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::grpc::Grpc;
+use portcullis_testing::message::Request;
+use portcullis_testing::ports;
+use portcullis_testing::tcp::TcpBackend;
+use portcullis_testing::wire::Wire;
 use portcullis_tokens::testing::Signer;
 
 use super::setups::{self, Setup};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use fastrand::Rng;
-use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
 use serde_json::{Value, json};
 
 use super::objects::{Namespace, gateway_class, parent};

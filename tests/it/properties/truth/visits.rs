@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 
 use http::Uri;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::Wire;
 use rustls::client::Resumption;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};

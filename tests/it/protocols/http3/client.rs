@@ -3,11 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use portcullis::http3::qpack;
-use portcullis::testing::TEST_TIMEOUT;
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::message::{Fields, Response};
-use portcullis::testing::wire::{client_config, mutual_config};
+use portcullis_http::http3::qpack;
+use portcullis_testing::TEST_TIMEOUT;
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::message::{Fields, Response};
+use portcullis_testing::wire::{client_config, mutual_config};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, ReadError, ReadToEndError};
 use quinn::{RecvStream, SendStream, VarInt};

@@ -4,9 +4,9 @@ use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use portcullis::testing::TEST_TIMEOUT;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::wire::client_config;
+use portcullis_testing::TEST_TIMEOUT;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::wire::client_config;
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::CertificateCompressionAlgorithm;
 use rustls::compress::{CertDecompressor, DecompressionFailed};

@@ -1,7 +1,7 @@
 //! Error codes for protocol violations (RFC 9000, 9001, 9114 and 9204). They include the cases of
 //! h3spec, except the one that requires 0-RTT.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::client::*;
 use super::packets::{HANDSHAKE, INITIAL, ONE_RTT, Packets, crypto, parameters};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::{eventually_async, open_files};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::{eventually_async, open_files};
 use quinn::TransportConfig;
 
 use super::client::*;

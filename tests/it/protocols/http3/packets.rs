@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use portcullis::testing::TEST_TIMEOUT;
-use portcullis::testing::wire::client_config;
+use portcullis_testing::TEST_TIMEOUT;
+use portcullis_testing::wire::client_config;
 use rustls::Side;
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use rustls::quic::{ClientConnection, KeyChange, Keys, Space, Version};

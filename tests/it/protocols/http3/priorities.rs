@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use portcullis::testing::eventually_async;
+use portcullis_testing::eventually_async;
 use quinn::TransportConfig;
 
 use super::client::*;

@@ -1,11 +1,11 @@
 //! Certificates and access rules apply to HTTP/3 as they do to HTTP/2.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::http2::{self, Http2};
-use portcullis::testing::message::{Fields, Response};
-use portcullis::testing::{eventually, eventually_async};
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::http2::{self, Http2};
+use portcullis_testing::message::{Fields, Response};
+use portcullis_testing::{eventually, eventually_async};
 use quinn::{ConnectionError, TransportErrorCode};
 use rustls_pki_types::CertificateDer;
 
@@ -207,7 +207,7 @@ async fn client_certificates_have_the_same_effect() {
 async fn access_rules_have_the_same_effect() {
     let backend = Backend::echo();
     let denying = "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
-    let denying = Backend::answering(denying, portcullis::testing::backend::After::KeepAlive);
+    let denying = Backend::answering(denying, portcullis_testing::backend::After::KeepAlive);
     let [allows, denies] =
         [&backend, &denying].map(|service| format!("http://{}/", service.address()));
     let basic = [("auth-type", "basic"), ("auth-secret", "users")];

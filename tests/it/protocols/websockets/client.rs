@@ -4,8 +4,8 @@ use bytes::Bytes;
 use h2::client::ResponseFuture;
 use h2::ext::Protocol;
 use http::Request;
-use portcullis::testing::http2::Http2;
-use portcullis::testing::message::{Fields, Response};
+use portcullis_testing::http2::Http2;
+use portcullis_testing::message::{Fields, Response};
 
 use super::HOST;
 use super::server::{Accepted, Server};
@@ -141,7 +141,7 @@ impl Connection {
                     let waker = &mut std::task::Context::from_waker(std::task::Waker::noop());
                     matches!(client.sender.poll_ready(waker), std::task::Poll::Ready(Err(error)) if error.is_go_away())
                 };
-                portcullis::testing::eventually_async("GOAWAY", is_going_away).await;
+                portcullis_testing::eventually_async("GOAWAY", is_going_away).await;
             }
             Self::Http3(client) => _ = client.goaway(0).await,
         }

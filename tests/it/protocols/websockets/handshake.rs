@@ -2,10 +2,10 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually_async;
-use portcullis::testing::frames::{END_HEADERS, PROTOCOL_ERROR, RST_STREAM, StreamOutcome};
-use portcullis::testing::grpc::Grpc;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually_async;
+use portcullis_testing::frames::{END_HEADERS, PROTOCOL_ERROR, RST_STREAM, StreamOutcome};
+use portcullis_testing::grpc::Grpc;
 
 use super::client::{Connection, Ended, Socket, Version};
 use super::server::{Accepted, SWITCHING};

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use portcullis::testing::eventually_async;
-use portcullis::testing::frames::{
+use portcullis_testing::eventually_async;
+use portcullis_testing::frames::{
     CANCEL, DATA, END_HEADERS, END_STREAM, RST_STREAM, StreamOutcome, frame,
 };
 use tokio::time::sleep;

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use portcullis::testing::message::Fields;
+use portcullis_testing::message::Fields;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use portcullis::annotations;
-use portcullis::settings::schema;
-use portcullis::snippets::name_pattern;
+use portcullis_settings::schema;
+use portcullis_snippets::name_pattern;
+use portcullis_store::annotations;
 
 /// Returns the text of all Rust files below `folder`, without tests and comments.
 fn code(folder: &Path) -> String {

@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use super::curl;
 use super::markdown::{Page, code_blocks};

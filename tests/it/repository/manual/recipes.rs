@@ -6,10 +6,10 @@ use std::os::unix::net::UnixListener;
 use std::process::Command;
 use std::thread;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::grpc::{Grpc, message_of};
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::grpc::{Grpc, message_of};
+use portcullis_testing::message::Response;
 use serde_json::json;
 
 use super::curl;

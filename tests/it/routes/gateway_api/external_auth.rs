@@ -5,8 +5,8 @@ mod grpc;
 use std::sync::Mutex;
 use std::sync::mpsc::channel;
 
-use portcullis::testing::backend::refusing_address;
-use portcullis::testing::message::Response;
+use portcullis_testing::backend::refusing_address;
+use portcullis_testing::message::Response;
 
 use super::*;
 
@@ -73,7 +73,7 @@ fn ask(gateway: &Gateway, target: &str, token: &str, fields: &str) -> Response {
     gateway.client().ask(head)
 }
 
-fn last(backend: &Backend) -> portcullis::testing::message::Request {
+fn last(backend: &Backend) -> portcullis_testing::message::Request {
     backend.requests().pop().unwrap()
 }
 

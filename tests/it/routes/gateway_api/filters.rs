@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use portcullis::testing::message::Response;
+use portcullis_testing::message::Response;
 
 use super::*;
 

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use portcullis::compile::{Compiled, compile};
-use portcullis::monitor::hosts::served_hosts;
-use portcullis::settings::Settings;
-use portcullis::snapshot::gateways::SiteKey;
-use portcullis::snapshot::hosts::Route;
-use portcullis::store::objects::{Node, Object};
-use portcullis::store::{Event, Store};
-use portcullis::tls::tickets::Tickets;
+use portcullis_admin::monitor::hosts::served_hosts;
+use portcullis_compile::{Compiled, compile};
+use portcullis_settings::Settings;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::Route;
+use portcullis_store::objects::{Element, Object};
+use portcullis_store::{Event, Store};
+use portcullis_tls::tickets::Tickets;
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ fn decode(yaml: &str) -> Vec<Object> {
         let json = serde_saphyr::from_str::<Value>(document)
             .unwrap()
             .to_string();
-        let node: Node<'_> = serde_json::from_str(&json).unwrap();
+        let node: Element<'_> = serde_json::from_str(&json).unwrap();
         let (version, kind) = (
             node.get_str("apiVersion").unwrap(),
             node.get_str("kind").unwrap(),

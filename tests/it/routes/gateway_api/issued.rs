@@ -1,7 +1,7 @@
 //! Listeners that leave their certificates to the gateway, with the local CA as issuer.
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::Value;
 
 use super::{edge, object};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use portcullis::testing::certificates::PemPair;
-use portcullis::testing::wire::Wire;
 use portcullis_base::clock::Timestamp;
+use portcullis_testing::certificates::PemPair;
+use portcullis_testing::wire::Wire;
 
 use super::*;
 use crate::fixtures::manifests::{secret, service};

@@ -1,6 +1,6 @@
 //! `problems` names the object with the mistake, and not the routes that fail because of it.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::{GATEWAY, TO_WEB, backend, http_route, object, setup};
 

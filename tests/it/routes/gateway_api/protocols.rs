@@ -1,6 +1,6 @@
 //! The certificate that a client can use, and the protocol that a backend expects.
 
-use portcullis::tls::keys::KeyPairAlgorithm;
+use portcullis_certs::keys::KeyPairAlgorithm;
 
 use super::*;
 use crate::fixtures::manifests::service;

@@ -124,7 +124,7 @@ fn a_retry_prefers_the_same_endpoint_to_an_unreachable_one() {
     let web = failing();
     let rule = "{retry: {codes: [503], backoff: 1ms}, backendRefs: [{name: both, port: 80}]}";
     let both = [
-        portcullis::testing::backend::refusing_address(),
+        portcullis_testing::backend::refusing_address(),
         web.address(),
     ];
     let gateway = setup(&web)

@@ -1,8 +1,8 @@
 //! An HTTPRoute follows changes to the settings and to related objects.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::site::shop;

@@ -5,11 +5,11 @@ use std::fs;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::geoip;
-use portcullis::testing::message::Request;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::geoip;
+use portcullis_testing::message::Request;
+use portcullis_testing::wire::Wire;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

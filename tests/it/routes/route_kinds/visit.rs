@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::TcpStream;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
-use portcullis::testing::message::Response;
-use portcullis::testing::wire::{Wire, client_config, mutual_config};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use portcullis_testing::message::Response;
+use portcullis_testing::wire::{Wire, client_config, mutual_config};
 use serde_json::json;
 
 use super::site::Site;

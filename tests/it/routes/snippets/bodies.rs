@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::sync::{Mutex, mpsc};
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use super::{ingress, serve};
 

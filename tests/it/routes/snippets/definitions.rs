@@ -3,7 +3,7 @@
 
 use std::thread;
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{answer, ingress, serve};
 

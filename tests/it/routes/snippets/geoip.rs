@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::{eventually, geoip};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::{eventually, geoip};
 use serde_json::json;
 
 use super::{answer, ingress, serve};

@@ -1,7 +1,7 @@
 //! Snippets that choose the backend. `tests/oracle` compares their paths and headers with nginx's.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::eventually;
 
 use super::{answer, ingress, serve};
 use crate::fixtures::manifests::{Ingress, service};

@@ -1,6 +1,6 @@
 //! A decoded path in a `rewrite`. `tests/oracle` compares the usual cases with nginx.
 
-use portcullis::testing::backend::{After, Backend};
+use portcullis_testing::backend::{After, Backend};
 
 use crate::fixtures::gateway::Setup;
 use crate::fixtures::manifests::Ingress;

@@ -1,9 +1,9 @@
 //! `proxy_ssl_*` and `ssl_verify_client` in `server-snippet`.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::wire::Wire;
 
 use super::{answer, ingress, serve};
 use crate::fixtures::manifests::Ingress;

@@ -1,7 +1,7 @@
 //! Variables in snippets and in other annotations.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
 
 use super::{answer, ingress, serve};
 use crate::fixtures::gateway::Setup;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::scripted_ca::ScriptedCa;

@@ -1,7 +1,7 @@
 //! Why a name has no certificate: the API, `certs NAME`, `explain` and the metrics.
 
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::served;
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::served;
 use serde_json::json;
 
 use super::names::answering;

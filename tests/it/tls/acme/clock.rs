@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::{eventually, faketime};
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::{eventually, faketime};
 use serde_json::json;
 use tempfile::NamedTempFile;
 

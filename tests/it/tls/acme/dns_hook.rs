@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::knot::{Knot, SECRET};
-use portcullis::testing::process::Process;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::knot::{Knot, SECRET};
+use portcullis_testing::process::Process;
 use serde_json::json;
 
 use super::{certificate, pebble, setup};

@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::{Command, Output};
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use serde_json::json;
 
 use super::names::renew;

@@ -1,9 +1,9 @@
 //! Orders for hosts that still have a certificate from elsewhere.
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::served;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::served;
 use serde_json::json;
 
 use super::answers::until_answer;

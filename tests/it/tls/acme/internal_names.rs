@@ -1,6 +1,6 @@
 //! Names that no public CA may certify, with both ACME and the local CA.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 
 use super::ingress;
 use super::scripted_ca::ScriptedCa;

@@ -5,11 +5,11 @@ use std::process::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use portcullis::testing::backend::{After, Backend, refusing_address};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::knot::{Knot, SECRET};
-use portcullis::testing::pebble::served;
+use portcullis_testing::backend::{After, Backend, refusing_address};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::knot::{Knot, SECRET};
+use portcullis_testing::pebble::served;
 use serde_json::{Value, json};
 
 use super::{add, certificate, pebble, replacement, reported, setup, sharing};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use portcullis::testing::backend::refusing_address;
+use portcullis_testing::backend::refusing_address;
 use serde_json::{Value, json};
 use x509_parser::parse_x509_certificate;
 use x509_parser::pem::parse_x509_pem;

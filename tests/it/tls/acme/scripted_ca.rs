@@ -6,9 +6,9 @@
 use std::sync::{Arc, Mutex};
 
 use data_encoding::BASE64URL_NOPAD;
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 use rcgen::{CertificateSigningRequestParams, CrlDistributionPoint};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;

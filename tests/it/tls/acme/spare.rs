@@ -7,11 +7,11 @@ mod reports;
 use std::collections::BTreeSet;
 use std::fs;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::{Pebble, served};
 use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::{Pebble, served};
 use serde_json::{Value, json};
 
 use super::answers::until_answer;

@@ -4,10 +4,10 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::eventually;
-use portcullis::testing::knot::Knot;
-use portcullis::testing::vault::Vault;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::eventually;
+use portcullis_testing::knot::Knot;
+use portcullis_testing::vault::Vault;
 use serde_json::{Value, json};
 use x509_parser::parse_x509_certificate;
 

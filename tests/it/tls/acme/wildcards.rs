@@ -1,7 +1,7 @@
 //! Wildcards that are in `spec.tls`, while the rules name hosts below them.
 
-use portcullis::testing::eventually;
-use portcullis::testing::pebble::served;
+use portcullis_testing::eventually;
+use portcullis_testing::pebble::served;
 use serde_json::json;
 
 use super::answers::until_answer;

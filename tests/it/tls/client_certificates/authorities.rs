@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::setup::{A, Edge, SERIAL, ca, client};
 

@@ -4,12 +4,12 @@
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::wire::Wire;
 use portcullis_base::clock::now;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::wire::Wire;
 
 use super::setup::{ca, web};
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
 
 use super::setup::{A, Edge, client};
 
@@ -94,9 +94,9 @@ fn rejects_oversized_certificates() {
     let huge = root.leaf(&names).for_clients().issue();
     let tcp = std::net::TcpStream::connect(edge.gateway.https).unwrap();
     let huge =
-        portcullis::testing::wire::Wire::mutual(tcp, A, &huge.certificates_pem(), &huge.key_pem);
+        portcullis_testing::wire::Wire::mutual(tcp, A, &huge.certificates_pem(), &huge.key_pem);
     if let Ok(wire) = huge {
-        let mut client = portcullis::testing::client::Client { wire };
+        let mut client = portcullis_testing::client::Client { wire };
         client.send(format!("GET / HTTP/1.1\r\nHost: {A}\r\n\r\n"));
         assert!(client.next_response().is_none());
     }

@@ -4,8 +4,8 @@
 use std::fs;
 use std::process::Command;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
 
 use super::setup::{A, B, Edge, OPEN, client, web};
 

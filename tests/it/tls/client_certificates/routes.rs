@@ -1,9 +1,9 @@
 //! Different rules for one host's routes, on Ingresses and on HTTPRoutes.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
 use serde_json::{Map, Value, json};
 
 use super::setup::{A, B, Edge, Plan, ca, client};

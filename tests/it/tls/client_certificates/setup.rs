@@ -2,11 +2,11 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::client::Client;
-use portcullis::testing::curl;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::client::Client;
+use portcullis_testing::curl;
+use portcullis_testing::wire::Wire;
 
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::Ingress;

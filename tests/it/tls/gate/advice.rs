@@ -1,8 +1,8 @@
 //! Each message about a hold says how to end it, and none suggests releasing a certificate that no
 //! client accepts.
 
-use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
 
 use super::sites::{Pki, SOURCES, edge, ingress, listener, setup};
 use super::{DAY, messages, renewed, until_held};

@@ -1,9 +1,9 @@
 //! Client certificates for backends. A verifying backend checks the result.
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::through_interruptions;
 use super::{DAY, has_keys};

@@ -1,8 +1,8 @@
 //! Automatic completion of certificate chains.
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{self, Pki, SOURCES, ingress, leaf_of, setup, through_interruptions, verified};
 use super::{

@@ -3,9 +3,9 @@
 use std::process::{Command, Stdio};
 use std::{fs, str};
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{Pki, SOURCES, Source, leaf_of, verified, with_all_sources};
 use super::{DAY, assert_serves, messages, until_held, until_served};

@@ -1,8 +1,8 @@
 //! Chains of a leaf and two intermediates, with one edit each. The client decides whether an edit
 //! is harmful.
 
-use portcullis::testing::certificates::PemPair;
 use portcullis_base::pem;
+use portcullis_testing::certificates::PemPair;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::eventually;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
 
 use super::sites::{edge, ingress, listener, setup, through_interruptions, verified};
 use crate::fixtures::gateway::Gateway;

@@ -1,8 +1,8 @@
 //! Hosts that change their source, and the choice among several certificates for one name.
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{
     API, Pki, edge, ingress, leaf_of, listener, listener_set, setup, through_interruptions,

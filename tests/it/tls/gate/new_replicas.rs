@@ -1,10 +1,10 @@
 //! A gateway without a previous certificate serves the one it finds, and reports a bad one as
 //! prominently as a gateway that holds it.
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{self, Pki, SOURCES, edge, listener, setup, verified};
 use super::{DAY, REJECTED, messages, renewed, until_held, until_series};

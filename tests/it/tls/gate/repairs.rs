@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::consent::key_of;
 use super::sites::{Pki, edge, ingress, leaf_of, listener, setup, through_interruptions, verified};

@@ -3,10 +3,10 @@
 use std::net::TcpStream;
 use std::sync::{Arc, LazyLock};
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::wire::Wire;
 use portcullis_base::pem;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::wire::Wire;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::fixtures::gateway::{Gateway, Setup};

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use portcullis::testing::backend::{After, Backend};
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::backend::{After, Backend};
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{self, Pki, SOURCES, Source, ingress, leaf_of, through_interruptions, verified};
 use super::{DAY, assert_serves, has_keys, messages, until_held, until_served};

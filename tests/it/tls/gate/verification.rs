@@ -3,9 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_certs::keys::KeyPairAlgorithm;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 use rcgen::{CertificateParams, KeyPair, KeyUsagePurpose};
 use serde_json::json;
 use time::{Duration, OffsetDateTime};

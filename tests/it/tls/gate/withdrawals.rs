@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use portcullis::testing::certificates::{Authority, PemPair};
-use portcullis::testing::eventually;
 use portcullis_base::clock::now;
+use portcullis_testing::certificates::{Authority, PemPair};
+use portcullis_testing::eventually;
 
 use super::sites::{
     self, Pki, SOURCES, edge, ingress, leaf_of, listener, setup, through_interruptions, verified,

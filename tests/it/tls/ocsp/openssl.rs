@@ -1,7 +1,7 @@
 //! OpenSSL as the responder, with direct and delegated signers, and as the client.
 
-use portcullis::testing::openssl::Responder;
-use portcullis::tls::ocsp::testing::{Ca, Issued};
+use portcullis_certs::ocsp::testing::{Ca, Issued};
+use portcullis_testing::openssl::Responder;
 
 use super::site::Plan;
 

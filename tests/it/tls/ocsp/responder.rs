@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use portcullis::testing::open_files;
-use portcullis::tls::ocsp::request::EncodedOcspRequest;
-use portcullis::tls::ocsp::testing::{Ca, Issued, UnsignedResponse};
 use portcullis_base::clock::Timestamp;
+use portcullis_certs::ocsp::request::EncodedOcspRequest;
+use portcullis_certs::ocsp::testing::{Ca, Issued, UnsignedResponse};
+use portcullis_testing::open_files;
 use rustls_pki_types::CertificateDer;
 
 use super::now;

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-use portcullis::testing::eventually;
-use portcullis::testing::openssl::certificate_pem;
-use portcullis::tls::ocsp::testing::{Ca, Issued};
+use portcullis_certs::ocsp::testing::{Ca, Issued};
+use portcullis_testing::eventually;
+use portcullis_testing::openssl::certificate_pem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};

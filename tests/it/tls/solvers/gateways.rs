@@ -2,8 +2,8 @@
 
 use std::net::{SocketAddr, TcpStream};
 
-use portcullis::testing::client::Client;
-use portcullis::testing::ports;
+use portcullis_testing::client::Client;
+use portcullis_testing::ports;
 
 use super::*;
 use crate::fixtures::manifests::endpoint_slice;

@@ -1,6 +1,6 @@
 //! A solver on an Ingress changes nothing else about its host.
 
-use portcullis::testing::certificates::Authority;
+use portcullis_testing::certificates::Authority;
 
 use super::*;
 use crate::cli::explain::run_against;

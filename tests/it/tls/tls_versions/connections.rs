@@ -3,10 +3,10 @@
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use portcullis::testing::client::Client;
-use portcullis::testing::eventually;
-use portcullis::testing::frames::{FrameClient, GOAWAY, HEADERS};
-use portcullis::testing::wire::Wire;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use portcullis_testing::frames::{FrameClient, GOAWAY, HEADERS};
+use portcullis_testing::wire::Wire;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{CipherSuite, ClientConfig, RootCertStore};
 

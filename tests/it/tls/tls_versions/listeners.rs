@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use portcullis::testing::backend::After;
-use portcullis::testing::eventually;
+use portcullis_testing::backend::After;
+use portcullis_testing::eventually;
 
 use super::*;
 

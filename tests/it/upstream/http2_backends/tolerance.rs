@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use portcullis::testing::eventually;
-use portcullis::testing::frames::{
+use portcullis_testing::eventually;
+use portcullis_testing::frames::{
     ACK, DATA, END_HEADERS, END_STREAM, FrameClient, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, block, frame,
 };

@@ -627,7 +627,3 @@ fn worst_of_listener(mut all: Vec<TlsCheck>) -> Option<TlsCheck> {
     }
     worst(all.into_iter())
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::TlsCheck as Tls;

@@ -290,7 +290,3 @@ pub struct ParentAssessment {
     pub parent: Arc<ParentRef>,
     pub conditions: ConditionList,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::GatewayCondition as Condition;

@@ -161,10 +161,6 @@ impl Drop for PoolShare {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{NamespacePool as Shares, PoolShare as Share, PoolUsage as Held};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -206,7 +206,3 @@ pub fn is_trusted(address: IpAddr, trusted: &[IpNet]) -> bool {
     let address = address.to_canonical();
     trusted.iter().any(|network| network.contains(&address))
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::listed_addresses as claimed_addresses;

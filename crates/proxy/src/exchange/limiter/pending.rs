@@ -178,12 +178,6 @@ impl UsageBatch {
     }
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::{
-    ClientDigest as Digest, ClientUsage as Usage, PendingUsage as Pending, UsageBatch as Batch,
-};
-
 #[cfg(test)]
 mod tests {
     use std::collections::HashSet;

@@ -185,7 +185,3 @@ fn endpoints_at(host: &EndpointHost, addresses: &[SocketAddr]) -> impl Iterator<
         }))
     })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::{DnsState as Resolution, ResolvedAnswer as Answer};

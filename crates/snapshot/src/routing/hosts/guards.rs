@@ -185,11 +185,6 @@ impl Route {
             && self.policy.guards().any(is_own)
     }
 
-    #[doc(hidden)]
-    pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
-        Self::has_own_credentials(self, others)
-    }
-
     /// Returns whether this route has a guard that `serving` lacks, and that covers the variants of
     /// its path which `serving` forwards.
     pub fn guards_variants_at(&self, serving: &Self, clusters: &ClusterMap) -> bool {

@@ -47,10 +47,6 @@ pub fn nginx_spelled_path(written: &str) -> Result<String, PathError> {
     Ok(path)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::nginx_spelled_path as respelled_path;
-
 #[cfg(test)]
 mod tests {
     use super::*;

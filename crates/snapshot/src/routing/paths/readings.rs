@@ -137,10 +137,6 @@ pub fn unescape_reserved(path: &str) -> Option<String> {
     (decoded.len() < path.len()).then_some(decoded)
 }
 
-// Former names.
-#[doc(hidden)]
-pub use self::PathTransform as Step;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

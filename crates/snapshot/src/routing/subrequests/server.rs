@@ -13,7 +13,3 @@ pub enum SubrequestHost {
     /// The host depends on the request. The client can choose it, so it is never looked up in DNS.
     Variable,
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::SubrequestHost as Server;

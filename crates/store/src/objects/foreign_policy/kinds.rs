@@ -159,7 +159,3 @@ fn has_field(element: &Element<'_>, fields: &[&str]) -> bool {
         *value != Element::Null && value.get("enabled") != Some(&Element::Bool(false))
     })
 }
-
-// Former names.
-#[doc(hidden)]
-pub use self::istio_kind as of_istio;

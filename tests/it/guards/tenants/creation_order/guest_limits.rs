@@ -1,7 +1,7 @@
 //! Limits on what a guest's `server-snippet` can override in the settings, a Gateway or the owner's
 //! routes.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{HOOK, OLDER, PLAIN, SNIPPET, Site, YOUNGER, in_login_namespace, open_gateway};
 use crate::fixtures::gateway::Setup;

@@ -2,10 +2,10 @@
 
 use std::net::TcpStream;
 
-use portcullis::testing::backend::Backend;
-use portcullis::testing::certificates::Authority;
-use portcullis::testing::client::Client;
-use portcullis::testing::wire::Wire;
+use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::client::Client;
+use portcullis_testing::wire::Wire;
 
 use super::{
     HOOK, LOGIN_CREATED, OLDER, PLAIN, SNIPPET, Site, YOUNGER, answer, in_login_namespace,

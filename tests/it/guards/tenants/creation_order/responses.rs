@@ -1,6 +1,6 @@
 //! Which block shapes a response: the server, or the route.
 
-use portcullis::testing::backend::Backend;
+use portcullis_testing::backend::Backend;
 
 use super::{OLDER, PLAIN, SNIPPET, Site, YOUNGER, in_login_namespace, open_gateway};
 use crate::fixtures::gateway::Setup;

@@ -1,6 +1,6 @@
 //! Both tools change the weights of one rule, and add rules for the clients that they select.
 
-use portcullis::testing::eventually;
+use portcullis_testing::eventually;
 use serde_json::{Value, json};
 
 use super::{Analysis, HOST, Shop, documented_query};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::HeaderMap;
-use portcullis::testing::grpc::message_of;
+use portcullis_testing::grpc::message_of;
 
 use super::*;
 
