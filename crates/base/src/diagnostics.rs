@@ -267,6 +267,17 @@ pub fn quoted(text: &str) -> String {
     format!("\"{}\"", Short(&without_query(&without_credentials(text))))
 }
 
+/// Returns whether `text` is an IPv4 address or network with a padded number, such as
+/// `198.051.100.0/24`. Some programs read that as octal, so it is invalid, but it looks right.
+pub fn has_leading_zeros(text: &str) -> bool {
+    let numbers: Vec<_> = text.split(['.', '/']).collect();
+    let is_padded = |number: &&str| number.len() > 1 && number.starts_with('0');
+
+    matches!(numbers.len(), 4 | 5)
+        && numbers.iter().all(|number| number.parse::<u8>().is_ok())
+        && numbers.iter().any(is_padded)
+}
+
 /// Hides the query of a URL, which often has a token.
 fn without_query(text: &str) -> Cow<'_, str> {
     match text.split_once('?') {

@@ -5,7 +5,7 @@
 //! if a relayed connection's route requires one.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use proxy_header::{ParseConfig, Protocol, ProxiedAddress, ProxyHeader};
 use tokio::io::AsyncReadExt;
@@ -128,6 +128,11 @@ async fn read_version_1(
 /// # Errors
 /// The header is malformed or describes a protocol other than TCP.
 pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
+    if let Some(line) = header.strip_prefix(b"PROXY TCP") {
+        let addresses = parse_version_1(line).ok_or(ProxyProtocolError::Malformed)?;
+        return Ok(Some(addresses));
+    }
+
     let config = ParseConfig {
         include_tlvs: false,
         ..ParseConfig::default()
@@ -146,6 +151,26 @@ pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
         })),
         Some(_) => Err(ProxyProtocolError::Malformed),
     }
+}
+
+/// Parses what follows `PROXY TCP`. The library requires both addresses to be of the stated family,
+/// but an nginx behind another proxy sends its own address with that of the original client.
+fn parse_version_1(line: &[u8]) -> Option<Proxied> {
+    let line = str::from_utf8(line).ok()?.strip_suffix("\r\n")?;
+    let words: Vec<_> = line.split(' ').collect();
+    let [family, client, destination, client_port, destination_port] = words[..] else {
+        return None;
+    };
+
+    let client = match family {
+        "4" => IpAddr::V4(client.parse().ok()?),
+        "6" => IpAddr::V6(client.parse().ok()?),
+        _ => return None,
+    };
+    Some(Proxied {
+        client: SocketAddr::new(client, client_port.parse().ok()?),
+        destination: SocketAddr::new(destination.parse().ok()?, destination_port.parse().ok()?),
+    })
 }
 
 impl Proxied {
@@ -257,6 +282,13 @@ mod tests {
             (
                 b"PROXY TCP6 2001:db8::1 2001:db8::2 4096 443\r\n".to_vec(),
                 ipv6,
+            ),
+            (
+                b"PROXY TCP6 2001:db8::1 198.51.100.2 4096 443\r\n".to_vec(),
+                Some(Proxied {
+                    client: address("[2001:db8::1]:4096"),
+                    destination: address("198.51.100.2:443"),
+                }),
             ),
             (b"PROXY UNKNOWN\r\n".to_vec(), None),
             (

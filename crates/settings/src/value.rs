@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use portcullis_base::diagnostics::has_leading_zeros;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::outgoing::lookup::loopback_addresses;
@@ -197,9 +198,17 @@ fn read_list<'a, T: SettingScalar>(
 }
 
 fn read<T: SettingScalar>(text: &str, unit: SettingUnit) -> Result<T, InvalidSettingValue> {
-    T::read(text.trim(), unit).ok_or_else(|| InvalidSettingValue {
+    if let Some(value) = T::read(text.trim(), unit) {
+        return Ok(value);
+    }
+
+    let mut expected = T::expected(unit);
+    if has_leading_zeros(text.trim()) {
+        expected.push_str(": remove the leading zeros");
+    }
+    Err(InvalidSettingValue {
         value: T::redacted(text),
-        expected: T::expected(unit),
+        expected,
     })
 }
 

@@ -12,6 +12,7 @@ use portcullis_base::pem;
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
+use super::distinguished_name;
 use super::spiffe::SpiffeId;
 
 /// Builds a client's element of the `x-forwarded-client-cert` header, in Envoy's format. `by` is
@@ -31,11 +32,9 @@ pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option
         ";Cert=\"{}\"",
         utf8_percent_encode(&certificate_pem, NON_ALPHANUMERIC)
     );
-    let _ = write!(
-        text,
-        ";Subject={}",
-        in_quotes(&certificate.subject().to_string())
-    );
+    // The name has its quotes and backslashes escaped already, so Envoy only encloses it.
+    let subject = distinguished_name::text(certificate.subject());
+    let _ = write!(text, ";Subject=\"{subject}\"");
 
     let names = certificate.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
@@ -97,6 +96,9 @@ mod tests {
             .distinguished_name
             .push(DnType::CommonName, r#"Web, "Shop"; A=B \"#);
         params
+            .distinguished_name
+            .push(DnType::OrganizationName, "Jörg");
+        params
             .subject_alt_names
             .push(SanType::URI("spiffe://td/ns/a/sa/b".try_into().unwrap()));
         let certificate = params
@@ -105,7 +107,9 @@ mod tests {
         let value = element(certificate.der(), None).unwrap();
         let text = value.to_str().unwrap();
         assert!(text.starts_with("Hash="), "{text}");
-        assert!(text.contains(r#"Web, \"Shop\"; A=B \\""#), "{text}");
+        // `openssl x509 -subject -nameopt RFC2253` prints the same.
+        let subject = r#";Subject="O=J\C3\B6rg,CN=Web\, \"Shop\"\; A=B \\";"#;
+        assert!(text.contains(subject), "{text}");
         assert!(
             text.ends_with(";DNS=a.test;URI=spiffe://td/ns/a/sa/b"),
             "{text}"

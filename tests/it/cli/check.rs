@@ -117,6 +117,29 @@ fn check_files(files: &[(&str, &[u8])]) -> String {
 }
 
 #[test]
+fn leading_zeros_in_a_network_are_named() {
+    for (network, is_named) in [("198.051.100.000/24", true), ("198.51.100.0/33", false)] {
+        let ingress = Ingress::new("web", "a.example")
+            .path("Prefix", "/", "web")
+            .annotation("whitelist-source-range", &format!("10.0.0.0/8, {network}"));
+        let policy = format!(
+            "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {{name: web}}\n\
+             spec: {{rules: [{{from: [{{source: {{ipBlocks: [{network}]}}}}]}}]}}\n"
+        );
+        let setting = check(&golden().join("classes"), &["--block-cidrs", network]);
+
+        for output in [
+            check_files(&[("web.yaml", ingress.yaml().as_bytes())]),
+            check_files(&[("web.yaml", policy.as_bytes())]),
+            String::from_utf8(setting.stderr).unwrap(),
+        ] {
+            assert!(output.contains(network), "{output}");
+            assert_eq!(output.contains("leading zeros"), is_named, "{output}");
+        }
+    }
+}
+
+#[test]
 fn a_ca_file_is_unused_only_without_a_reference() {
     let root = Authority::new("root").pem();
     let annotated = |name: &str| {

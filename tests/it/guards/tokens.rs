@@ -694,3 +694,63 @@ fn issuers_are_limited_and_cluster_issuer_needs_the_setting() {
         [200, 503, 503]
     );
 }
+
+#[test]
+fn discovery_follows_redirects_only_within_the_origin() {
+    let (backend, other) = (Backend::echo(), Issuer::start());
+    let (keys, elsewhere) = (other.key_set(), format!("{}/keys", other.url));
+
+    // The first segment of the issuer's path says how it redirects.
+    let server = Backend::on_request(move |request: &mut Request, wire: &mut Wire| {
+        let origin = format!("http://{}", request.field("host").unwrap());
+        let (name, rest) = request.target[1..].split_once('/').unwrap();
+        let moved =
+            |to: &str| format!("HTTP/1.1 301 \r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n");
+        let found = |body: &str| {
+            format!(
+                "HTTP/1.1 200 \r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+        };
+        let issuer = format!("{origin}/{name}");
+        let document = json!({"issuer": issuer, "jwks_uri": format!("{issuer}/keys")});
+
+        _ = wire.send(match (name, rest) {
+            ("endless", _) => moved(&request.target),
+            ("absolute", ".well-known/openid-configuration") => {
+                moved(&format!("{issuer}/document"))
+            }
+            (_, ".well-known/openid-configuration") => moved(&format!("/{name}/document")),
+            (_, "document") => found(&document.to_string()),
+            ("foreign", _) => moved(&elsewhere),
+            _ => found(&keys),
+        });
+        After::Close
+    });
+
+    let cases = [
+        ("absolute", 200),
+        ("relative", 200),
+        ("foreign", 503),
+        ("endless", 503),
+    ];
+    let issuer = |name| format!("http://{}/{name}", server.address());
+    let mut setup = Setup::new().service("web", &[backend.address()]);
+    for (name, _) in cases {
+        let ingress = site(name)
+            .own_annotation("jwt-issuer", &issuer(name))
+            .own_annotation("jwt-audiences", "shop");
+        setup = setup.ingress(&ingress);
+    }
+    let gateway = setup.start();
+
+    for (name, expected) in cases {
+        let token = other.token(json!({"iss": issuer(name)}));
+        assert_eq!(
+            ask(&gateway, name, &bearer(&token)).status,
+            expected,
+            "{name}"
+        );
+    }
+    assert!(other.server.requests().is_empty());
+}

@@ -224,7 +224,8 @@ fn parse_list(text: &str) -> Vec<PublishedAddress> {
 fn parse(text: &str) -> PublishedAddress {
     match text.parse::<IpAddr>() {
         Ok(address) => PublishedAddress::Ip(address.to_string()),
-        Err(_) => PublishedAddress::Hostname(text.to_owned()),
+        // An API server rejects a status with capitals or a final dot.
+        Err(_) => PublishedAddress::Hostname(text.trim_end_matches('.').to_ascii_lowercase()),
     }
 }
 
@@ -261,11 +262,7 @@ pub(super) fn service_addresses(service: &Service) -> Vec<PublishedAddress> {
     };
     let kind = spec.type_.as_deref().unwrap_or("ClusterIP");
     if kind == "ExternalName" {
-        return spec
-            .external_name
-            .iter()
-            .map(|name| PublishedAddress::Hostname(name.clone()))
-            .collect();
+        return spec.external_name.iter().map(|name| parse(name)).collect();
     }
 
     let balancer = service
@@ -333,7 +330,7 @@ mod tests {
 
     #[test]
     fn parses_sorted_addresses_without_duplicates() {
-        let list = parse_list("lb.example.com, 203.0.113.9,203.0.113.7,,203.0.113.9,2001:DB8::1");
+        let list = parse_list("LB.example.com., 203.0.113.9,203.0.113.7,,203.0.113.9,2001:DB8::1");
         let ip = |text: &str| PublishedAddress::Ip(text.into());
         let expected = [
             ip("2001:db8::1"),

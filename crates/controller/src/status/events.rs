@@ -331,12 +331,12 @@ async fn create(client: &Client, event: Event) -> EventOutcome {
             404 | 409 => EventOutcome::Done,
             403 if is_terminating(&status) => EventOutcome::Done,
             403 => {
-                tracing::warn!(message = status.message, "Event rejected");
+                tracing::warn!(error = status.message, "Event rejected");
                 EventOutcome::Forbidden(status.message)
             }
             // An invalid Event would be rejected again, so it is not retried.
             422 => {
-                tracing::warn!(message = status.message, "Event rejected");
+                tracing::warn!(error = status.message, "Event rejected");
                 EventOutcome::Done
             }
             _ => EventOutcome::Failed,

@@ -47,7 +47,7 @@ impl Adoption {
             match timeout(REQUEST_TIMEOUT, adoption).await {
                 Ok(Ok(())) => {}
                 Ok(Err(Error::Api(status))) if status.code == 403 => {
-                    tracing::warn!(class = %class.name, message = status.message, "cannot record the Helm release of a GatewayClass");
+                    tracing::warn!(class = %class.name, error = status.message, "cannot record the Helm release of a GatewayClass");
                 }
                 // Unlike a missing permission, other errors are retried in the next pass.
                 Ok(Err(_)) | Err(_) => continue,

@@ -510,18 +510,18 @@ fn log_failure(kind: Kind, name: &ObjectName, error: Error) -> WriteOutcome {
     match status.code {
         // The object was deleted or changed in the meantime, which is normal.
         404 | 409 => {
-            tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
+            tracing::info!(%kind, object = %name, error = status.message, "status left as it is");
             WriteOutcome::Conflict
         }
         403 | 422 => {
-            tracing::warn!(%kind, object = %name, message = status.message, "status refused");
+            tracing::warn!(%kind, object = %name, error = status.message, "status refused");
             match status.code {
                 403 => WriteOutcome::Forbidden(status.message),
                 _ => WriteOutcome::Refused(status.message),
             }
         }
         _ => {
-            tracing::warn!(%kind, object = %name, message = status.message, "status not written");
+            tracing::warn!(%kind, object = %name, error = status.message, "status not written");
             WriteOutcome::Failed
         }
     }

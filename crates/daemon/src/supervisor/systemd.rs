@@ -1,6 +1,12 @@
 //! State notifications to systemd (`sd_notify(3)`, `Type=notify` and `notify-reload`). Without
 //! systemd they have no effect.
 
+use std::ffi::OsStr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::{env, io};
+
 use sd_notify::NotifyState;
 
 /// The state that was sent last.
@@ -52,8 +58,22 @@ impl SystemdNotifier {
     }
 }
 
-fn send_states(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
+fn send_states(states: &[NotifyState<'_>]) {
+    let Some(socket) = env::var_os("NOTIFY_SOCKET") else {
+        return;
+    };
+    if let Err(error) = send_to(&socket, states) {
         tracing::debug!(%error, "cannot notify systemd");
     }
+}
+
+/// `sd_notify::notify` takes the name of an abstract socket, which starts with `@`, for a path.
+fn send_to(socket: &OsStr, states: &[NotifyState<'_>]) -> io::Result<()> {
+    let address = match socket.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(socket)?,
+    };
+    let lines: String = states.iter().map(|state| format!("{state}\n")).collect();
+    UnixDatagram::unbound()?.send_to_addr(lines.as_bytes(), &address)?;
+    Ok(())
 }

@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::ACCEPT;
-use http::{Request, StatusCode};
+use http::header::{ACCEPT, LOCATION};
+use http::{Request, Response, StatusCode};
 use portcullis_base::clock;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_certs::fetch::FetchError;
@@ -19,6 +19,7 @@ use portcullis_tokens::token::{Audiences, Jwt, JwtRejection, JwtRequirements};
 use portcullis_tokens::vendors;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
+use url::Url;
 
 pub use self::client::{ProviderRequestError, send};
 use super::shared::Pipeline;
@@ -29,6 +30,7 @@ use crate::exchange::providers::{
 
 /// How long a request waits for a fetch. After that, it uses the known keys.
 const MAX_WAIT: Duration = Duration::from_secs(5);
+const MAX_REDIRECTS: usize = 3;
 
 /// Why a token was not verified: it is invalid, or its issuer is unavailable.
 #[derive(Debug, thiserror::Error)]
@@ -255,20 +257,39 @@ async fn download(
     }
 }
 
+/// Downloads a document. It follows redirects within the origin, by which Nextcloud, for example,
+/// serves its discovery document.
 async fn get(
     pipeline: &Pipeline,
     provider: &IdentityProvider,
     url: &str,
 ) -> Result<Bytes, ProviderRequestError> {
     let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
-    let request = Request::get(url)
-        .header(ACCEPT, accepted)
-        .body(Bytes::new())
-        .map_err(|_| FetchError::Url)?;
-    let response = send(&pipeline.upstream, provider, request).await?;
+    let mut url = url.to_owned();
+    for _ in 0..=MAX_REDIRECTS {
+        let request = Request::get(&url)
+            .header(ACCEPT, accepted)
+            .body(Bytes::new())
+            .map_err(|_| FetchError::Url)?;
+        let response = send(&pipeline.upstream, provider, request).await?;
 
-    match response.status() {
-        StatusCode::OK => Ok(response.into_body()),
-        status => Err(FetchError::from(ExchangeError::Status(status)).into()),
+        let status = response.status();
+        if status == StatusCode::OK {
+            return Ok(response.into_body());
+        }
+        if !status.is_redirection() {
+            return Err(FetchError::from(ExchangeError::Status(status)).into());
+        }
+        url = redirect_within_origin(&url, &response).ok_or(ProviderRequestError::Redirect)?;
     }
+    Err(ProviderRequestError::Redirect)
+}
+
+/// Returns the target of a redirect, unless it leads to another server or scheme, which the
+/// configuration does not trust with the keys.
+fn redirect_within_origin(url: &str, response: &Response<Bytes>) -> Option<String> {
+    let url = Url::parse(url).ok()?;
+    let location = response.headers().get(LOCATION)?.to_str().ok()?;
+    let target = url.join(location).ok()?;
+    (target.origin() == url.origin()).then(|| target.into())
 }

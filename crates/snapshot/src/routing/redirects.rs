@@ -1,6 +1,7 @@
 //! Redirects of a route: a status, and a location with variables.
 
 use http::{StatusCode, Uri};
+use percent_encoding::{AsciiSet, utf8_percent_encode};
 use portcullis_snippets::request_text::{RequestText, RequestValues, split_name};
 
 use super::path_change::PathChange;
@@ -157,6 +158,9 @@ impl LocationTemplate {
 
     /// Like `parse`, but also accepts the variables that snippets assign.
     pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, LocationError> {
+        // People copy URLs as browsers display them (RFC 3987, section 3.1).
+        let text = &utf8_percent_encode(text, &AsciiSet::EMPTY).to_string();
+
         let allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
         let mut parts = text.split('$');
         let start = parts.next().into_iter();
@@ -491,6 +495,11 @@ mod tests {
             ("https://$http_host/", false, "https://shop.test:8443/"),
             ("/new?x=1#y", false, "https://shop.test:8443/new?x=1#y"),
             ("/new", true, "/new"),
+            (
+                "https://new.test/über$uri",
+                true,
+                "https://new.test/%C3%BCber/a/b",
+            ),
             ("/old$uri", true, "/old/a/b"),
         ] {
             assert_eq!(filled(text, relative), expected, "{text}");

@@ -47,7 +47,8 @@ const MEDIA_TYPE: ValueReader<HeaderValue> = ValueReader {
             .split_once('/')
             .ok_or(InvalidValue::Value)?;
         readers::token(kind).and(readers::token(subtype))?;
-        value.text.parse().map_err(|_| InvalidValue::Value)
+        // `parse` accepts only ASCII, but a quoted parameter may have any text.
+        HeaderValue::from_bytes(value.text.as_bytes()).map_err(|_| InvalidValue::Value)
     },
 };
 

@@ -1,7 +1,9 @@
 //! The table row that defines an annotation: its documentation, parser, effect and handling of
 //! invalid values.
 
-use portcullis_base::diagnostics::{Effect, Finding, NginxPart, Reason, Repair, quoted};
+use portcullis_base::diagnostics::{
+    Effect, Finding, NginxPart, Reason, Repair, has_leading_zeros, quoted,
+};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::regex::RegexError;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
@@ -277,6 +279,10 @@ impl Annotation {
         };
         let detail = format!("{expected}; {} is {invalid}.", quoted(text));
         let mut finding = Finding::error(Reason::InvalidAnnotation, detail);
+
+        if has_leading_zeros(text) {
+            finding.detail.add_sentence("Remove the leading zeros.");
+        }
 
         // These errors already explain what is wrong.
         if matches!(invalid, InvalidValue::Refused(_) | InvalidValue::Regex(_)) {

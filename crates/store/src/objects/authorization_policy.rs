@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use http::HeaderName;
 use ipnet::IpNet;
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Reason, has_leading_zeros};
 use portcullis_settings::value::{SettingScalar, SettingUnit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
@@ -691,6 +691,10 @@ fn network(text: &str) -> Result<IpNet, &'static str> {
         && !zone.contains('/')
     {
         return Ok(IpAddr::V6(address).into());
+    }
+
+    if has_leading_zeros(text) {
+        return Err("is not an IP address or CIDR block: remove the leading zeros");
     }
 
     let address = text.parse::<IpAddr>().map(IpNet::from);

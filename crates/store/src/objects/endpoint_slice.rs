@@ -4,7 +4,12 @@ use std::net::IpAddr;
 
 use super::service::{decode_protocol, optional_text};
 use super::{DecodeObject, Diagnostics, Field, Metadata, PortProtocol};
-use portcullis_base::diagnostics::Reason;
+use portcullis_base::diagnostics::{Effect, Finding, Reason};
+
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+const NO_SERVICE: &str = "the EndpointSlice has no label kubernetes.io/service-name and is ignored";
+const NO_ADDRESSES: &str = "only the address types IPv4 and IPv6 are supported; for a host name, \
+                            use a Service of type ExternalName";
 
 /// `discovery.k8s.io/v1 EndpointSlice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,22 +56,17 @@ impl DecodeObject for EndpointSlice {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        // A slice of another type, such as FQDN, is unusable and adds no endpoints. If an earlier
-        // version had IP addresses, they keep getting requests.
         if let Some(field) = object.get("addressType")
             && !matches!(field.text(diagnostics)?, "IPv4" | "IPv6")
         {
-            let message = "only the address types IPv4 and IPv6 are supported; for a host name, \
-                           use a Service of type ExternalName";
-            diagnostics.error(&field, Reason::UnsupportedAddressType, message);
+            diagnostics.error(&field, Reason::UnsupportedAddressType, NO_ADDRESSES);
             return None;
         }
 
         // A slice without the label is still returned, so that it replaces a version that had it.
         let service = metadata.labels.get(SERVICE_NAME).cloned();
         if service.is_none() {
-            let message = format!("the EndpointSlice has no label {SERVICE_NAME} and is ignored");
-            diagnostics.ignored(object, Reason::NoService, message);
+            diagnostics.ignored(object, Reason::NoService, NO_SERVICE);
         }
 
         let ports = object.list_of("ports", diagnostics, EndpointPort::decode);
@@ -80,7 +80,31 @@ impl DecodeObject for EndpointSlice {
     }
 }
 
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
+impl EndpointSlice {
+    /// Returns why a slice in a cluster is meant for another program, if it is. Multi-cluster
+    /// services leave out the label (KEP-1645), and other gateways read host names. kube-proxy
+    /// skips both.
+    pub(super) fn why_foreign(metadata: &Metadata, object: &Field<'_>) -> Option<Finding> {
+        let (reason, message) = if !metadata.labels.contains_key(SERVICE_NAME) {
+            (Reason::NoService, NO_SERVICE)
+        } else if object.element().text_at(["addressType"]) == Some("FQDN") {
+            (Reason::UnsupportedAddressType, NO_ADDRESSES)
+        } else {
+            return None;
+        };
+        Some(Finding::info(reason, message.to_owned()).with_effect(Effect::Ignored))
+    }
+
+    /// Returns a slice that belongs to no Service.
+    pub(super) fn unused(metadata: Metadata) -> Self {
+        Self {
+            metadata,
+            service: None,
+            ports: Vec::new(),
+            endpoints: Vec::new(),
+        }
+    }
+}
 
 impl EndpointPort {
     /// Returns `None` for an invalid port, or a protocol other than TCP and UDP.

@@ -472,7 +472,7 @@ impl Diagnostics {
         self.list.len() < MAX_PER_DOCUMENT
     }
 
-    fn add(&mut self, field: &Field<'_>, finding: Finding) {
+    pub(super) fn add(&mut self, field: &Field<'_>, finding: Finding) {
         if self.has_room() {
             self.list
                 .push(finding.located(self.object.clone(), field.to_string()));

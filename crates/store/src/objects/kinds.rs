@@ -7,8 +7,8 @@ use super::field::DiagnosticsMark;
 use super::mistakes::Mistakes;
 use super::schema;
 use super::{
-    Coverage, Diagnostics, DocumentExtent, Element, Field, Kind, Metadata, Object, entries,
-    near_misses, written_hosts,
+    Coverage, Diagnostics, DocumentExtent, Element, EndpointSlice, Field, Kind, Metadata, Object,
+    entries, near_misses, written_hosts,
 };
 
 /// The result of decoding one document.
@@ -191,6 +191,15 @@ impl TypedDocument<'_> {
             && super::metadata::has_unreadable_annotations(&root, diagnostics)
         {
             return None;
+        }
+
+        // In a folder, the same slice is a mistake, because only the gateway reads it there.
+        if kind == Kind::EndpointSlice
+            && self.provenance == Provenance::ApiServer
+            && let Some(finding) = EndpointSlice::why_foreign(&metadata, &root)
+        {
+            diagnostics.add(&root, finding);
+            return Some(Object::EndpointSlice(EndpointSlice::unused(metadata)));
         }
 
         let object = Object::decode_as(kind, metadata, &root, diagnostics)?;

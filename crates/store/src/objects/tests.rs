@@ -186,15 +186,7 @@ fn invalid_objects_are_identified_by_name() {
     };
     let mut beta = ingress(json!({"rules": [{"host": "a.test"}]}));
     beta["apiVersion"] = json!("networking.k8s.io/v1beta1");
-    let slice = json!({
-        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "FQDN",
-        "metadata": {"name": "web", "namespace": "shop"},
-    });
-    for (value, field) in [
-        (beta, "apiVersion"),
-        (ingress(json!(null)), ""),
-        (slice, "addressType"),
-    ] {
+    for (value, field) in [(beta, "apiVersion"), (ingress(json!(null)), "")] {
         let (object, diagnostics) = decode(value);
         let [diagnostic] = &diagnostics[..] else {
             panic!("{diagnostics:?}")

@@ -128,7 +128,7 @@ fn escapes_separators_in_subjects() {
         "without a certificate of its own the gateway has no name: {element}"
     );
     assert!(
-        element.contains(r#";Subject="CN=Web, \"Shop\"; A=B \\";URI=spiffe://"#),
+        element.contains(r#";Subject="CN=Web\, \"Shop\"\; A=B \\";URI=spiffe://"#),
         "{element}"
     );
 }

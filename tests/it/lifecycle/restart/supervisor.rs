@@ -4,7 +4,8 @@
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixDatagram;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 
 use portcullis_testing::{TEST_TIMEOUT, eventually, ports};
@@ -174,8 +175,10 @@ fn systemd_datagram_socket_is_reported_but_not_fatal() {
 #[test]
 fn systemd_reload_ends_even_if_the_new_program_fails() {
     let plan = Plan::new(backend::start()).with_program();
-    let socket = plan.launcher.folder.path("notify");
-    let systemd = UnixDatagram::bind(&socket).unwrap();
+    // Some container managers pass an abstract socket.
+    let name = plan.launcher.folder.path("notify").display().to_string();
+    let address = SocketAddr::from_abstract_name(&name).unwrap();
+    let systemd = UnixDatagram::bind_addr(&address).unwrap();
     systemd.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let next_state = || {
         let mut buffer = [0; 200];
@@ -187,7 +190,7 @@ fn systemd_reload_ends_even_if_the_new_program_fails() {
             .to_owned()
     };
     let mut command = plan.command();
-    command.env("NOTIFY_SOCKET", &socket);
+    command.env("NOTIFY_SOCKET", format!("@{name}"));
     let gateway = plan.start_as(command);
     assert_eq!(next_state(), "READY=1");
 

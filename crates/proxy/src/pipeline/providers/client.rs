@@ -36,6 +36,8 @@ pub enum ProviderRequestError {
          gateway"
     )]
     Guarded,
+    #[error("the server redirects to another origin, or too often: configure the final URL")]
+    Redirect,
     #[error(transparent)]
     Fetch(#[from] FetchError),
     #[error(transparent)]

@@ -1,5 +1,7 @@
 //! Services, EndpointSlices and Pods.
 
+use portcullis_base::diagnostics::Severity;
+
 use super::*;
 
 #[test]
@@ -132,6 +134,42 @@ fn endpoint_slices() {
     let (it, diagnostics) = slice("FQDN", json!([{"addresses": ["a.test"]}]));
     assert!(it.is_none());
     assert_eq!(diagnostics, ["UnsupportedAddressType addressType"]);
+}
+
+#[test]
+fn slices_of_other_programs_in_a_cluster_cause_no_warning() {
+    for (label, address_type, address) in [
+        ("kubernetes.io/service-name", "FQDN", "db.example.com"),
+        (
+            "multicluster.kubernetes.io/service-name",
+            "IPv4",
+            "10.2.2.2",
+        ),
+    ] {
+        let value = json!({
+            "metadata": {"name": "web-1", "namespace": "shop", "labels": {label: "web"}},
+            "addressType": address_type, "endpoints": [{"addresses": [address]}],
+        });
+        let mut diagnostics = Diagnostics::new();
+        let decoded = Object::decode_from(
+            Provenance::ApiServer,
+            "discovery.k8s.io/v1",
+            "EndpointSlice",
+            &Element::deserialize(&value).unwrap(),
+            &mut diagnostics,
+        );
+
+        let DecodedDocument::Valid(Object::EndpointSlice(slice)) = decoded else {
+            panic!("{value} is refused")
+        };
+        assert_eq!(slice.service, None);
+        let severities: Vec<_> = diagnostics
+            .into_list()
+            .iter()
+            .map(|found| found.severity)
+            .collect();
+        assert_eq!(severities, [Severity::Info], "{value}");
+    }
 }
 
 #[test]

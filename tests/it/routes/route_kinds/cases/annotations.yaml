@@ -30,8 +30,8 @@ cases:
     instead: RequestRedirect
     steps: [{host: www.<host>, has: [status 308]}]
   fixed-response:
-    with: {fixed-response-status: "418", fixed-response-body: tea, fixed-response-content-type: text/tea}
-    steps: [{has: [status 418, body tea, "< content-type: text/tea"]}]
+    with: {fixed-response-status: "418", fixed-response-body: tea, fixed-response-content-type: 'text/tea; name="grün"'}
+    steps: [{has: [status 418, body tea, '< content-type: text/tea; name="grün"']}]
 
   # Paths, hosts and rewriting
   use-regex:
