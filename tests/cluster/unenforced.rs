@@ -138,7 +138,10 @@ fn targets_fail_closed_from_the_start_and_during_outages() {
 fn later_kinds_are_found_and_a_missing_permission_is_reported() {
     let (plane, _backend) = plane_with(&["wiki"]);
     apply_edited_rbac(&plane, "shop", |_| {});
-    let start = || Gateway::start(&kubeconfig(&plane, "shop"), &["--strict-guards=false"]);
+    let start = || {
+        let lenient = [("PORTCULLIS_STRICT_GUARDS", "false")];
+        Gateway::start_with_variables(&kubeconfig(&plane, "shop"), &lenient, &[])
+    };
     let unwatched = |gateway: &Gateway| -> String {
         let all = gateway.general_diagnostics().into_iter();
         all.filter(|(_, reason, _)| reason == "NotWatched")

@@ -2,6 +2,9 @@
 //! route names.
 
 pub const GOOGLE: &str = "https://accounts.google.com";
+/// The tenant of all personal Microsoft accounts.
+const ENTRA_PERSONAL_ACCOUNTS: &str =
+    "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0";
 /// The placeholder in Entra ID's multi-tenant issuer. In a token's `iss`, it is replaced with the
 /// `tid` claim.
 const TENANT: &str = "{tenantid}";
@@ -44,6 +47,7 @@ pub fn identifying_claims_if_shared(issuer: &str) -> Option<(&'static str, &'sta
              oidc.circleci.com/vcs-origin",
         ),
         "https://oidc.vercel.com" => ("owner_id = ID", "owner owner_id project_id"),
+        ENTRA_PERSONAL_ACCOUNTS => ("oid = ID", "oid email"),
         GOOGLE | "accounts.google.com" => (
             "email = ACCOUNT@PROJECT.iam.gserviceaccount.com",
             "email hd azp google.compute_engine.project_id google.compute_engine.project_number",

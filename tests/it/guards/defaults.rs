@@ -157,6 +157,53 @@ fn a_location_keeps_the_key_of_its_ingress() {
 }
 
 #[test]
+fn a_location_loses_passwords_and_address_lists_only_with_the_prefix_of_ingress_nginx() {
+    let web = Backend::echo();
+    let snippet =
+        |name| format!("location /{name}/inner {{ proxy_pass http://web.default.svc:80; }}");
+    let guarded = |name: &'static str, key, value| {
+        let ingress = rule(name, &format!("/{name}")).own_annotation(key, value);
+        match name {
+            "nginx" => ingress.annotation("server-snippet", &snippet(name)),
+            _ => ingress.own_annotation("server-snippet", &snippet(name)),
+        }
+    };
+    let any = guarded("any", "auth-secret", "users")
+        .own_annotation("allowlist-source-range", "127.0.0.0/8")
+        .own_annotation("satisfy", "any");
+    let gateway = setup(&web)
+        .ingress(&guarded("password", "auth-secret", "users"))
+        .ingress(&guarded("list", "allowlist-source-range", "10.0.0.0/8"))
+        .ingress(&guarded("nginx", "auth-secret", "users"))
+        .ingress(&any)
+        .start();
+
+    for (name, expected) in [
+        ("password", 401),
+        ("list", 403),
+        ("any", 200),
+        ("nginx", 200),
+    ] {
+        assert_eq!(
+            status(&gateway, &format!("/{name}/inner"), ""),
+            expected,
+            "{name}"
+        );
+    }
+    let password = format!("Authorization: {PASSWORD}\r\n");
+    assert_eq!(status(&gateway, "/password/inner", &password), 200);
+
+    let reasons = gateway.reasons();
+    let outranked = reasons.iter().filter(|reason| *reason == "GuardOutranked");
+    assert_eq!(
+        outranked.count(),
+        1,
+        "{}",
+        gateway.admin("/api/v1/diagnostics")
+    );
+}
+
+#[test]
 fn a_guard_that_nothing_enforces_closes_its_routes() {
     const TRAEFIK: &str = "traefik.ingress.kubernetes.io/router.middlewares: auth";
     let web = Backend::echo();
@@ -166,6 +213,8 @@ fn a_guard_that_nothing_enforces_closes_its_routes() {
     for (annotations, expected) in [
         ("portcullis.dev/allowlist-source-range: ''", [503, 503]),
         ("portcullis.dev/members-only: 'true'", [503, 503]),
+        ("nginx.org/location-snippets: 'deny all;'", [503, 200]),
+        ("nginx.org/location-snippets: 'gzip on;'", [200, 200]),
         ("portcullis.dev/proxy-body-sise: 1m", [200, 200]),
         (
             "nginx.ingress.kubernetes.io/whitelist-source-range: ''",
@@ -291,17 +340,20 @@ fn a_ca_verifies_the_auth_service_and_the_backend() {
 #[test]
 fn a_shared_issuer_needs_a_rule_that_names_its_clients() {
     let web = Backend::echo();
-    let github = |name: &str| {
+    let with_issuer = |name: &str, issuer| {
         rule(name, &format!("/{name}"))
-            .own_annotation("jwt-issuer", "https://token.actions.githubusercontent.com")
+            .own_annotation("jwt-issuer", issuer)
             .own_annotation("jwt-audiences", "shop")
             .own_annotation("jwt-jwks-secret", "jwks")
     };
+    let github = |name| with_issuer(name, "https://token.actions.githubusercontent.com");
+    let microsoft = "https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0";
     let gateway = setup(&web)
         .manifest(secret(
             "jwks",
             json!({"jwks.json": Issuer::start().key_set()}),
         ))
+        .ingress(&with_issuer("personal", microsoft))
         .ingress(&github("anyone"))
         .ingress(&github("claim").own_annotation("jwt-required-claims", "repository"))
         .ingress(&github("branch").own_annotation("jwt-required-claims", "ref = refs/heads/main"))
@@ -311,6 +363,7 @@ fn a_shared_issuer_needs_a_rule_that_names_its_clients() {
         ["/anyone", "/claim", "/branch", "/ours"].map(|path| status(&gateway, path, "")),
         [503, 503, 503, 401]
     );
+    assert_eq!(status(&gateway, "/personal", ""), 503);
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'sta
     }
     if route.policy.location_guards.is_some() {
         found.push(
-            "the locations in server-snippet require the API key, token or login of their object. \
+            "the locations in server-snippet require the guards of their object. \
              Move a public location to an object without them",
         );
     }

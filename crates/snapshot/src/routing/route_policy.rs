@@ -218,12 +218,14 @@ pub enum VariantScope {
     AnyService,
 }
 
-/// The key, token and login that a `location` in a `server-snippet` keeps from its object.
+/// The guards that a `location` in a `server-snippet` keeps from its object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocationGuards {
     pub path: LocationPath,
     pub owner: ObjectName,
     pub authentication: Authentication,
+    pub sources: Option<Arc<SourceRanges>>,
+    pub satisfy: Satisfy,
 }
 
 /// When plain HTTP is answered with a redirect to HTTPS.

@@ -19,7 +19,7 @@ const DENYLIST: &str = "denylist-source-range";
 
 /// Key prefixes, each with a list of words. The annotation may restrict access if its value
 /// contains one of the words, or if the list is empty.
-const RESTRICTING: [(&str, &[&str]); 21] = [
+const RESTRICTING: [(&str, &[&str]); 25] = [
     (
         "alb.ingress.kubernetes.io/mutual-authentication",
         &["verify"],
@@ -29,6 +29,8 @@ const RESTRICTING: [(&str, &[&str]); 21] = [
     ("appgw.ingress.kubernetes.io/use-private-ip", &[]),
     ("appprotect.f5.com/app-protect-enable", &[]),
     ("appprotectdos.f5.com/", &[]),
+    ("haproxy-ingress.github.io/config-", SNIPPET_GUARDS),
+    ("haproxy.org/backend-config-snippet", SNIPPET_GUARDS),
     ("ingress.pomerium.io/allow_any_authenticated_user", &[]),
     ("ingress.pomerium.io/allowed_", &[]),
     ("ingress.pomerium.io/policy", &[]),
@@ -39,7 +41,9 @@ const RESTRICTING: [(&str, &[&str]); 21] = [
     (KONG_PLUGINS, &[]),
     ("nginx.com/jwt-key", &[]),
     ("nginx.com/policies", &[]),
+    ("nginx.org/location-snippets", SNIPPET_GUARDS),
     ("nginx.org/policies", &[]),
+    ("nginx.org/server-snippets", SNIPPET_GUARDS),
     ("traefik.ingress.kubernetes.io/router.middlewares", &[]),
     ("zalando.org/skipper-filter", SKIPPER_FILTERS),
     (
@@ -47,6 +51,19 @@ const RESTRICTING: [(&str, &[&str]); 21] = [
         &["clientip", "jwt", "source"],
     ),
     ("zalando.org/skipper-routes", SKIPPER_FILTERS),
+];
+/// The trailing spaces keep values such as `X-Frame-Options DENY;` from matching.
+const SNIPPET_GUARDS: &[&str] = &[
+    "auth_basic ",
+    "auth_jwt ",
+    "auth_request ",
+    "deny ",
+    "internal;",
+    "request auth",
+    "request deny",
+    "request reject",
+    "return 40",
+    "ssl_verify_client ",
 ];
 const SKIPPER_FILTERS: &[&str] = &[
     "auth",

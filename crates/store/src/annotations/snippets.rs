@@ -26,9 +26,10 @@ const EXPECTS: &str = "a list of supported nginx directives";
 /// A snippet with the name of its object.
 type OwnedSnippet = (Snippet, ObjectName);
 
-const SERVER_SNIPPET: ValueReader<OwnedSnippet> = ValueReader {
+/// Also returns whether the annotation has Portcullis's own prefix.
+const SERVER_SNIPPET: ValueReader<(OwnedSnippet, bool)> = ValueReader {
     expects: EXPECTS,
-    read: |value| parse(value, BlockContext::Server),
+    read: |value| Ok((parse(value, BlockContext::Server)?, value.is_own)),
 };
 const ROUTE_SNIPPET: ValueReader<OwnedSnippet> = ValueReader {
     expects: EXPECTS,
@@ -188,8 +189,9 @@ fn record_references(
 
 /// Applies a `server-snippet`. Each route's location has its own limits and timeouts, so the
 /// server's values only apply to the locations in the snippet.
-fn apply_server_snippet(stated: &mut Stated, owned: OwnedSnippet) {
+fn apply_server_snippet(stated: &mut Stated, (owned, is_own): (OwnedSnippet, bool)) {
     record_references("server-snippet", &owned, stated);
+    stated.host.locations_keep_all_guards = is_own;
 
     // The gRPC directives apply too, because other Ingresses on the host can have gRPC backends.
     let (snippet, owner) = owned;

@@ -302,6 +302,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     HostEffects {
         refusal: host.refusal.or(dropped_snippet),
         snippet: None,
+        locations_keep_all_guards: false,
         variables: Box::default(),
         backend_tls: None,
         client_certificates,

@@ -9,7 +9,7 @@ use portcullis_base::diagnostics::{Reason, has_leading_zeros};
 use portcullis_settings::value::{SettingScalar, SettingUnit};
 use portcullis_snapshot::mesh::policies::PathTemplate;
 
-use super::principal::{SPIFFE_SCHEME, is_possible_principal};
+use super::principal::{SPIFFE_SCHEME, is_possible_name, is_possible_principal};
 use super::reference_grant::{Referent, decode_referent};
 use super::{DecodeObject, Diagnostics, Element, Field, Metadata, quoted, selector};
 
@@ -292,10 +292,15 @@ impl PolicyAction {
 
     /// Returns whether `clause` is meant to deny a principal that no client can have.
     pub fn lacks_principal_to_deny(self, clause: &PolicyClause) -> bool {
-        let ClauseValues::Principals(texts) = &clause.values else {
-            return false;
+        let are_possible = match &clause.values {
+            ClauseValues::Principals(texts) => texts.iter().all(|text| is_possible_principal(text)),
+            ClauseValues::Namespaces(texts) => texts.iter().all(|text| is_possible_name(text)),
+            ClauseValues::ServiceAccounts(accounts) => accounts
+                .iter()
+                .all(|(namespace, name)| is_possible_name(namespace) && is_possible_name(name)),
+            _ => true,
         };
-        self.denies_if(clause.negated) && !texts.iter().all(|text| is_possible_principal(text))
+        self.denies_if(clause.negated) && !are_possible
     }
 
     /// Decodes `spec.action`, whose default is ALLOW, and checks that `provider` agrees with it.
@@ -355,40 +360,16 @@ fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     false
 }
 
-/// Warns about principals that match no client. It is only a warning because Istio accepts them,
-/// and an error would make a DENY policy deny everything at ztunnel.
+/// Warns about sources that match no client. It is only a warning because Istio accepts them, and
+/// an error would make a DENY policy deny everything at ztunnel.
 fn warn_about_principals(spec: &Field<'_>, action: PolicyAction, diagnostics: &mut Diagnostics) {
     let mut warnings = 0;
-    let mut check = |principals: Field<'_>, negated: bool| {
-        for item in principals.items_or_none() {
-            let Element::String(text) = item.element() else {
-                continue;
-            };
-            let bare = text.strip_prefix(SPIFFE_SCHEME).unwrap_or(text);
-            let (reason, message) = if action.denies_if(negated) && !is_possible_principal(bare) {
-                let message = format!(
-                    "no client can have the principal {}, so the gateway denies all that the rule \
-                     could cover: write TRUST-DOMAIN/ns/NAMESPACE/sa/NAME, with * only at its \
-                     start or end",
-                    quoted(text)
-                );
-                (Reason::ImpossiblePrincipal, message)
-            } else if let Some((_, principal)) = text.rsplit_once(SPIFFE_SCHEME) {
-                let result = if action.denies_if(negated) {
-                    "only works here, not in Istio"
-                } else {
-                    "never matches"
-                };
-                let message = format!(
-                    "a principal with {SPIFFE_SCHEME} {result}: write {}",
-                    quoted(principal)
-                );
-                (Reason::InvalidPrincipal, message)
-            } else {
-                continue;
-            };
-
-            if warnings < MAX_PRINCIPAL_WARNINGS {
+    let mut check = |list: Field<'_>, attribute: Attribute, negated: bool| {
+        for item in list.items_or_none() {
+            if let Element::String(text) = item.element()
+                && let Some((reason, message)) = attribute.warning(text, action.denies_if(negated))
+                && warnings < MAX_PRINCIPAL_WARNINGS
+            {
                 diagnostics.warning(&item, reason, message);
                 warnings += 1;
             }
@@ -398,13 +379,15 @@ fn warn_about_principals(spec: &Field<'_>, action: PolicyAction, diagnostics: &m
     for rule in spec.member("rules").items_or_none() {
         for entry in rule.member("from").items_or_none() {
             let source = entry.member("source");
-            check(source.member("principals"), false);
-            check(source.member("notPrincipals"), true);
+            for &(positive, negative, attribute) in FROM.fields {
+                check(source.member(positive), attribute, false);
+                check(source.member(negative), attribute, true);
+            }
         }
         for entry in rule.member("when").items_or_none() {
-            if entry.element().get_str("key") == Some("source.principal") {
-                check(entry.member("values"), false);
-                check(entry.member("notValues"), true);
+            if let Some(attribute) = entry.element().get_str("key").and_then(when_attribute) {
+                check(entry.member("values"), attribute, false);
+                check(entry.member("notValues"), attribute, true);
             }
         }
     }
@@ -622,6 +605,49 @@ impl Attribute {
                 ClauseValues::Http(name.into(), values.unwrap_or(HttpValues::Unsupported))
             }
         })
+    }
+
+    /// Returns why the value `text` matches no client. `denies` is the effect of a match.
+    fn warning(self, text: &str, denies: bool) -> Option<(Reason, String)> {
+        let bare = text.strip_prefix(SPIFFE_SCHEME).unwrap_or(text);
+        let (is_possible, what, form) = match self {
+            Self::Principal => (
+                is_possible_principal(bare),
+                "principal",
+                "TRUST-DOMAIN/ns/NAMESPACE/sa/NAME, with * only at its start or end",
+            ),
+            Self::Namespace => (is_possible_name(text), "namespace", "one name in each item"),
+            Self::ServiceAccount => (
+                text.split('/')
+                    .all(|name| name.is_empty() || is_possible_name(name)),
+                "ServiceAccount",
+                "NAME or NAMESPACE/NAME",
+            ),
+            _ => return None,
+        };
+        if denies && !is_possible {
+            let message = format!(
+                "no client can have the {what} {}, so the gateway denies all that the rule could \
+                 cover: write {form}",
+                quoted(text)
+            );
+            return Some((Reason::ImpossiblePrincipal, message));
+        }
+
+        if self != Self::Principal {
+            return None;
+        }
+        let (_, principal) = text.rsplit_once(SPIFFE_SCHEME)?;
+        let result = if denies {
+            "only works here, not in Istio"
+        } else {
+            "never matches"
+        };
+        let message = format!(
+            "a principal with {SPIFFE_SCHEME} {result}: write {}",
+            quoted(principal)
+        );
+        Some((Reason::InvalidPrincipal, message))
     }
 
     /// Returns `None` if a waypoint cannot evaluate the attribute or one of its values.

@@ -39,6 +39,12 @@ pub fn is_possible_principal(pattern: &str) -> bool {
     SpiffeId::parse(&format!("{SPIFFE_SCHEME}{}", candidate.trim_matches('/'))).is_ok()
 }
 
+/// Returns whether some client can have a namespace or a ServiceAccount that matches `pattern`.
+pub fn is_possible_name(pattern: &str) -> bool {
+    let name = pattern.replace('*', "a");
+    is_possible_principal(&format!("domain/ns/{name}/sa/name"))
+}
+
 /// Returns the segment that a wildcard next to `partial` can stand for.
 fn complete<'a>(example: &'a str, fits: impl Fn(&str) -> bool, partial: &'a str) -> &'a str {
     if fits(example) { example } else { partial }
@@ -66,6 +72,16 @@ mod tests {
             assert!(!is_possible_principal(pattern), "{pattern}");
         }
         assert!(is_possible_principal("cluster.*/ns/batch/sa/job"));
+    }
+
+    #[test]
+    fn impossible_names_are_recognized() {
+        for pattern in ["batch,shop", "batch:job", "batch shop", "ns/batch"] {
+            assert!(!is_possible_name(pattern), "{pattern}");
+        }
+        for pattern in ["batch", "*", "team-*", "*-dev", "job.v2"] {
+            assert!(is_possible_name(pattern), "{pattern}");
+        }
     }
 
     #[test]

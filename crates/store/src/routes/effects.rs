@@ -296,6 +296,9 @@ pub struct HostEffects {
     pub refusal: Option<FailClosedCause>,
     /// `server-snippet`.
     pub snippet: Option<Arc<Snippet>>,
+    /// The snippet's locations also keep the password, `auth-url` and address lists, which they
+    /// lose in ingress-nginx.
+    pub locations_keep_all_guards: bool,
     /// The variables that the snippet assigns, even if it is refused.
     pub variables: Box<[Box<str>]>,
     /// `proxy_ssl_*` in the snippet.

@@ -107,11 +107,20 @@ impl<'a> Winner<'a> {
             return rules.any(|rule| is_as_strict(rule, wanted));
         }
 
-        if let (Via::Location(_, location), Guard::Authentication(rule)) = (&self.via, guard)
+        if let Via::Location(_, location) = &self.via
             && let Some(kept) = self.route.policy.guards_of_location(&location.path)
-            && kept.authentication.rules().contains(rule)
         {
-            return true;
+            let is_kept = match guard {
+                Guard::Authentication(rule) => kept.authentication.rules().contains(rule),
+                Guard::Addresses(sources) => kept.sources.as_deref() == Some(sources),
+                Guard::AnyOf(rules, sources) => {
+                    kept.authentication.rules() == rules && kept.sources.as_deref() == sources
+                }
+                _ => false,
+            };
+            if is_kept {
+                return true;
+            }
         }
 
         let own = match self.via {

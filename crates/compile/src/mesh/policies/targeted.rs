@@ -308,10 +308,9 @@ impl Compiler<'_> {
                 RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect)
             }),
             HttpValues::Methods(texts) => {
-                // Frameworks run the GET handler for HEAD, so denying GET must deny HEAD too.
                 let mut texts = texts.to_vec();
-                if effect == MatchEffect::Denies && texts.iter().any(|text| text == "GET") {
-                    texts.push("HEAD".into());
+                if effect == MatchEffect::Denies {
+                    add_methods_to_deny(&mut texts);
                 }
                 request_values(&texts, |text| RequestMatch::Method(string_match(text)))
             }
@@ -348,6 +347,22 @@ fn request_values(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> A
     AttributeValues::Request(texts.iter().map(|text| compile(text)).collect())
 }
 
+/// Adds the methods that a rule must also deny to have its effect.
+fn add_methods_to_deny(methods: &mut Vec<String>) {
+    // Methods are case-sensitive, so `get` alone would deny nothing that clients send.
+    for method in methods.clone() {
+        let capitals = method.to_ascii_uppercase();
+        if capitals != method {
+            methods.push(capitals);
+        }
+    }
+
+    // Frameworks run the GET handler for HEAD.
+    if methods.iter().any(|method| method == "GET") {
+        methods.push("HEAD".into());
+    }
+}
+
 /// Compiles a path pattern. Requests are compared with normalized escapes, so a pattern such as
 /// `/caf%c3%a9*` is normalized too. Its segments are left alone: without its empty segment, `//*`
 /// would match every path.
@@ -361,7 +376,12 @@ fn path_matches(
         "{*}" | "{**}" => segment.into(),
         _ => normalise_escapes(segment).unwrap_or_else(|_| segment.into()),
     });
-    let text = segments.collect::<Vec<String>>().join("/");
+    let mut text = segments.collect::<Vec<String>>().join("/");
+
+    // Every path starts with a slash, so a pattern without one would deny nothing.
+    if effect == MatchEffect::Denies && !text.starts_with(['/', '*']) {
+        text.insert(0, '/');
+    }
 
     // `guards_variants` is the policy's `guard-path-variants` annotation. Variants of a path, such
     // as another letter case, are only matched to deny, never to allow, because a backend may still

@@ -8,6 +8,7 @@ use portcullis_snapshot::routing::hosts::{HttpsRedirect, Route, RouteAction};
 use portcullis_snapshot::routing::paths::PathMap;
 use portcullis_snapshot::routing::route_policy::LocationGuards;
 use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
 use portcullis_store::Store;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::{Effects, HttpsEffects, StatedTls};
@@ -108,7 +109,7 @@ impl HostWide {
 
     /// Builds the route for one namespace's snippet locations. As in nginx, annotations don't apply
     /// to it, and the owner's route has no redirect to HTTPS. Restrictions from the settings do
-    /// apply, and so do the guards that nginx doesn't have.
+    /// apply, and so do the [`location_guards`].
     fn location_route(
         &self,
         forwarding: &SnippetForwarding,
@@ -186,17 +187,26 @@ impl HostWide {
     }
 }
 
-/// Returns the API key, token and login of each of `sets`, for the locations in its snippet.
+/// Returns the guards of each of `sets`, for the locations in its snippet.
 fn location_guards(
     sets: &[Arc<RouteSet>],
     policies: &mut RoutePolicies<'_>,
 ) -> Vec<LocationGuards> {
     let mut all = Vec::new();
     for set in sets {
-        let mut authentication = policies.of(&set.effects).policy.authentication.clone();
-        authentication.remove_password();
-        authentication.remove_service();
-        if authentication.is_empty() {
+        let policy = policies.of(&set.effects).policy.clone();
+        let mut authentication = policy.authentication.clone();
+        let mut sources = policy.sources.clone();
+        let mut satisfy = policy.satisfy;
+
+        // Snippets that were written for ingress-nginx rely on losing the guards that it has.
+        if !set.host_effects.locations_keep_all_guards {
+            authentication.remove_password();
+            authentication.remove_service();
+            sources = None;
+            satisfy = Satisfy::All;
+        }
+        if authentication.is_empty() && sources.is_none() {
             continue;
         }
 
@@ -206,6 +216,8 @@ fn location_guards(
                 path: location.path.clone(),
                 owner: set.name().clone(),
                 authentication: authentication.clone(),
+                sources: sources.clone(),
+                satisfy,
             });
         }
     }

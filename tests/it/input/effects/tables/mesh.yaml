@@ -50,6 +50,14 @@ groups:
       mistake: {policy: {action: DENY, rule: {from: [{source: {principals: [shop/web]}}]}}}
       says: ImpossiblePrincipal
       gets: status 403
+    impossible-namespace:
+      mistake: {policy: {action: DENY, rule: {from: [{source: {namespaces: ["batch,shop"]}}]}}}
+      says: ImpossiblePrincipal
+      gets: status 403
+    impossible-account:
+      mistake: {policy: {action: DENY, rule: {from: [{source: {serviceAccounts: ["batch:job"]}}]}}}
+      says: ImpossiblePrincipal
+      gets: status 403
     strict-mtls:
       mistake: {mtls: {namespace: istio-system, mode: STRICT}}
       says: PublicHostsClosed closed 403

@@ -201,6 +201,19 @@ fn a_rule_needs_one_source_one_operation_and_all_conditions() {
 }
 
 #[test]
+fn a_method_in_lower_case_or_a_path_without_a_slash_denies_but_never_allows() {
+    for operation in ["methods: [get]", "paths: ['admin*']"] {
+        let rules = format!("rules: [{{to: [{{operation: {{{operation}}}}}]}}]");
+        assert_decides(
+            &[&format!("action: DENY, {rules}")],
+            &["PUT /a"],
+            &["GET /admin"],
+        );
+        assert_decides(&[&rules], &[], &["GET /admin"]);
+    }
+}
+
+#[test]
 fn actions_apply_in_order() {
     let (all, posts) = (
         "rules: [{}]",

@@ -145,6 +145,10 @@ fn enter_locations(
         for rule in guards.authentication.rules() {
             policy.authentication.set(rule.clone());
         }
+        if guards.sources.is_some() {
+            policy.sources = guards.sources;
+        }
+        policy.satisfy = guards.satisfy;
     }
 
     let options = proxy_options(route, scripted, parent);
