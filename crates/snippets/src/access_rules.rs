@@ -75,6 +75,11 @@ impl AccessRules {
         self.rules.is_empty() && self.outer.is_none()
     }
 
+    pub fn may_deny(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.allows)
+            || self.outer.as_ref().is_some_and(|outer| outer.may_deny())
+    }
+
     /// Returns whether the first matching rule allows the client, or `None` if no rule matches.
     pub fn outcome(&self, client: IpAddr) -> Option<bool> {
         // An exhausted allowance fails closed.

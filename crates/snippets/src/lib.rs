@@ -182,11 +182,15 @@ impl Snippet {
 
     /// Returns whether the snippet can refuse a request, as opposed to changing or redirecting it.
     pub fn may_deny(&self) -> bool {
-        !self.access.is_empty()
-            || !self.method_rules.is_empty()
+        self.access.may_deny()
+            || self.may_deny_by_request()
             || !self.rates.rules.is_empty()
-            || self.statements.iter().any(ScriptStatement::may_deny)
             || self.server.as_ref().is_some_and(|server| server.may_deny())
+    }
+
+    /// Returns whether `limit_except` or `return` can refuse a request.
+    pub fn may_deny_by_request(&self) -> bool {
+        !self.method_rules.is_empty() || self.statements.iter().any(ScriptStatement::may_deny)
     }
 
     /// Returns whether the snippet answers every request itself, so that no backend is needed.

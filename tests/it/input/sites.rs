@@ -186,6 +186,11 @@ fn a_path_keeps_the_guards_of_its_host() {
         r#"  password.test: {to: WEB, auth-secret: users.htpasswd}
   snippet.test: {to: WEB, configuration-snippet: "allow 192.0.2.0/24; deny all;"}
   snippet.test/api: {configuration-snippet: 'more_set_headers "Cache-Control: no-store";'}
+  method.test: {to: WEB, configuration-snippet: "limit_except POST { deny all; }"}
+  method.test/api: {configuration-snippet: "add_header A b;"}
+  key.test: {to: WEB, configuration-snippet: "if ($http_key != right) { return 403; }"}
+  key.test/api: {configuration-snippet: "add_header A b;"}
+  key.test/public: {configuration-snippet: "allow all;"}
   any.test: {to: WEB, auth-secret: users.htpasswd, allowlist-source-range: 127.0.0.0/8, satisfy: any}
   any.test/api: API
   any.test/metrics: {allowlist-source-range: 192.0.2.9}
@@ -202,6 +207,10 @@ fn a_path_keeps_the_guards_of_its_host() {
     for (location, fields, expected) in [
         ("password.test/api", "", "401"),
         ("snippet.test/api", "", "403"),
+        ("method.test/api", "", "403"),
+        ("key.test/api", "", "403"),
+        ("key.test/api", "Key: right\r\n", "web"),
+        ("key.test/public", "", "web"),
         ("any.test/api", "", "api"),
         ("any.test/metrics", PASSWORD, "403"),
         ("any.test/admin", "", "401"),

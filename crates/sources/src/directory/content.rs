@@ -571,7 +571,11 @@ impl<'a, H: BuildHasher> ManifestDecoder<'a, H> {
         let advice = near_misses::intended_kind(api_version, kind);
         let in_document = |text: &str| format!("document at line {line}: {text}");
 
-        if near_misses::is_damaged_kind(api_version, kind, element) {
+        // SOPS keeps a file valid YAML, and encrypts each value in it, even the kind.
+        if kind.starts_with("ENC[") {
+            let message = in_document("it is still encrypted: decrypt it with sops");
+            self.reject(line, Reason::NotAnObject, message);
+        } else if near_misses::is_damaged_kind(api_version, kind, element) {
             let (reason, message) = match advice {
                 Some(advice) => (Reason::UnknownKind, advice),
                 None => (

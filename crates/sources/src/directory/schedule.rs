@@ -119,6 +119,10 @@ impl CheckSchedule {
         self.gone.keys().any(|place| place.unit.is_manifest())
     }
 
+    pub fn has_open_manifest(&self) -> bool {
+        self.writing.keys().any(|path| has_manifest_extension(path))
+    }
+
     /// Schedules another attempt to read `place`. Returns whether it is the first.
     pub fn retry(
         &mut self,

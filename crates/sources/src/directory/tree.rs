@@ -517,8 +517,14 @@ impl Tree {
             return;
         }
 
-        // A scan must not read a half-written file. It is read when its writer closes it.
-        if check == CheckReason::IfChanged && self.schedule.is_being_written(unit) {
+        // Neither a scan nor an edit of another file may read a half-written file. It is read when
+        // its writer closes it.
+        let waits_for_writer = match check {
+            CheckReason::IfChanged => true,
+            CheckReason::Again => unit.is_manifest(),
+            CheckReason::Touched => false,
+        };
+        if waits_for_writer && self.schedule.is_being_written(unit) {
             return;
         }
 

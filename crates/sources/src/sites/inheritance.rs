@@ -199,7 +199,7 @@ fn inherit(entry: &SiteEntry, parent: Option<&SiteEntry>) -> SiteEntry {
     if let (Some(snippet), Some(outer)) = (own.get_mut(SNIPPET), inherited.get(SNIPPET))
         && access_lines(&snippet.text).is_empty()
     {
-        snippet.text = format!("{}\n{}", snippet.text, inherited_lines(&outer.text)).into();
+        snippet.text = with_inherited_guards(&snippet.text, &outer.text).into();
     }
 
     // `satisfy: any` would let the inherited guards replace the path's own.
@@ -269,16 +269,18 @@ fn access_lines(snippet: &str) -> String {
         .collect()
 }
 
-/// Returns what a path's snippet inherits from `snippet`. An invalid one may have been meant to deny,
-/// so it closes the path as it closes its own site.
-fn inherited_lines(snippet: &str) -> String {
+/// Returns a path's snippet with the guards of the snippet above it.
+fn with_inherited_guards(own: &str, outer: &str) -> String {
     let origin = SnippetOrigin::Annotation {
         namespace: "default",
-        variables: &Snippet::variables_in(snippet),
+        variables: &Snippet::variables_in(outer),
     };
-    match Snippet::parse(snippet, BlockContext::Route, origin) {
-        Ok(_) => access_lines(snippet),
-        Err(_) => snippet.into(),
+    match Snippet::parse(outer, BlockContext::Route, origin) {
+        // A condition can depend on any line before it, so the whole snippet runs first.
+        Ok(parsed) if parsed.may_deny_by_request() => format!("{outer}\n{own}"),
+        Ok(_) => format!("{own}\n{}", access_lines(outer)),
+        // An invalid snippet may have been meant to deny, so it closes the path too.
+        Err(_) => format!("{own}\n{outer}"),
     }
 }
 

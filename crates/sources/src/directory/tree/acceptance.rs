@@ -37,8 +37,10 @@ impl Tree {
 
             if is_valid {
                 self.accept(findings);
-            } else if self.schedule.has_missing_manifest() {
-                // The error may end with that file, as if it is being renamed.
+            } else if self.schedule.has_missing_manifest()
+                || !has_all_sites && self.schedule.has_open_manifest()
+            {
+                // The error may end with that file, as if it is being renamed or written.
                 self.is_unsettled = true;
                 return;
             } else {
@@ -157,7 +159,7 @@ impl Tree {
     }
 
     /// Reads the site files again that share a host with an edited one, because paths inherit across
-    /// files. Returns `false` if one of them is missing.
+    /// files. Returns `false` if one of them is missing or being written.
     fn read_related_sites(&mut self, now: Instant) -> bool {
         loop {
             let mut related = BTreeSet::new();
@@ -283,6 +285,8 @@ impl Tree {
             return;
         }
 
+        self.withdraw_moved(place, &changed);
+
         let is_changed = |id: Option<ObjectId>| id.is_some_and(|id| changed.contains_key(&id));
         let known = self.units.entry(place.clone()).or_default();
         if let Some(new) = &content.text {
@@ -295,6 +299,34 @@ impl Tree {
             all.retain(|(id, _)| !changed.contains_key(id));
             all.extend(changed);
         });
+    }
+
+    /// Removes the older versions of objects that have moved to `place` from the accepted texts of
+    /// other files. A restart could otherwise bring back a user who was removed.
+    fn withdraw_moved(&mut self, place: &Arc<RankedFileGroup>, moved: &AHashMap<ObjectId, u64>) {
+        let mut by_file = BTreeMap::<_, AHashSet<_>>::new();
+        for (id, digest) in moved {
+            for (other, version) in self.objects.all(id) {
+                if other != place && other.unit.is_manifest() && version != digest {
+                    by_file.entry(other.clone()).or_default().insert(id);
+                }
+            }
+        }
+
+        for (other, ids) in by_file {
+            for id in &ids {
+                self.objects.remove(id, &other);
+            }
+            let known = self.units.entry(other.clone()).or_default();
+            known
+                .objects
+                .edit(|all| all.retain(|(id, _)| !ids.contains(id)));
+            if let Some(text) = &known.text {
+                let rest = select_objects(text, |id| id.is_none_or(|id| !ids.contains(&id)));
+                known.text = Some(Arc::new(rest.into()));
+            }
+            self.unsaved.insert(other);
+        }
     }
 }
 

@@ -393,3 +393,70 @@ fn a_pair_is_not_read_while_one_of_its_files_is_open() {
     tree.touch(&certificate, now);
     assert_eq!(tree.take_batch().unwrap().events.len(), 1);
 }
+
+#[test]
+fn an_edit_of_a_site_waits_for_the_writer_of_a_related_file() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let [host, path] = ["host.yaml", "path.yaml"].map(|name| folder.path().join(name));
+    let first_half = "kind: Sites\nsites:\n  b.test: 3000\n";
+    let whole = format!("{first_half}  a.test/admin: {{allowlist-source-range: 10.0.0.0/8}}\n");
+    fs::write(&host, "kind: Sites\nsites:\n  a.test: 3000\n").unwrap();
+    fs::write(&path, &whole).unwrap();
+    let mut tree = Tree::new(vec![folder.path().into()], "pem");
+    tree.scan(now);
+    tree.take_batch().unwrap();
+
+    fs::write(&path, first_half).unwrap();
+    tree.write_started(path.clone(), now);
+    fs::write(&host, "kind: Sites\nsites:\n  a.test: 3001\n").unwrap();
+    tree.touch(&host, now);
+    assert!(tree.take_batch().is_none());
+
+    fs::write(&path, &whole).unwrap();
+    tree.touch(&path, now);
+    let batch = tree.take_batch().unwrap();
+    assert!(batch.health.is_none());
+    let has = |wanted: fn(&Event) -> bool| batch.events.iter().any(wanted);
+    assert!(has(|event| matches!(event, Event::Apply(_))));
+    assert!(!has(|event| matches!(
+        event,
+        Event::Delete(Kind::Ingress, _)
+    )));
+}
+
+#[test]
+fn data_that_moved_while_the_folder_was_refused_is_not_restored_from_its_former_file() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), Instant::now());
+    let at = |name: &str| folder.path().join(name);
+    let roots = |name: &str| {
+        format!(
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: roots}}\n\
+             data: {{{name}: -----BEGIN CERTIFICATE-----}}\n"
+        )
+    };
+    fs::write(at("a.yaml"), roots("old")).unwrap();
+    let new_tree = || Tree::new(vec![folder.path().into()], "pem");
+    let mut first = new_tree();
+    first.scan(now);
+    first.take_batch().unwrap();
+
+    fs::write(at("typo.yaml"), "kind: [").unwrap();
+    fs::remove_file(at("a.yaml")).unwrap();
+    let mut outdated = Vec::new();
+    for text in [roots("new"), "kind: [".into()] {
+        fs::write(at("b.yaml"), text).unwrap();
+        first.scan(now);
+        first.touch(&at("b.yaml"), now);
+        first.tick(now + Duration::from_secs(1));
+        outdated = first.take_batch().unwrap().outdated.unwrap();
+    }
+
+    let mut second = new_tree();
+    second.start_from(outdated, None);
+    second.scan(now);
+    let batch = second.take_batch().unwrap();
+    let [.., Event::Apply(Object::ConfigMap(map))] = &*batch.events else {
+        panic!("{:?}", batch.events)
+    };
+    assert!(map.data.contains_key("new"), "{map:?}");
+}
