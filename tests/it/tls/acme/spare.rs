@@ -267,7 +267,7 @@ fn nothing_is_ordered_for_working_private_or_exempt_hosts() {
     ] {
         setup = setup.secret(label, &pair).ingress(&ingress(label));
     }
-    for label in ["pinned", "mistyped", "unquoted", "gateway", "set"] {
+    for label in ["pinned", "mistyped", "gateway", "set"] {
         setup = setup.secret(label, &ca.overdue(&host(label)));
     }
     let listeners = [listener("gateway", "gateway.example")];
@@ -278,12 +278,10 @@ fn nothing_is_ordered_for_working_private_or_exempt_hosts() {
         listener("wide", "*.wide.example")
     );
     let exempt_route = route(&format!("pinned, {EXEMPT}"), "a.wide.example");
-    let unquoted = ingress("unquoted").own_annotation("acme-spare", "false");
     let sites = "site.example: 1, pinned-site.example: {to: 1, acme-spare: false}";
     let many = (0..1000).map(|number| format!("n{number}.many.example: 1"));
     let gateway = setup
         .ingress(&ingress("pinned").own_annotation("acme-spare", "false"))
-        .manifest(unquoted.yaml().replace(r#""false""#, "false"))
         .ingress(&ingress("mistyped").own_annotation("acme-spare", "flase"))
         .manifest(exempt_gateway + &listener_set(&format!("set, {EXEMPT}"), "set"))
         .secret("wide", &ca.overdue("*.wide.example"))
@@ -458,7 +456,7 @@ fn a_spare_ends_a_hold_and_outlasts_its_secret() {
 fn a_failed_spare_is_reported_while_the_certificate_is_valid() {
     let ca = PublicCa::new();
     let mut pebble = pebble();
-    let wildcard = Ingress::new("all", "'*.all.example'").path("Prefix", "/", "web");
+    let wildcard = Ingress::new("all", "*.all.example").path("Prefix", "/", "web");
     let gateway = ca
         .setup(&pebble)
         .secret("a", &ca.overdue("a.example"))

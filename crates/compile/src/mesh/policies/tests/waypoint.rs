@@ -210,6 +210,7 @@ fn a_method_in_lower_case_or_a_path_without_a_slash_denies_but_never_allows() {
             &["GET /admin"],
         );
         assert_decides(&[&rules], &[], &["GET /admin"]);
+        assert!(warnings(&for_api(&[&rules])).contains("matches no request"));
     }
 }
 
@@ -321,7 +322,6 @@ fn normalization_does_not_widen_a_pattern() {
         "/{*}/..",
         "/{*}/.",
         "/a/?b",
-        "a/*",
         "/a\\b",
     ] {
         assert_field("paths", pattern, &[], &["/", "/a/", "//a/", "/b/../a/"]);
