@@ -237,10 +237,13 @@ impl DiffReport {
         }
     }
 
-    /// Returns whether the new folder is refused, or closes a route that worked. A held certificate
-    /// does neither.
+    /// Returns whether the new folder is refused, closes a route that worked, or deletes a
+    /// certificate that is in use. A held renewal does none of that.
     fn fails(&self) -> bool {
-        self.prediction.is_refused || self.prediction.closes_route()
+        let prediction = &self.prediction;
+        prediction.is_refused
+            || prediction.closes_route()
+            || !prediction.certificates.lost.is_empty()
     }
 
     /// Renders the report as text: the changes, their totals, and their consequences.
@@ -257,6 +260,10 @@ impl DiffReport {
             ("Closed after the change:", lines(closed)),
             ("Opens, because it loses a guard:", lines(opened)),
             ("No longer routed:", lines(removed)),
+            (
+                "Loses its certificate after the grace period:",
+                lines(&certificates.lost),
+            ),
             ("New problems:", lines(problems)),
             (
                 "Certificates after the change:",

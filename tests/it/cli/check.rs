@@ -117,6 +117,15 @@ fn check_files(files: &[(&str, &[u8])]) -> String {
 }
 
 #[test]
+fn a_manifest_that_is_still_encrypted_is_an_error() {
+    let value = "ENC[AES256_GCM,data:AAAA,iv:AAAA,tag:AAAA,type:str]";
+    let manifest = format!("apiVersion: {value}\nkind: {value}\nsops:\n  mac: {value}\n");
+    let output = check_files(&[("web.yaml", manifest.as_bytes())]);
+    assert!(output.contains("still encrypted"), "{output}");
+    assert!(output.contains("1 error"), "{output}");
+}
+
+#[test]
 fn leading_zeros_in_a_network_are_named() {
     for (network, is_named) in [("198.051.100.000/24", true), ("198.51.100.0/33", false)] {
         let ingress = Ingress::new("web", "a.example")
@@ -126,7 +135,12 @@ fn leading_zeros_in_a_network_are_named() {
             "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {{name: web}}\n\
              spec: {{rules: [{{from: [{{source: {{ipBlocks: [{network}]}}}}]}}]}}\n"
         );
-        let setting = check(&golden().join("classes"), &["--block-cidrs", network]);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), format!("block-cidrs: {network}\n")).unwrap();
+        let setting = check(
+            &golden().join("classes"),
+            &["--settings", file.path().to_str().unwrap()],
+        );
 
         for output in [
             check_files(&[("web.yaml", ingress.yaml().as_bytes())]),

@@ -559,6 +559,54 @@ fn an_edit_that_closes_a_route_fails() {
 }
 
 #[test]
+fn a_path_opens_by_a_new_rule_or_by_the_loss_of_its_deny_line() {
+    let site = |options: &str, more: &str| {
+        format!("kind: Sites\nsites:\n  shop.example: {{to: 3000, {options}}}\n  {more}\n")
+    };
+    let list = "allowlist-source-range: 10.0.0.0/8";
+    let snippet = |lines| site(&format!("configuration-snippet: '{lines}'"), "");
+    let exempt = site(list, "shop.example/api: {allowlist-source-range: ''}");
+
+    for (old, new, opened) in [
+        (site(list, ""), exempt, Some("/api")),
+        (site(list, ""), site(list, "shop.example/api: 3001"), None),
+        (snippet("deny all;"), snippet("allow all;"), Some("/")),
+    ] {
+        let versions = Versions::new()
+            .old("a.yaml", &old)
+            .new_version("a.yaml", &new);
+        let report = versions.diff("old", "new", &["--output=json"]).json();
+        assert_eq!(report["opened"][0]["path"].as_str(), opened, "{report}");
+    }
+}
+
+#[test]
+fn deleting_a_certificate_fails_only_while_a_host_uses_it() {
+    let pair = Authority::new("root").leaf(&["shop.example"]).issue();
+    let site = "kind: Sites\nsites: {shop.example: 3000}\n";
+    let with_files = || {
+        running_shop()
+            .old("shop.yaml", site)
+            .old("shop.crt", &pair.certificates_pem())
+            .old("shop.key", &pair.key_pem)
+    };
+    let with_secret = running_shop()
+        .both("shop.yaml", &shop().tls("tls").yaml())
+        .old("tls.yaml", &manifests::secret("tls", &pair));
+
+    for versions in [with_files().new_version("shop.yaml", site), with_secret] {
+        let answer = versions.diff_folders();
+        assert_eq!(answer.code(), Some(1), "{}", answer.out());
+        assert!(
+            answer.out().contains("grace period:\n  shop.example\n"),
+            "{}",
+            answer.out()
+        );
+    }
+    assert_eq!(with_files().diff_folders().code(), Some(0));
+}
+
+#[test]
 fn the_repair_of_a_refused_folder_succeeds() {
     let answer = running_shop()
         .old("shop.yaml", "kind: [")

@@ -1,7 +1,7 @@
 //! Predicts what the certificate gate does with the certificates of the new folder, in a gateway
 //! that serves the old one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -14,12 +14,17 @@ use portcullis_store::objects::{Object, ObjectName};
 use portcullis_store::{Event, Store};
 use serde::Serialize;
 
+use crate::examine::routes::{ClientTarget, Routes};
+
 /// The predicted handling of the new folder's certificates.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct CertificateForecast {
     /// New certificates, and certificates that serve additional names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub served: Vec<NewlyServed>,
+    /// The hosts whose certificate is deleted, and only serves for the grace period.
+    #[serde(rename = "lost_certificates", skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
     /// Certificates that the gate would hold or report.
     #[serde(rename = "certificates", skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Diagnostic>,
@@ -65,6 +70,30 @@ pub(super) fn new_pairs(store: &Store, events: &[Event]) -> Vec<(ObjectName, Arc
         }
     }
     new_pairs
+}
+
+/// Returns the hosts with a route that still get a certificate whose Secret or files are deleted.
+pub(super) fn hosts_of_deleted(store: &Store, snapshot: &Snapshot, routes: &Routes) -> Vec<String> {
+    let mut routed = HashSet::new();
+    for route in routes.all() {
+        if let ClientTarget::Path { host, .. } = &route.target {
+            routed.insert(host.clone());
+            routed.extend(host.wildcard());
+        }
+    }
+
+    let mut hosts = Vec::new();
+    for row in served_certificates(snapshot) {
+        if let Some(secret) = &row.certificate.secret
+            && store.secret(secret).is_none()
+        {
+            let needed = row.hosts.iter().filter(|host| routed.contains(*host));
+            hosts.extend(needed.map(ToString::to_string));
+        }
+    }
+    hosts.sort();
+    hosts.dedup();
+    hosts
 }
 
 /// Returns the certificates that are new in `after`, or that gain hosts or become the default.

@@ -1,7 +1,7 @@
 //! Simulates a start with the old manifests and then an edit to the new ones, using the gateway's
 //! own source, store and compiler.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
@@ -19,7 +19,7 @@ use portcullis_sources::{Batch, SourceHealth};
 use portcullis_store::Event;
 use serde::Serialize;
 
-use super::certificates::{CertificateForecast, new_pairs, newly_served};
+use super::certificates::{CertificateForecast, hosts_of_deleted, new_pairs, newly_served};
 use crate::examine::routes::{ClientTarget, ClosedRoute, ExaminedRoute, Routes};
 use crate::examine::{OfflineGateway, directory, examine_batch};
 use crate::manifests::rename_files;
@@ -124,14 +124,21 @@ impl Prediction {
         let mut removed = routes.removed_since(&old_routes);
         removed.retain(|route| !opens(route));
 
+        // A new rule can open a path too, by taking it from a guarded one.
+        let added = old_routes.removed_since(&routes);
+        let mut opened = Vec::from_iter(old_routes.all().cloned().chain(added));
+        let mut targets = BTreeSet::new();
+        opened.retain(|route| opens(route) && targets.insert(route.target.clone()));
+
         Ok(Self {
             is_refused,
-            opened: old_routes.all().filter(|it| opens(it)).cloned().collect(),
+            opened,
             closed: routes.closed_since(&old_routes),
             removed,
             problems: problems.cloned().collect(),
             certificates: CertificateForecast {
                 served: newly_served(&store, &old_snapshot, &compiled.snapshot, &new_pairs),
+                lost: hosts_of_deleted(&store, &compiled.snapshot, &routes),
                 problems: certificate_problems,
             },
             updates,
