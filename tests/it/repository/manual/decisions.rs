@@ -31,8 +31,6 @@ struct Record {
     file: String,
     number: String,
     title: String,
-    /// A Markdown link to the record that replaces this one.
-    merged_into: Option<String>,
 }
 
 impl Record {
@@ -45,20 +43,12 @@ impl Record {
             panic!("{file} must start with `# NUMBER. Title`");
         };
 
-        let status = lines.next().unwrap_or_default();
-        let merged_into = status
-            .strip_prefix("Status: merged into ")
-            .and_then(|link| link.strip_suffix('.'));
-        assert!(
-            status == "Status: accepted." || merged_into.is_some(),
-            "{file} needs `Status: accepted.` or `Status: merged into [NUMBER](FILE).`"
-        );
+        assert_eq!(lines.next(), Some("Status: accepted."), "{file}");
 
         Self {
             file: file.to_owned(),
             number: number.to_owned(),
             title: title.to_owned(),
-            merged_into: merged_into.map(str::to_owned),
         }
     }
 }
@@ -72,17 +62,12 @@ fn records() -> Vec<Record> {
 
 #[test]
 fn the_index_lists_every_record() {
-    let mut accepted = String::from("| number | decision |\n|---|---|\n");
-    let mut merged = String::from("| number | merged into |\n|---|---|\n");
+    let mut index = format!("{INTRODUCTION}\n| number | decision |\n|---|---|\n");
     for record in records() {
         let (number, title, file) = (record.number, record.title, record.file);
-        match record.merged_into {
-            Some(target) => merged += &format!("| [{number}]({file}) | {target} |\n"),
-            None => accepted += &format!("| {number} | [{title}]({file}) |\n"),
-        }
+        index += &format!("| {number} | [{title}]({file}) |\n");
     }
 
-    let index = format!("{INTRODUCTION}\n{accepted}\n## Merged records\n\n{merged}");
     assert_golden(INDEX, &index);
 }
 

@@ -1,7 +1,7 @@
 //! Keeps a connection below the limits at which servers suspect an attack.
 //!
-//! A server sees the gateway as one client, and closes the connection with all of its streams. ADR
-//! 92 lists the limits.
+//! A server sees the gateway as one client, and closes the connection with all of its streams (ADR
+//! 92).
 
 use std::time::Duration;
 
