@@ -17,7 +17,7 @@ class Issuer:
 
     def __init__(self, folder: Path, host: str) -> None:
         folder.mkdir(parents=True, exist_ok=True)
-        # With the host as serial number, one replacement changes both.
+        # With the host as serial number, `leaf` finds both in the same way.
         leaf = (
             f"-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{host} -set_serial 0x{host.encode().hex()}"
         )
@@ -46,12 +46,15 @@ class Issuer:
         self.private = int.from_bytes(pair[7:39])
         self.public_x = int.from_bytes(pair[-64:-32])
 
-    def leaf(self, host: str) -> bytes:
-        signed = self.signed_part.replace(self.template.host.encode(), host.encode())
+    def leaf(self, host: str, renewal: int = 0) -> bytes:
+        """Each renewal has another serial number, which is the first place where the template has its host."""
+        template, name = self.template.host.encode(), host.encode()
+        serial = (int.from_bytes(name) + renewal).to_bytes(len(name))
+        signed = self.signed_part.replace(template, serial, 1).replace(template, name)
         return der(SEQUENCE, signed + ECDSA_WITH_SHA256 + der(BIT_STRING, b"\0" + self.sign(signed)))
 
-    def chain(self, host: str) -> str:
-        return ssl.DER_cert_to_PEM_cert(self.leaf(host)) + self.intermediate
+    def chain(self, host: str, renewal: int = 0) -> str:
+        return ssl.DER_cert_to_PEM_cert(self.leaf(host, renewal)) + self.intermediate
 
     def sign(self, message: bytes) -> bytes:
         """ECDSA with the key as its own nonce, which needs no curve arithmetic. Valid, but it reveals the key."""

@@ -1,4 +1,4 @@
-"""Kubernetes objects for the kinds of input."""
+"""Kubernetes objects for the measurements of growth."""
 
 import subprocess
 import tempfile
@@ -18,6 +18,14 @@ ISTIO = "security.istio.io/v1"
 def manifest(version: str, kind: str, name: str, metadata: Json | None = None, **fields: object) -> Json:
     metadata = {"name": name, "namespace": "a"} | (metadata or {})
     return {"apiVersion": version, "kind": kind, "metadata": metadata} | fields
+
+
+def unscoped(version: str, kind: str, name: str, **fields: object) -> Json:
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name}} | fields
+
+
+def in_namespace(namespace: str, item: Json) -> Json:
+    return item | {"metadata": item["metadata"] | {"namespace": namespace}}
 
 
 def surroundings() -> Manifests:
@@ -64,6 +72,15 @@ def service(name: str, ports: int = 1, endpoints: int = 1, named: bool = True) -
     return [
         manifest("v1", "Service", name, spec={"ports": listed if named else listed[:1]}),
         manifest("discovery.k8s.io/v1", "EndpointSlice", name, labels, ports=listed, endpoints=ready),
+    ]
+
+
+def single_endpoint_service(name: str, address: str, port: int) -> list[Json]:
+    labels = {"labels": {"kubernetes.io/service-name": name}}
+    endpoint = {"addressType": "IPv4", "ports": [{"port": port}], "endpoints": [{"addresses": [address]}]}
+    return [
+        manifest("v1", "Service", name, spec={"ports": [{"port": 80}]}),
+        manifest("discovery.k8s.io/v1", "EndpointSlice", name, labels, **endpoint),
     ]
 
 

@@ -44,7 +44,7 @@ class Server:
                 start_new_session=True,
             )
         try:
-            self.wait_for(target.certificates[-1], timeout=120)
+            self.wait_until_ready()
         except BaseException:
             self.__exit__()
             raise
@@ -60,6 +60,9 @@ class Server:
             os.killpg(self.process.pid, signal.SIGKILL)
             self.process.wait()
             raise BenchError(f"no exit within 30 s after SIGTERM, see {self.log}") from None
+
+    def wait_until_ready(self) -> None:
+        self.wait_for(self.target.certificates[-1], timeout=120)
 
     def cpu_seconds(self) -> float:
         return system.cpu_seconds(system.session(self.process.pid))

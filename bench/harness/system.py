@@ -85,6 +85,15 @@ def memory_kib(pids: list[int]) -> int:
     return total
 
 
+def peak_kib(pids: list[int]) -> int:
+    """The highest resident memory that one of the processes has had."""
+    peaks = [0]
+    for pid in pids:
+        with suppress(OSError):
+            peaks.extend(map(int, re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())))
+    return max(peaks)
+
+
 def busy_seconds() -> float:
     """CPU time of the whole machine, including the time stolen by a hypervisor."""
     user, nice, system, _, _, irq, softirq, steal = map(int, Path("/proc/stat").read_text().split()[1:9])

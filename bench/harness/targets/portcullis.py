@@ -2,8 +2,10 @@
 
 import json
 from base64 import b64encode
+from pathlib import Path
 
 from ..certificates import Certificate
+from ..objects import Json
 from ..target import MAX_CONNECTIONS, Arguments, Target
 
 ANNOTATIONS = {
@@ -21,6 +23,9 @@ class Portcullis(Target):
         for certificate in self.certificates:
             self.write_secret(certificate)
             self.write_ingress(certificate.host, "/")
+        return ["serve", "--settings", self.write_settings(self.settings())]
+
+    def settings(self) -> Json:
         settings = {
             "manifests": str(self.folder / "manifests"),
             "state-dir": str(self.folder / "state"),
@@ -39,7 +44,10 @@ class Portcullis(Target):
         }
         if self.site.http3:
             settings["use-http3"] = True
-        return ["serve", "--settings", self.write("settings/settings.json", json.dumps(settings))]
+        return settings
+
+    def write_settings(self, settings: Json) -> Path:
+        return self.write("settings/settings.json", json.dumps(settings))
 
     def rotate(self, certificate: Certificate) -> None:
         self.write_secret(certificate)
@@ -80,8 +88,8 @@ data:
 """
         self.write(f"manifests/{certificate.host}.secret.yaml", manifest)
 
-    def write_ingress(self, host: str, path: str, annotations: dict[str, str] | None = None) -> None:
-        annotations = ANNOTATIONS[self.site.backend] | (annotations or {})
+    def write_ingress(self, host: str, path: str) -> None:
+        annotations = ANNOTATIONS[self.site.backend]
         manifest = f"""
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -95,45 +103,3 @@ spec:
         paths: [{{path: {path}, pathType: Prefix, backend: {{service: {{name: backend, port: {{number: 80}}}}}}}}]
 """
         self.write(f"manifests/{host}.ingress.yaml", manifest)
-
-
-class PortcullisGateway(Portcullis):
-    """With a ListenerSet and an HTTPRoute in place of each Ingress."""
-
-    def write_service(self) -> None:
-        super().write_service()
-        manifest = """
-apiVersion: gateway.networking.k8s.io/v1
-kind: GatewayClass
-metadata: {name: portcullis}
-spec: {controllerName: portcullis.dev/gateway-controller}
----
-apiVersion: gateway.networking.k8s.io/v1
-kind: Gateway
-metadata: {name: edge, namespace: bench}
-spec:
-  gatewayClassName: portcullis
-  listeners: [{name: http, protocol: HTTP, port: 80}]
-  allowedListeners: {namespaces: {from: Same}}
-"""
-        self.write("manifests/gateway.yaml", manifest)
-
-    def write_ingress(self, host: str, path: str, annotations: dict[str, str] | None = None) -> None:
-        metadata = json.dumps({"name": host, "namespace": "bench", "annotations": annotations or {}})
-        manifest = f"""
-apiVersion: gateway.networking.k8s.io/v1
-kind: ListenerSet
-metadata: {metadata}
-spec:
-  parentRef: {{name: edge}}
-  listeners: [{{name: https, protocol: HTTPS, port: 443, hostname: {host}, tls: {{certificateRefs: [{{name: {host}}}]}}}}]
----
-apiVersion: gateway.networking.k8s.io/v1
-kind: HTTPRoute
-metadata: {metadata}
-spec:
-  parentRefs: [{{kind: ListenerSet, name: {host}}}]
-  hostnames: [{host}]
-  rules: [{{matches: [{{path: {{value: {path}}}}}], backendRefs: [{{name: backend, port: 80}}]}}]
-"""
-        self.write(f"manifests/{host}.route.yaml", manifest)

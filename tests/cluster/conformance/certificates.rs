@@ -247,7 +247,7 @@ fn e19_unknown_hosts_get_the_default_certificate_and_404() {
     );
 }
 
-/// `bench/scale` has a larger version.
+/// `cargo xtask bench growth cluster` has a larger version.
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn e20_deleted_hosts_leave_nothing_behind() {

@@ -28,20 +28,14 @@ pub fn menu() -> Menu {
         Plan::requiring(&[PYTHON, OPENSSL])
             .tools(&[CONTROL_PLANE])
             .then(build.clone())
-            .step(Step::new(script).args(&[&program]))
-    };
-    let without_loadgen = |script| {
-        Plan::requiring(&[PYTHON, OPENSSL])
-            .then(build.clone())
             .step(Step::new(script).env("BENCH_PORTCULLIS", &program))
     };
+    let growth = Plan::requiring(&[OPENSSL])
+        .tools(&[CONTROL_PLANE])
+        .then(harness("bench/growth.py"));
     let distance = Plan::requiring(&[ROOT, PYTHON, GO, IP, OPENSSL])
         .then(build.clone())
         .step(Step::new("bench/distance.py").env("BENCH_PORTCULLIS", &program));
-    let congestion = Plan::default().line(
-        "cargo run --release --locked --manifest-path bench/loadgen/Cargo.toml \
-         --target-dir target --example congestion --",
-    );
     let soak = Step::new("bench/soak/run.sh").args(&[&program]);
     let soak = Plan::requiring(&[GO, IP]).then(build.clone()).step(soak);
     let peers = Plan::requiring(&[ROOT, APT, MICROMAMBA]).line("bench/setup.sh peers");
@@ -69,24 +63,9 @@ pub fn menu() -> Menu {
             distance,
         )
         .choice_with_args(
-            "congestion",
-            "speed and fairness of congestion controllers for HTTP/3",
-            congestion,
-        )
-        .choice_with_args(
             "growth",
-            "costs with up to 100,000 hosts",
-            harness("bench/growth.py"),
-        )
-        .choice_with_args(
-            "inputs",
-            "time and memory for each kind of input, at several sizes",
-            without_loadgen("bench/inputs.py"),
-        )
-        .choice_with_args(
-            "churn",
-            "what 100,000 hosts that come and go leave behind, with limits",
-            without_loadgen("bench/churn.py"),
+            "costs of large inputs and of many hosts, with limits",
+            growth,
         )
         .choice(
             "instructions",
@@ -99,19 +78,14 @@ pub fn menu() -> Menu {
             super::e2e::debug_build().then(sharing()),
         )
         .choice_with_args(
-            "scale",
-            "a cluster with 10,000 hosts, with limits",
-            in_a_cluster("bench/scale/scale.py"),
-        )
-        .choice_with_args(
             "grants",
             "1,000 namespaces that grant their Secrets",
-            in_a_cluster("bench/scale/grants.py"),
+            in_a_cluster("bench/grants.py"),
         )
         .choice_with_args(
             "mesh",
             "the xDS server with 10,000 pods on 200 nodes, with limits",
-            in_a_cluster("bench/scale/mesh.py"),
+            in_a_cluster("bench/mesh.py"),
         )
         .choice_with_args(
             "soak",

@@ -106,7 +106,7 @@ fn arguments_reach_the_script() {
     assert_eq!(commands("fuzz 5 host path"), ["fuzz/run.sh 5 host path"]);
     assert_eq!(commands("release --program a"), [".ci/release --program a"]);
     assert!(
-        commands("bench scale --hosts 9")
+        commands("bench growth --hosts 9")
             .last()
             .unwrap()
             .ends_with(" --hosts 9")

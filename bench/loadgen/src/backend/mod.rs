@@ -74,10 +74,10 @@ where
 fn acceptor(pem: &Path) -> Result<TlsAcceptor> {
     let chain = CertificateDer::pem_file_iter(pem)?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(pem)?;
-    Ok(Arc::new(
-        rustls::ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain, key)?,
-    )
-    .into())
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, key)?;
+    Ok(Arc::new(config).into())
 }

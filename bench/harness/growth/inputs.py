@@ -1,30 +1,28 @@
-#!/usr/bin/env python3
-"""Measures time and peak memory for each kind of input: at its usual size, at ten times that, and at the worst size
-up to 1.5 MB. Prints a Markdown table."""
+"""Time and peak memory for each kind of input: at its usual size, at ten times that, and at the worst size up to
+1.5 MB."""
 
-import argparse
 import json
 import os
 import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-from harness import system
-from harness.inputs import KINDS, SETTINGS
-from harness.objects import config_map, ingress, path, rule
-from harness.system import BenchError
+from .. import system
+from ..gateway import status_of
+from ..objects import config_map, ingress, path, rule
+from .kinds import KINDS, SETTINGS
 
 LARGEST_OBJECT = 1_500_000
+# A run is killed at these.
 MEMORY_CAP = 2 << 30
+CPU_CAP_SECONDS = 10
 REFUSAL = re.compile(rb"TooComplex|TooLarge|TooMany|OverBudget")
 ADMIN_LISTS = ["overview", "verdicts", "problems", "hosts", "host?name=h0.test", "certificates", "diagnostics"]
 COMMANDS = {
@@ -76,37 +74,16 @@ def largest(index: int) -> int:
     return low
 
 
-def admin_status(port: int, target: str) -> int | None:
-    connection = HTTPConnection("127.0.0.1", port, timeout=60)
-    try:
-        connection.request("GET", target)
-        response = connection.getresponse()
-        while response.read(1 << 16):
-            pass
-        return response.status
-    except (OSError, HTTPException):
-        return None
-    finally:
-        connection.close()
-
-
 @dataclass(frozen=True)
-class Gateway:
+class CappedGateway:
+    """A gateway that an input may kill, which is a result instead of an error."""
+
     supervisor: subprocess.Popen[bytes]
     admin_port: int
     manifests: Path
-    cpu_limit: float
 
     def pids(self) -> list[int]:
         return system.descendants(self.supervisor.pid)
-
-    def peak_kib(self) -> int:
-        statuses = ""
-        for pid in self.pids():
-            # A limit may have ended the process.
-            with suppress(FileNotFoundError, ProcessLookupError):
-                statuses += Path(f"/proc/{pid}/status").read_text()
-        return max(map(int, re.findall(r"VmHWM:\s+(\d+)", statuses)), default=0)
 
     def add(self, file: Path) -> Duration:
         """Adds a file, then an Ingress of another namespace. Returns the time until that Ingress is served."""
@@ -121,10 +98,10 @@ class Gateway:
     def wait_for(self, target: str, statuses: tuple[int, ...] = (200,), start: Duration | None = None) -> Duration:
         start = start or self.now()
         while True:
-            is_done, now = admin_status(self.admin_port, target) in statuses, self.now()
+            is_done, now = status_of(self.admin_port, target) in statuses, self.now()
             if is_done:
                 return Duration(now.cpu - start.cpu, now.wall - start.wall)
-            if now.cpu > self.cpu_limit or now.wall - start.wall > 60 or self.supervisor.poll() is not None:
+            if now.cpu > CPU_CAP_SECONDS or now.wall - start.wall > 60 or self.supervisor.poll() is not None:
                 raise TimeoutError
             time.sleep(0.02)
 
@@ -133,9 +110,9 @@ class Gateway:
 
 
 class Runner:
-    def __init__(self, options: argparse.Namespace, folder: Path, generator: ProcessPoolExecutor) -> None:
+    def __init__(self, command: str, folder: Path, generator: ProcessPoolExecutor) -> None:
         """A child inherits the peak memory of this process, so `generator` builds the inputs."""
-        self.program, self.command, self.seconds = options.program.absolute(), options.command, options.seconds
+        self.program, self.command = system.program("portcullis"), command
         self.folder, self.generator = folder, generator
         (folder / "settings.json").write_text(json.dumps(SETTINGS))
 
@@ -160,7 +137,7 @@ class Runner:
         return Cost(n, duration, kibibytes / 1024, is_refused, is_killed)
 
     def start(self, arguments: list[str], output: int) -> subprocess.Popen[bytes]:
-        limits = ["prlimit", f"--data={MEMORY_CAP}", f"--cpu={self.seconds}", "--core=0"]
+        limits = ["prlimit", f"--data={MEMORY_CAP}", f"--cpu={CPU_CAP_SECONDS}", "--core=0"]
         command = [*limits, str(self.program), *arguments]
         return subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output, process_group=0)
 
@@ -175,14 +152,14 @@ class Runner:
         ports = dict(zip(["http", "https", "admin"], system.free_ports(3), strict=True))
         (self.folder / "served").mkdir()
         process = self.start(arguments + [f"--{name}-port={port}" for name, port in ports.items()], output)
-        gateway = Gateway(process, ports["admin"], self.folder / "served", self.seconds)
+        gateway = CappedGateway(process, ports["admin"], self.folder / "served")
         try:
             gateway.wait_for("/readyz")
             steps = [gateway.add(self.folder / "new" / name) for name in ["input.yaml", "headers.json"]]
             steps += [gateway.wait_for(f"/api/v1/{name}", (200, 404)) for name in ADMIN_LISTS]
-            return max(steps), gateway.peak_kib(), False
+            return max(steps), system.peak_kib(gateway.pids()), False
         except TimeoutError:
-            return Duration(self.seconds, self.seconds), gateway.peak_kib(), True
+            return Duration(CPU_CAP_SECONDS, CPU_CAP_SECONDS), system.peak_kib(gateway.pids()), True
         finally:
             for pid in gateway.pids():
                 with suppress(ProcessLookupError):
@@ -192,20 +169,14 @@ class Runner:
                 shutil.rmtree(self.folder / name, ignore_errors=True)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("kinds", nargs="?", default="", help="regular expression that selects kinds by name")
-    parser.add_argument("--program", type=Path, help="default: $BENCH_PORTCULLIS")
-    parser.add_argument("--command", choices=COMMANDS, default="check")
-    parser.add_argument("--seconds", type=int, default=10, help="CPU time after which a run is killed")
-    options = parser.parse_args()
-    options.program = options.program or system.program("portcullis")
+def measure(kinds: str, command: str) -> None:
+    """Prints a Markdown table of the kinds whose names match."""
     print("| Input | usual n | ms | MiB | 10 × n | ms | MiB | worst n | ms | MiB | wall ms | refused at n |")
     print("| --- |" + " --: |" * 11)
     with tempfile.TemporaryDirectory() as folder, ProcessPoolExecutor(1) as generator:
-        runner = Runner(options, Path(folder), generator)
+        runner = Runner(command, Path(folder), generator)
         for index, kind in enumerate(KINDS):
-            if not re.search(options.kinds, kind.name) or (kind.opens_ports and options.command == "serve"):
+            if not re.search(kinds, kind.name) or (kind.opens_ports and command == "serve"):
                 continue
             costs = runner.row(index)
             # Relative to the goal of 1 s and 128 MiB.
@@ -214,10 +185,3 @@ def main() -> None:
             cells = [kind.name, *(cost.cells() for cost in [*costs[:2], worst]), f"{worst.duration.wall * 1000:,.0f}"]
             cells.append(f"{refused:,}" if refused else "–")
             print("|", " | ".join(cells), "|", flush=True)
-
-
-if __name__ == "__main__":
-    try:
-        main()
-    except BenchError as error:
-        sys.exit(str(error))

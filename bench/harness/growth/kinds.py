@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .objects import (
+from ..objects import (
     GATEWAY_API,
     ISTIO,
     Manifests,

@@ -2,9 +2,9 @@
 
 import concurrent.futures
 import ipaddress
-import subprocess
 
-from scale import ROOT, Control, Object
+from .control_plane import ROOT, ControlPlane
+from .objects import Json, in_namespace, unscoped
 
 PODS_PER_APP = 10
 APPS_PER_NAMESPACE = 20
@@ -31,23 +31,21 @@ def pod_address(pod: int) -> str:
 
 
 class Cluster:
-    def __init__(self, control: Control, nodes: int) -> None:
-        self.api = control.api
+    def __init__(self, plane: ControlPlane, nodes: int) -> None:
+        self.api = plane.api
         self.nodes = [f"node{index}" for index in range(nodes)]
         self.apps = 0
 
-        kubectl = [control.folder / "bin/kubectl", "--kubeconfig", control.folder / "admin.kubeconfig"]
-        subprocess.check_output([*kubectl, "apply", "-f", ROOT / "tests/cluster/crds.yaml"])
-        subprocess.check_output([*kubectl, "wait", "--for=condition=Established", "crd", "--all"])
-        self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": ROOT_NAMESPACE}})
+        plane.install_crds((ROOT / "tests/cluster/crds.yaml").read_text())
+        self.api.apply_one(unscoped("v1", "Namespace", ROOT_NAMESPACE))
         self.apply("v1", "ServiceAccount", ROOT_NAMESPACE, "ztunnel", {})
         self.apply(POLICIES, "PeerAuthentication", ROOT_NAMESPACE, "default", {"spec": {"mtls": {"mode": "STRICT"}}})
 
-    def apply(self, version: str, kind: str, namespace: str, name: str, content: Object) -> None:
-        plural = kind.lower().replace("policy", "policie") + "s"
-        path = f"/{'api' if version == 'v1' else 'apis'}/{version}/namespaces/{namespace}/{plural}/{name}"
-        item = content | {"apiVersion": version, "kind": kind, "metadata": content.get("metadata", {}) | {"name": name}}
-        self.api.request("PATCH", f"{path}?fieldManager=bench", item, "application/apply-patch+yaml")
+    def apply(self, version: str, kind: str, namespace: str, name: str, content: Json) -> None:
+        metadata = content.get("metadata", {}) | {"name": name}
+        self.api.apply_one(
+            in_namespace(namespace, content | {"apiVersion": version, "kind": kind, "metadata": metadata})
+        )
 
     def node_of(self, pod: int) -> str:
         return self.nodes[pod % len(self.nodes)]
@@ -64,8 +62,7 @@ class Cluster:
 
     def grow(self, pods: int) -> None:
         apps = range(self.apps, pods // PODS_PER_APP)
-        for namespace in {namespace_of(app) for app in apps}:
-            self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+        self.api.apply(unscoped("v1", "Namespace", name) for name in {namespace_of(app) for app in apps})
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             list(pool.map(self.create_app, apps))
         self.apps = apps.stop

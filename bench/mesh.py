@@ -1,17 +1,13 @@
 #!/usr/bin/env python3
 """The xDS server with 1,000 and 10,000 pods on 200 simulated nodes: its start, its memory, and the cost of changes.
 
-    bench/scale/mesh.py target/release/portcullis
-    bench/scale/mesh.py target/release/portcullis --pods 100 200 --nodes 10
-
-Starts a control plane of its own, as scale.py does. Takes minutes, and exits with 1 where a limit is missed.
+Starts its own control plane. Takes minutes, and exits with 1 if a limit is missed.
 """
 
 import argparse
 import asyncio
 import contextlib
 import functools
-import http.client
 import ipaddress
 import itertools
 import pathlib
@@ -21,15 +17,17 @@ import ssl
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from mesh_cluster import ROOT_NAMESPACE, Cluster, pod_name, pods_of
-from mesh_node import ADDRESS, AUTHORIZATION, Node, initial_versions
-
-from scale import Control, Report, free_ports
+from harness import system
+from harness.control_plane import control_plane
+from harness.gateway import status_of
+from harness.limits import Report
+from harness.mesh_cluster import ROOT_NAMESPACE, Cluster, pod_name, pods_of
+from harness.mesh_node import ADDRESS, AUTHORIZATION, Node, initial_versions
+from harness.system import BenchError
 
 KINDS = ("pod", "endpoint", "selector policy", "mesh-wide policy")
 # The server's work for a change includes the acknowledgements and its report, which come after the last response.
@@ -40,11 +38,11 @@ UNREADY_PODS = itertools.cycle(pods_of(1))
 
 
 class Server:
-    def __init__(self, binary: pathlib.Path, folder: pathlib.Path) -> None:
-        self.port, self.admin_port = free_ports(2)
+    def __init__(self, folder: pathlib.Path) -> None:
+        self.port, self.admin_port = system.free_ports(2)
         self.log = folder / "ca.log"
         command = [
-            str(binary),
+            str(system.program("portcullis")),
             "ca",
             "serve",
             "--source=kubernetes",
@@ -57,15 +55,10 @@ class Server:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def is_ready(self) -> bool:
-        connection = http.client.HTTPConnection("127.0.0.1", self.admin_port, timeout=60)
-        with contextlib.closing(connection), contextlib.suppress(ConnectionError):
-            connection.request("GET", "/readyz")
-            return connection.getresponse().status == 200
-        return False
+        return status_of(self.admin_port, "/readyz") == 200
 
     def cpu_seconds(self) -> float:
-        # The ID that clock_getcpuclockid(3) returns. The times in /proc have steps of 10 ms.
-        return time.clock_gettime(~self.process.pid << 3 | 2)
+        return system.cpu_seconds([self.process.pid])
 
     def mebibytes(self, key: str) -> float:
         status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
@@ -197,7 +190,6 @@ class Measurement:
 def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("binary", type=pathlib.Path, help="the program, built with --release")
     parser.add_argument("--pods", type=int, nargs="+", default=[1_000, 10_000], help="sizes of the cluster, from 20")
     parser.add_argument("--nodes", type=int, default=200, help="at least 2")
     parser.add_argument("--repeats", type=int, default=10, help="changes of each kind")
@@ -208,28 +200,28 @@ def main() -> None:
 
     report = Report()
     costs = []
-    with contextlib.ExitStack() as stack:
-        folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="portcullis-mesh-")))
-        control = Control(folder)
-        stack.callback(control.end)
-        cluster = Cluster(control, arguments.nodes)
+    with control_plane() as plane:
+        cluster = Cluster(plane, arguments.nodes)
         tokens = {node: cluster.node_token(node) for node in cluster.nodes}
 
         for pods in sizes:
-            print(f"\n{pods} pods on {arguments.nodes} nodes", flush=True)
+            report.heading(f"{pods} pods on {arguments.nodes} nodes")
             cluster.grow(pods)
-            server = Server(arguments.binary.resolve(), folder)
+            server = Server(plane.folder)
             try:
                 costs.append(asyncio.run(Measurement(cluster, tokens, server, report).run(arguments.repeats)))
             finally:
                 server.end()
 
     if len(sizes) > 1:
-        print(f"\nCPU time of a change with {sizes[-1]} pods, divided by that with {sizes[0]}")
+        report.heading(f"CPU time of a change with {sizes[-1]} pods, divided by that with {sizes[0]}")
         for kind in KINDS:
             report.line(kind, costs[-1][kind] / costs[0][kind], "x", 2)
     sys.exit(1 if report.missed else 0)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except BenchError as error:
+        sys.exit(str(error))

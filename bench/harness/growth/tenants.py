@@ -11,11 +11,11 @@ from pathlib import Path
 from socketserver import StreamRequestHandler, ThreadingTCPServer
 from threading import Thread
 
-from . import objects, system
-from .issuer import Issuer
-from .objects import ISTIO, Json, manifest
-from .target import Site
-from .targets.portcullis import Portcullis
+from .. import objects, system
+from ..issuer import Issuer
+from ..objects import ISTIO, Json, in_namespace, manifest, unscoped
+from ..target import Site
+from ..targets.portcullis import Portcullis
 
 
 class Tenants(Portcullis):
@@ -71,15 +71,7 @@ class Tenants(Portcullis):
                 tls=[{"hosts": [host], "secretName": name}],
             ),
             objects.secret(name, {"tls.crt": self.issuer.chain(host), "tls.key": self.issuer.key}),
-            manifest("v1", "Service", name, spec={"ports": [{"port": 80}]}),
-            manifest(
-                "discovery.k8s.io/v1",
-                "EndpointSlice",
-                name,
-                {"labels": {"kubernetes.io/service-name": name}},
-                ports=[{"port": self.backend_port}],
-                endpoints=[{"addresses": [address]}],
-            ),
+            *objects.single_endpoint_service(name, address, self.backend_port),
             manifest("v1", "ServiceAccount", name),
             manifest(
                 "v1",
@@ -92,9 +84,7 @@ class Tenants(Portcullis):
             manifest(ISTIO, "PeerAuthentication", name, spec={"mtls": {"mode": "PERMISSIVE"}}),
             objects.policy(name, selector=selector, rules=rules),
         ]
-        for item in owned:
-            item["metadata"]["namespace"] = name
-        return [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}, *owned]
+        return [unscoped("v1", "Namespace", name), *(in_namespace(name, item) for item in owned)]
 
 
 class Responder(StreamRequestHandler):
