@@ -1,4 +1,4 @@
-//! Reads kubeconfig files by kubectl's rules.
+//! Turns kubeconfig files into a client configuration. `kube` decodes and merges them.
 //!
 //! Errors name files, entries and fields. They never quote a value, not even a path, because a
 //! private key may have been pasted into `client-key` instead of `client-key-data`.
@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 use data_encoding::{BASE64, BASE64_MIME_PERMISSIVE};
 use http::Uri;
 use kube::Config;
-use kube::config::{AuthInfo, Cluster, ExecAuthCluster, KubeConfigOptions};
+use kube::config::{AuthInfo, Cluster, Context, ExecAuthCluster, KubeConfigOptions, Kubeconfig};
 use portcullis_base::text;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use serde_saphyr::options::DuplicateKeyPolicy;
 use zeroize::Zeroizing;
 
@@ -47,20 +45,28 @@ impl KubeconfigLocation {
         }
     }
 
+    /// Reads and merges the files. The first one that defines a name wins.
     pub fn read(&self) -> Result<Kubeconfig, ApiError> {
         let skips_missing = matches!(self, Self::List(_));
-        let mut documents = Vec::new();
+        let mut merged = Kubeconfig::default();
         for path in self.paths() {
-            match text::read_to_string(path) {
-                Ok(text) => documents.extend(parse(&Zeroizing::new(text), path)?),
-                Err(error) if skips_missing && error.kind() == ErrorKind::NotFound => {}
+            let text = match text::read_to_string(path) {
+                Ok(text) => Zeroizing::new(text),
+                Err(error) if skips_missing && error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => {
                     let message = format!("cannot read {}: {error}", file_label(path));
                     return Err(ApiError::Credentials(message));
                 }
+            };
+
+            for mut document in parse(&text, path)? {
+                resolve_paths(&mut document, path.parent().unwrap_or(path));
+                merged = merged.merge(document).map_err(|_| {
+                    invalid_file(path, "has another `kind` or `apiVersion` than the rest")
+                })?;
             }
         }
-        Ok(Kubeconfig(documents))
+        Ok(merged)
     }
 }
 
@@ -75,31 +81,28 @@ fn file_label(path: &Path) -> String {
     format!("the kubeconfig {path}")
 }
 
-struct KubeconfigDocument {
-    path: PathBuf,
-    content: Value,
+fn invalid_file(path: &Path, problem: &str) -> ApiError {
+    ApiError::Credentials(format!("{} {problem}", path.display()))
 }
 
-fn parse(text: &str, path: &Path) -> Result<Vec<KubeconfigDocument>, ApiError> {
+/// Parses the documents of one file. `Kubeconfig::from_yaml` rejects the `config: null` that gcloud
+/// leaves behind, and takes an empty string for a value.
+fn parse(text: &str, path: &Path) -> Result<Vec<Kubeconfig>, ApiError> {
     let mut options = serde_saphyr::Options::default();
     options.duplicate_keys = DuplicateKeyPolicy::LastWins;
     options.emit_comments = false;
 
     let contents = serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
         let line = error.location().map_or(0, |location| location.line());
-        ApiError::Credentials(format!(
-            "{} is not valid YAML (line {line})",
-            path.display()
-        ))
+        invalid_file(path, &format!("is not valid YAML (line {line})"))
     })?;
 
     let mut documents = Vec::new();
     for mut content in contents {
         normalize(&mut content);
-        documents.push(KubeconfigDocument {
-            path: path.to_owned(),
-            content,
-        });
+        let document = serde_path_to_error::deserialize(content)
+            .map_err(|error| invalid_file(path, &format!("has an invalid `{}`", error.path())))?;
+        documents.push(document);
     }
     Ok(documents)
 }
@@ -107,12 +110,12 @@ fn parse(text: &str, path: &Path) -> Result<Vec<KubeconfigDocument>, ApiError> {
 /// Removes null and empty fields, which Go does not distinguish from missing ones.
 pub(super) fn normalize(value: &mut Value) {
     match value {
+        // The contents of an extension are passed to plugins unchanged.
+        Value::Object(fields) if fields.contains_key("extension") => {}
         Value::Object(fields) => {
-            // The contents of an extension are passed to plugins unchanged.
-            if fields.contains_key("extension") {
-                return;
-            }
-            fields.retain(|_, field| !field.is_null() && field.as_str() != Some(""));
+            // `kube` requires these two fields, even if they are empty.
+            let is_required = |name: &str| matches!(name, "name" | "cluster");
+            fields.retain(|name, field| !field.is_null() && (field != "" || is_required(name)));
             for field in fields.values_mut() {
                 normalize(field);
             }
@@ -128,125 +131,36 @@ pub(super) fn normalize(value: &mut Value) {
     }
 }
 
-/// The documents of all files. The first one that defines a name wins.
-pub(super) struct Kubeconfig(Vec<KubeconfigDocument>);
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct KubeconfigContext {
-    cluster: String,
-    user: String,
-    namespace: Option<String>,
-}
-
-/// A context, cluster or user.
-#[derive(Default)]
-struct KubeconfigEntry<T> {
-    fields: T,
-    /// The directory of the entry's file, against which relative paths are resolved.
-    folder: PathBuf,
-}
-
-impl Kubeconfig {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub fn current_context(&self) -> Option<&str> {
-        self.0
-            .iter()
-            .find_map(|document| document.content["current-context"].as_str())
-    }
-
-    /// Selects the cluster and user that `names` or the current context specify. Either may be
-    /// missing, because flags can replace them.
-    pub fn select(&self, names: &KubeConfigOptions) -> Result<SelectedContext, ApiError> {
-        let mut context = KubeconfigContext::default();
-        if let Some(name) = names.context.as_deref().or(self.current_context()) {
-            let missing =
-                || ApiError::Credentials(format!("the kubeconfig has no context {name:?}"));
-            context = self.find("context", name)?.ok_or_else(missing)?.fields;
+/// Resolves relative paths against the `folder` of their kubeconfig.
+fn resolve_paths(kubeconfig: &mut Kubeconfig, folder: &Path) {
+    let resolve = |path: &mut Option<String>| {
+        if let Some(path) = path {
+            *path = folder.join(&*path).to_string_lossy().into_owned();
         }
+    };
 
-        let cluster = self.find::<Cluster>(
-            "cluster",
-            names.cluster.as_ref().unwrap_or(&context.cluster),
-        )?;
-        let user = self.find::<AuthInfo>("user", names.user.as_ref().unwrap_or(&context.user))?;
-        Ok(SelectedContext {
-            cluster: cluster.unwrap_or_default().with_resolved_paths(),
-            user: user.unwrap_or_default().with_resolved_paths(),
-            namespace: context.namespace,
-        })
+    for cluster in kubeconfig
+        .clusters
+        .iter_mut()
+        .flat_map(|entry| &mut entry.cluster)
+    {
+        resolve(&mut cluster.certificate_authority);
     }
-
-    /// Finds and decodes the first entry with this kind and name. Other entries are not decoded, so
-    /// that unrelated clusters cannot cause an error.
-    fn find<T: DeserializeOwned>(
-        &self,
-        kind: &str,
-        name: &str,
-    ) -> Result<Option<KubeconfigEntry<T>>, ApiError> {
-        for KubeconfigDocument { path, content } in &self.0 {
-            let mut entries = content[format!("{kind}s")].as_array().into_iter().flatten();
-            let Some(entry) = entries.find(|entry| entry["name"].as_str().unwrap_or("") == name)
-            else {
-                continue;
-            };
-
-            let Ok(fields) = T::deserialize(entry.get(kind).unwrap_or(&json!({}))) else {
-                let field = invalid_field::<T>(&entry[kind]).unwrap_or(kind);
-                let message = format!(
-                    "{}: {kind} {name:?} has an invalid `{field}`",
-                    path.display()
-                );
-                return Err(ApiError::Credentials(message));
-            };
-            let folder = path.parent().unwrap_or(path).to_owned();
-            return Ok(Some(KubeconfigEntry { fields, folder }));
-        }
-        Ok(None)
-    }
-}
-
-/// Returns the name of an invalid field. Each field is decoded alone, because serde's errors quote
-/// the value and omit the name.
-fn invalid_field<T: DeserializeOwned>(entry: &Value) -> Option<&str> {
-    let mut fields = entry.as_object()?.iter();
-    let (name, _) =
-        fields.find(|&(name, value)| T::deserialize(&json!({ name: value })).is_err())?;
-    Some(name)
-}
-
-impl KubeconfigEntry<Cluster> {
-    fn with_resolved_paths(mut self) -> Cluster {
-        resolve(&mut self.fields.certificate_authority, &self.folder);
-        self.fields
-    }
-}
-
-impl KubeconfigEntry<AuthInfo> {
-    fn with_resolved_paths(mut self) -> AuthInfo {
-        resolve(&mut self.fields.client_certificate, &self.folder);
-        resolve(&mut self.fields.client_key, &self.folder);
-        resolve(&mut self.fields.token_file, &self.folder);
+    for user in kubeconfig
+        .auth_infos
+        .iter_mut()
+        .flat_map(|entry| &mut entry.auth_info)
+    {
+        resolve(&mut user.client_certificate);
+        resolve(&mut user.client_key);
+        resolve(&mut user.token_file);
 
         // A command without a slash is looked up in `PATH`.
-        if let Some(exec) = &mut self.fields.exec
-            && exec
-                .command
-                .as_ref()
-                .is_some_and(|command| command.contains('/'))
+        if let Some(exec) = &mut user.exec
+            && exec.command.as_ref().is_some_and(|name| name.contains('/'))
         {
-            resolve(&mut exec.command, &self.folder);
+            resolve(&mut exec.command);
         }
-        self.fields
-    }
-}
-
-fn resolve(path: &mut Option<String>, folder: &Path) {
-    if let Some(path) = path {
-        *path = folder.join(&*path).to_string_lossy().into_owned();
     }
 }
 
@@ -258,6 +172,34 @@ pub(super) struct SelectedContext {
 }
 
 impl SelectedContext {
+    /// Selects the cluster and user that `names` or the current context specify. Either may be
+    /// missing, because flags can replace them.
+    pub fn new(kubeconfig: Kubeconfig, names: KubeConfigOptions) -> Result<Self, ApiError> {
+        let mut context = Context::default();
+        if let Some(name) = names.context.or(kubeconfig.current_context) {
+            let mut contexts = kubeconfig.contexts.into_iter();
+            let Some(entry) = contexts.find(|entry| entry.name == name) else {
+                let message = format!("the kubeconfig has no context {name:?}");
+                return Err(ApiError::Credentials(message));
+            };
+            context = entry.context.unwrap_or_default();
+        }
+
+        let name = names.cluster.unwrap_or(context.cluster);
+        let mut clusters = kubeconfig.clusters.into_iter();
+        let cluster = clusters.find(|entry| entry.name == name);
+
+        let name = names.user.or(context.user).unwrap_or_default();
+        let mut users = kubeconfig.auth_infos.into_iter();
+        let user = users.find(|entry| entry.name == name);
+
+        Ok(Self {
+            cluster: cluster.and_then(|entry| entry.cluster).unwrap_or_default(),
+            user: user.and_then(|entry| entry.auth_info).unwrap_or_default(),
+            namespace: context.namespace,
+        })
+    }
+
     /// Returns the credential files to watch. The CA file is not among them, because the verifier
     /// reloads it itself.
     pub fn credential_files(&self) -> impl Iterator<Item = PathBuf> {
@@ -266,26 +208,23 @@ impl SelectedContext {
         paths.into_iter().flatten().map(PathBuf::from)
     }
 
-    /// Reads the CA and token files, and builds the client configuration as kubectl would.
+    /// Reads the CA and token files, and builds the client configuration.
+    /// `Config::from_custom_kubeconfig` does not fit: it fails on an empty entry in `NO_PROXY`, and
+    /// requires a context even if flags replace it.
     pub fn into_config(self) -> Result<Config, ApiError> {
         let Self {
             mut cluster,
             mut user,
             namespace,
         } = self;
-        let Some(mut server) = cluster.server.clone() else {
+        let Some(server) = &cluster.server else {
             return Err(ApiError::credentials(
                 "no kubeconfig names a server: check KUBECONFIG or --kubeconfig, and the cluster \
                  of the current context",
             ));
         };
 
-        // Without a scheme, kubectl uses plain HTTP, and so sends no credentials.
-        if !server.contains("://") {
-            server.insert_str(0, "http://");
-            user = AuthInfo::default();
-        }
-        let mut config = Config::new(server_url(&server)?);
+        let mut config = Config::new(server_url(server)?);
         config.proxy_url = proxy::choose(cluster.proxy_url.as_deref(), &config.cluster_url)?;
 
         let authority = data_or_file(

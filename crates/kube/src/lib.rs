@@ -1,8 +1,8 @@
 //! The Kubernetes API client, used for reading objects, writing status, the workload CA and the
 //! webhook. Every request has a timeout, so that a hanging server does not block the gateway.
 //!
-//! Kubeconfigs, credential plugins and server certificates follow kubectl's rules. `kube` handles
-//! ServiceAccount tokens; requests and responses are plain HTTP with JSON text.
+//! `kube` decodes kubeconfigs and authenticates requests; `docs/adr/0010-own-watch-loop.md` says why
+//! plugins, TLS and proxies are handled here. Requests and responses are plain HTTP with JSON text.
 //!
 //! Start with [`Watch::next`], which turns a [`List`] and the changes after it into one sequence of
 //! events. Single requests go through [`Api`], and [`lease`] elects a leader.
@@ -39,7 +39,7 @@ use std::time::Duration;
 
 pub use backoff::ApiBackoff;
 pub use collection::Collection;
-use credentials::RenewingClient;
+use credentials::CredentialSource;
 use discovery::DiscoveryCache;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{Method, Request, Response, StatusCode};
@@ -76,7 +76,6 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RESPONSE_SIZE: usize = 64 << 20;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
-type BoxFuture<T> = futures_util::future::BoxFuture<'static, Result<T, BoxError>>;
 
 /// Why a request failed. Never quotes credentials, or a response body, which may be a Secret,
 /// except the message of a `ErrorStatus`.
@@ -156,8 +155,7 @@ struct ApiState {
 /// # Errors
 /// The credentials are missing or invalid.
 pub async fn connect(kubeconfig: Option<&Path>) -> Result<Api, ApiError> {
-    let (client, config) = RenewingClient::start(kubeconfig)?;
-    let client = Client::new(client, &config.default_namespace);
+    let (client, config) = credentials::client(CredentialSource::new(kubeconfig)?)?;
     Ok(Api::with_client(client, config))
 }
 
@@ -170,13 +168,11 @@ fn server_identity(config: &Config) -> Arc<str> {
 }
 
 impl Api {
-    /// Creates a client whose credentials are never reloaded. Use [`connect`] to follow their
-    /// changes.
+    /// Creates a client with a fixed configuration. Use [`connect`] to follow changes to a
+    /// kubeconfig.
     pub fn new(config: Config) -> Result<Self, ApiError> {
-        Ok(Self::with_client(
-            transport::client(config.clone())?,
-            config,
-        ))
+        let (client, config) = credentials::client(CredentialSource::Fixed(config.into()))?;
+        Ok(Self::with_client(client, config))
     }
 
     fn with_client(client: Client, config: Config) -> Self {

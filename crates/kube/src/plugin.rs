@@ -1,4 +1,5 @@
-//! Runs the credential plugin of a kubeconfig (`exec`).
+//! Runs the credential plugin of a kubeconfig (`exec`). `kube` can run one too, but cannot kill
+//! it, and does not return its client certificate.
 //!
 //! Its arguments, variables and standard output can be secrets, so errors contain none of them.
 

@@ -2,22 +2,20 @@
 //! quote only its host and port.
 
 use std::error::Error;
-use std::task::{Context, Poll};
 
 use data_encoding::BASE64;
-use futures_util::TryFutureExt;
 use http::{HeaderValue, Uri};
-use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
+use hyper_rustls::MaybeHttpsStream;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
-use hyper_util::rt::TokioIo;
+use kube::Config;
 use percent_encoding::percent_decode_str;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing;
-use tokio::net::TcpStream;
-use tower_service::Service;
+use tower::ServiceExt;
 
 use super::redaction::with_causes;
-use super::{ApiError, BoxError, BoxFuture};
+use super::transport::{Dialer, tcp};
+use super::{ApiError, BoxError, tls};
 
 const SETTING: &str = "`proxy-url` of the kubeconfig, or else HTTPS_PROXY";
 
@@ -144,33 +142,32 @@ impl RedactedProxy {
     }
 }
 
-/// Opens a byte stream to the API server, on top of the TCP connector `C`.
-#[derive(Clone)]
-pub(super) enum Dialer<C> {
-    Direct(C),
-    Socks(SocksV5<C>, RedactedProxy),
-    Tunnel(Tunnel<HttpsConnector<C>>, RedactedProxy),
-}
+/// Returns a dialer that opens tunnels through the proxy at `url`.
+pub(super) fn dialer(url: &Uri, config: &Config) -> Result<Dialer, ApiError> {
+    let proxy = RedactedProxy::new(url);
 
-impl<C> Dialer<C> {
-    pub fn socks(proxy: &Uri, tcp: C) -> Self {
-        let mut socks = SocksV5::new(proxy.clone(), tcp);
-        if let Some((user, password)) = user_and_password(proxy) {
+    if url.scheme_str() == Some("socks5") {
+        let mut socks = SocksV5::new(url.clone(), tcp());
+        if let Some((user, password)) = user_and_password(url) {
             socks = socks.with_auth(user, password);
         }
-        Self::Socks(socks, RedactedProxy::new(proxy))
+        let socks = socks.map_response(MaybeHttpsStream::Http);
+        return Ok(Dialer::new(
+            socks.map_err(move |error| proxy.explain(&error)),
+        ));
     }
 
-    pub fn tunnel(proxy: &Uri, connector: HttpsConnector<C>) -> Self {
-        let mut tunnel = Tunnel::new(proxy.clone(), connector);
-        if let Some((user, password)) = user_and_password(proxy) {
-            let encoded = BASE64.encode(format!("{user}:{password}").as_bytes());
-            if let Ok(header) = HeaderValue::try_from(format!("Basic {encoded}")) {
-                tunnel = tunnel.with_auth(header);
-            }
+    // kubectl also uses the cluster's TLS settings for the proxy.
+    let mut tunnel = Tunnel::new(url.clone(), tls::connector(config, tcp())?);
+    if let Some((user, password)) = user_and_password(url) {
+        let encoded = BASE64.encode(format!("{user}:{password}").as_bytes());
+        if let Ok(header) = HeaderValue::try_from(format!("Basic {encoded}")) {
+            tunnel = tunnel.with_auth(header);
         }
-        Self::Tunnel(tunnel, RedactedProxy::new(proxy))
     }
+    Ok(Dialer::new(
+        tunnel.map_err(move |error| proxy.explain(&error)),
+    ))
 }
 
 fn user_and_password(proxy: &Uri) -> Option<(String, String)> {
@@ -178,43 +175,6 @@ fn user_and_password(proxy: &Uri) -> Option<(String, String)> {
     let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
     let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
     Some((decode(user), decode(password)))
-}
-
-impl<C> Service<Uri> for Dialer<C>
-where
-    C: Service<Uri, Response = TokioIo<TcpStream>> + Clone + Send + 'static,
-    C::Future: Send + 'static,
-    C::Error: Error + Send + Sync + 'static,
-{
-    type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
-    type Error = BoxError;
-    type Future = BoxFuture<Self::Response>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        match self {
-            Self::Direct(tcp) => tcp.poll_ready(context).map_err(Into::into),
-            Self::Socks(socks, _) => socks.poll_ready(context).map_err(Into::into),
-            Self::Tunnel(tunnel, _) => tunnel.poll_ready(context).map_err(Into::into),
-        }
-    }
-
-    fn call(&mut self, server: Uri) -> Self::Future {
-        match self {
-            Self::Direct(tcp) => {
-                Box::pin(tcp.call(server).map_ok(MaybeHttpsStream::Http).err_into())
-            }
-            Self::Socks(socks, proxy) => {
-                let proxy = proxy.clone();
-                let connecting = socks.call(server).map_ok(MaybeHttpsStream::Http);
-                Box::pin(connecting.map_err(move |error| proxy.explain(&error)))
-            }
-            Self::Tunnel(tunnel, proxy) => {
-                let proxy = proxy.clone();
-                let connecting = tunnel.call(server);
-                Box::pin(connecting.map_err(move |error| proxy.explain(&error)))
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,16 +4,14 @@
 //! crate's retry layer is not used, because it also retries writes after a 504, and makes all
 //! replicas retry at the same time.
 
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;
 use tokio::time::sleep;
-use tower_service::Service;
+use tower::service_fn;
 
 use super::backoff::at_least;
 
@@ -24,28 +22,13 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn with_retries(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
-    Client::new(RetryThrottled(client), namespace)
+    let service = service_fn(move |request| send(client.clone(), request));
+    Client::new(service, namespace)
 }
 
 pub(super) fn retry_after(response: &HeaderMap) -> Option<Duration> {
     let seconds = response.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
     Some(Duration::from_secs(seconds))
-}
-
-struct RetryThrottled(Client);
-
-impl Service<Request<Body>> for RetryThrottled {
-    type Response = Response<Body>;
-    type Error = kube::Error;
-    type Future = BoxFuture<'static, Result<Response<Body>, kube::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), kube::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        Box::pin(send(self.0.clone(), request))
-    }
 }
 
 /// Sends a request, and retries it after each 429 for up to `MAX_WAIT`. A streaming body cannot be

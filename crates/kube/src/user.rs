@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use kube::Config;
 use kube::config::{AuthInfo, Cluster, KubeConfigOptions};
 
-use super::kubeconfig::{KubeconfigLocation, data_or_file};
+use super::kubeconfig::{KubeconfigLocation, SelectedContext, data_or_file};
 use super::{Api, ApiError, verifier};
 
 /// The kubectl flags. Each one overrides the corresponding kubeconfig field.
@@ -40,15 +40,17 @@ pub(super) fn load_config(
     overrides: &Overrides,
 ) -> Result<Config, ApiError> {
     let kubeconfig = location.read()?;
-    if kubeconfig.is_empty() && overrides.kubeconfig.is_none() && overrides.server.is_none() {
+    let is_empty = kubeconfig.clusters.is_empty() && kubeconfig.contexts.is_empty();
+    if is_empty && overrides.kubeconfig.is_none() && overrides.server.is_none() {
         return pod_config(overrides);
     }
 
-    let mut selection = kubeconfig.select(&KubeConfigOptions {
+    let names = KubeConfigOptions {
         context: overrides.context.clone(),
         cluster: overrides.cluster.clone(),
         user: overrides.user.clone(),
-    })?;
+    };
+    let mut selection = SelectedContext::new(kubeconfig, names)?;
     overrides.apply_to_cluster(&mut selection.cluster);
     overrides.apply_to_user(&mut selection.user);
     selection.into_config()

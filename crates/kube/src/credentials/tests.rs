@@ -1,6 +1,5 @@
 use std::sync::Mutex as Lock;
 
-use portcullis_base::clock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -197,4 +196,25 @@ async fn valid_credentials_stay_in_use_while_the_plugin_hangs() {
     let server = Server::start("first").await;
     let client = PluginClient::connect(&server, 60).await;
     assert_eq!(status(&client.api).await, 200);
+}
+
+#[tokio::test]
+async fn plugin_reruns_while_the_kubeconfig_is_invalid() {
+    let server = Server::start("renewed").await;
+    let client = PluginClient::connect(&server, -1).await;
+    let file = |name| client.folder.path().join(name);
+
+    std::fs::write(file("config"), "users: [").unwrap();
+    std::fs::write(file("login"), r#"echo '{"status": {"token": "renewed"}}'"#).unwrap();
+    assert_eq!(status(&client.api).await, 200);
+}
+
+#[tokio::test]
+async fn error_names_plugin_that_hangs_after_a_rejection() {
+    let server = Server::start("other").await;
+    let client = PluginClient::connect(&server, 60).await;
+    assert_eq!(status(&client.api).await, 401);
+
+    server.accept("first");
+    client.assert_plugin_is_blamed_until_it_finishes().await;
 }

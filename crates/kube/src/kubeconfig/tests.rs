@@ -146,10 +146,12 @@ fn expand(text: &str, case: &Case, server: &Server) -> String {
     for (name, pem) in certificates::FILES.iter() {
         if text.contains(&format!("({name})")) {
             let wrapped = BASE64_MIME.encode(pem.as_bytes());
+            let folded = wrapped.replace("\r\n", "\\\n      ");
             text = text
                 .replace(&format!("$PEM({name})"), pem)
                 .replace(&format!("$JSON({name})"), &format!("{pem:?}"))
                 .replace(&format!("$BASE64({name})"), &BASE64.encode(pem.as_bytes()))
+                .replace(&format!("$FOLDED({name})"), &format!("\"{folded}\""))
                 .replace(&format!("$WRAPPED({name})"), &format!("{wrapped:?}"));
         }
     }
@@ -288,4 +290,13 @@ fn contents_in_place_of_a_path_are_not_quoted() {
     let location = KubeconfigLocation::File("users: [{user: {token: hunter2}}]".into());
     let error = location.read().err().unwrap().to_string();
     assert!(!error.contains(SECRET), "{error}");
+}
+
+#[test]
+fn truncated_utf_16_is_an_error() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, b"\xff\xfe{\0}").unwrap();
+    let location = KubeconfigLocation::File(file.path().into());
+    let error = location.read().err().unwrap().to_string();
+    assert!(error.contains("UTF-16"), "{error}");
 }

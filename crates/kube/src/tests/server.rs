@@ -14,7 +14,7 @@ use http_body_util::StreamBody;
 use kube::client::Body;
 use kube::{Client, Config};
 use serde_json::{Value, json};
-use tower_service::Service;
+use tower::Service;
 
 use super::pass;
 use crate::Api;

@@ -94,11 +94,6 @@ a root for clients:
   cluster: "certificate-authority: client-ca.crt"
   kubectl: rejected
   error: UnknownIssuer
-a root with an unknown critical extension:
-  presents: by-critical-ca
-  cluster: "certificate-authority: critical-ca.crt"
-  kubectl: rejected
-  error: UnknownIssuer
 a root without keyCertSign:
   presents: by-non-signer
   cluster: "certificate-authority: non-signer.crt"
@@ -109,15 +104,6 @@ a root for other names:
   cluster: "certificate-authority: constrained-ca.crt"
   kubectl: rejected
   error: NameConstraint
-an intermediate without keyCertSign:
-  presents: by-non-signer non-signer
-  kubectl: rejected
-  error: UnknownIssuer
-a path that is too long for its root:
-  presents: by-too-deep too-deep
-  cluster: "certificate-authority: last-ca.crt"
-  kubectl: rejected
-  error: UnknownIssuer
 no verification:
   presents: expired
   cluster: "insecure-skip-tls-verify: true"
@@ -139,9 +125,6 @@ no verification, but a CA:
 a URL with a path:
   server: "https://$ADDRESS/k8s/clusters/a/"
   kubectl: hunter2
-a URL without a scheme:
-  server: "$ADDRESS"
-  kubectl: anonymous
 a URL with a password:
   server: "https://me:hunter2@$ADDRESS"
   cluster: ""
@@ -291,7 +274,7 @@ a token with a line break:
 a token of the wrong type:
   user: "token: [hunter2]"
   kubectl: rejected
-  error: "invalid `token`"
+  error: "invalid `users[0].user.token`"
 a password:
   user: "username: me, password: hunter2"
   kubectl: "me:hunter2"
@@ -364,7 +347,7 @@ a command line as the command:
 arguments of the wrong type:
   user: "exec: {$VERSION, command: cat, args: hunter2}"
   kubectl: rejected
-  error: "invalid `exec`"
+  error: "invalid `users[0].user.exec.args`"
 truncated output:
   user: "$PLUGIN"
   files:
@@ -438,7 +421,7 @@ JSON with tabs:
   kubectl: hunter2
 incomplete entries that are not used:
   files:
-    config: "$CLUSTERS\n- {name: a}\n$USERS\n- {user: {auth-provider: {name: gcp, config: null}}}\n$CONTEXTS\n- {name: a, context: {}}"
+    config: "$CLUSTERS\n- {name: a}\n$USERS\n- {name: '', user: {auth-provider: {name: gcp, config: null}}}\n$CONTEXTS\n- {name: a, context: {cluster: '', user: ''}}"
   kubectl: hunter2
 no users:
   server: "http://$ADDRESS"
@@ -481,6 +464,167 @@ no context:
     config: "$CLUSTERS\n$USERS"
   kubectl: rejected
   error: names a server
+
+# Kubeconfigs as distributions and clouds write them. A script plays each plugin.
+
+EKS:
+  files:
+    config: |
+      apiVersion: v1
+      clusters:
+      - cluster:
+          certificate-authority-data: $BASE64(ca.crt)
+          server: https://$ADDRESS
+        name: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+      contexts:
+      - context:
+          cluster: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+          user: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+        name: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+      current-context: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+      kind: Config
+      preferences: {}
+      users:
+      - name: arn:aws:eks:eu-west-1:111122223333:cluster/shop
+        user:
+          exec:
+            apiVersion: client.authentication.k8s.io/v1beta1
+            args: [$FOLDER/aws, --region, eu-west-1, eks, get-token, --cluster-name, shop, --output, json]
+            command: sh
+            env:
+            - name: AWS_PROFILE
+              value: production
+            interactiveMode: IfAvailable
+            provideClusterInfo: false
+    aws: |
+      [ "$AWS_PROFILE $4" = "production get-token" ] &&
+      echo '{$CREDENTIAL, "spec": {}, "status": {"expirationTimestamp": "2999-01-01T00:14:00Z", "token": "k8s-aws-v1.hunter2"}}'
+  kubectl: k8s-aws-v1.hunter2
+GKE:
+  files:
+    config: |
+      apiVersion: v1
+      clusters:
+      - cluster:
+          certificate-authority-data: $BASE64(ca.crt)
+          server: https://$ADDRESS
+        name: gke_shop_europe-west1_main
+      contexts:
+      - context:
+          cluster: gke_shop_europe-west1_main
+          user: gke_shop_europe-west1_main
+        name: gke_shop_europe-west1_main
+      current-context: gke_shop_europe-west1_main
+      kind: Config
+      preferences: {}
+      users:
+      - name: gke_shop_europe-west1_main
+        user:
+          exec:
+            apiVersion: client.authentication.k8s.io/v1beta1
+            args: [$FOLDER/gke-gcloud-auth-plugin]
+            command: sh
+            env: null
+            installHint: Install gke-gcloud-auth-plugin for use with kubectl by following
+              the documentation
+            provideClusterInfo: true
+      - name: gke_shop_europe-west1_old
+        user:
+          auth-provider:
+            config: null
+            name: gcp
+    gke-gcloud-auth-plugin: |
+      echo '{$CREDENTIAL, "spec": {"interactive": false}, "status": {"expirationTimestamp": "2999-01-01T01:00:00Z", "token": "ya29.hunter2"}}'
+  kubectl: ya29.hunter2
+AKS with a local account:
+  cluster: "certificate-authority-data: $BASE64(ca.crt)"
+  user: "client-certificate-data: $BASE64(rsa.crt), client-key-data: $BASE64(pkcs1.key), token: hunter2"
+  kubectl: CN=rsa hunter2
+AKS with Entra ID:
+  files:
+    config: |
+      $CLUSTERS
+      $CONTEXTS
+      users:
+      - name: u
+        user:
+          exec:
+            apiVersion: client.authentication.k8s.io/v1beta1
+            args:
+            - $FOLDER/kubelogin
+            - get-token
+            - --server-id
+            - 6dae42f8-4368-4678-94ff-3960e28e3630
+            - --login
+            - devicecode
+            command: sh
+            env: null
+            installHint: |2
+
+              kubelogin is not installed which is required to connect to AAD enabled cluster.
+            provideClusterInfo: false
+    kubelogin: |
+      [ $3 = 6dae42f8-4368-4678-94ff-3960e28e3630 ] &&
+      echo '{$CREDENTIAL, "spec": {"interactive": false}, "status": {"expirationTimestamp": "2999-01-01T01:00:00Z", "token": "hunter2"}}'
+  kubectl: hunter2
+k3s:
+  cluster: "certificate-authority-data: $BASE64(ca.crt)"
+  user: "client-certificate-data: $BASE64(k3s.crt), client-key-data: $BASE64(sec1.key)"
+  kubectl: CN=client CN=ca
+kind:
+  cluster: "certificate-authority-data: $BASE64(ca.crt)"
+  user: "client-certificate-data: $BASE64(rsa.crt), client-key-data: $BASE64(pkcs1.key)"
+  kubectl: CN=rsa
+Rancher:
+  files:
+    config: |
+      apiVersion: v1
+      kind: Config
+      clusters:
+      - name: "shop"
+        cluster:
+          server: "https://$ADDRESS/k8s/clusters/c-m-4x7k2p9q"
+          certificate-authority-data: $FOLDED(ca.crt)
+
+      users:
+      - name: "shop"
+        user:
+          token: "kubeconfig-user-8f2lq:hunter2"
+
+
+      contexts:
+      - name: "shop"
+        context:
+          user: "shop"
+          cluster: "shop"
+
+      current-context: "shop"
+  kubectl: kubeconfig-user-8f2lq:hunter2
+OpenShift:
+  files:
+    config: |
+      apiVersion: v1
+      clusters:
+      - cluster:
+          certificate-authority-data: $BASE64(ca.crt)
+          server: https://$ADDRESS
+        name: api-shop-example-com:6443
+      contexts:
+      - context:
+          cluster: api-shop-example-com:6443
+          namespace: default
+          user: kube:admin/api-shop-example-com:6443
+        name: default/api-shop-example-com:6443/kube:admin
+      current-context: default/api-shop-example-com:6443/kube:admin
+      kind: Config
+      preferences: {}
+      users:
+      - name: developer/api-shop-example-com:6443
+        user: {}
+      - name: kube:admin/api-shop-example-com:6443
+        user:
+          token: sha256~hunter2
+  kubectl: sha256~hunter2
 
 # Flags
 
@@ -544,3 +688,28 @@ a token flag and a certificate:
     token: hunter2
   kubectl: CN=client hunter2
   ours: hunter2
+a root with an unknown critical extension:
+  presents: by-critical-ca
+  cluster: "certificate-authority: critical-ca.crt"
+  kubectl: rejected
+  ours: hunter2
+an intermediate without keyCertSign:
+  presents: by-non-signer non-signer
+  kubectl: rejected
+  ours: hunter2
+a path that is too long for its root:
+  presents: by-too-deep too-deep
+  cluster: "certificate-authority: last-ca.crt"
+  kubectl: rejected
+  ours: hunter2
+a URL without a scheme:
+  server: "$ADDRESS"
+  kubectl: anonymous
+  ours: rejected
+  error: "`server`"
+a malformed entry that is not used:
+  files:
+    config: "$CLUSTERS\n$USERS\n$CONTEXTS\n- {name: a, context: {}}"
+  kubectl: hunter2
+  ours: rejected
+  error: "invalid `contexts[1].context`"

@@ -104,6 +104,10 @@ impl Pki {
             self.issue_for(KeyPair::from_pem(&key).unwrap(), name, "ca", &[]);
         }
 
+        // k3s appends the CA to a client certificate.
+        let chain = self.files["client.crt"].clone() + &self.files["ca.crt"];
+        self.files.insert("k3s.crt".into(), chain);
+
         let client = self.files["client.key"].clone();
         for (name, key) in [
             (
