@@ -213,3 +213,100 @@ fn check_lists_what_an_upgrade_closes_with_the_settings_of_the_cluster() {
         assert_eq!(report.contains(closed), is_closed, "{report}");
     }
 }
+
+#[test]
+#[ignore = "requires a control plane: cargo xtask test cluster"]
+fn check_takes_the_flags_and_variables_of_the_workload_that_uses_the_config_map() {
+    let plane = ControlPlane::start_private();
+    plane.apply(
+        "---\n{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: edge},
+  spec: {controller: example.com/edge}}
+---\n{apiVersion: networking.k8s.io/v1, kind: Ingress,
+  metadata: {namespace: default, name: web, annotations: {portcullis.dev/auth-secret: ''}},
+  spec: {ingressClassName: edge, rules: [{host: a.example, http: {paths: [
+    {path: /admin, pathType: Prefix, backend: {service: {name: kubernetes, port: {number: 443}}}}]}}]}}",
+    );
+    let class = "--controller-class=example.com/edge";
+    let from_field =
+        |name, path| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}});
+    let from_secret = json!({"secretKeyRef": {"name": "a", "key": "b"}});
+    let cases = [
+        (
+            "flags",
+            "Deployment",
+            json!({"args": ["serve", "--configmap=$(NS)/flags", class], "env": [from_field("NS", "metadata.namespace")]}),
+            None,
+        ),
+        (
+            "variables",
+            "DaemonSet",
+            json!({"command": ["portcullis", "serve"], "env": [
+                {"name": "PORTCULLIS_CONFIGMAP", "value": "default/variables"},
+                {"name": "PORTCULLIS_CONTROLLER_CLASS", "value": "example.com/edge"}]}),
+            None,
+        ),
+        (
+            "partly",
+            "Deployment",
+            json!({"args": ["/nginx-ingress-controller", "--configmap", "default/partly", class,
+                    "--admin-bind-address=$(IP)", "--settings=/pod/settings.yaml"],
+                "env": [from_field("IP", "status.podIP"), {"name": "PORTCULLIS_HSTS", "valueFrom": from_secret}],
+                "envFrom": [{"secretRef": {"name": "a"}}]}),
+            Some(
+                "checking without PORTCULLIS_HSTS, envFrom, --admin-bind-address=$(IP), /pod/settings.yaml",
+            ),
+        ),
+        (
+            "files",
+            "Deployment",
+            json!({"args": ["serve", "--configmap=default/files", class, "--mesh-port=15443"],
+                "env": [{"name": "PORTCULLIS_MESH_TRUST_BUNDLE", "value": "/pod/mesh"}]}),
+            Some("checking without /pod/mesh"),
+        ),
+        (
+            "invalid",
+            "Deployment",
+            json!({"args": ["serve", "--configmap=default/invalid", class, "--no-such-flag"]}),
+            Some("--no-such-flag"),
+        ),
+        (
+            "unused",
+            "Deployment",
+            json!({"args": ["serve", "--publish-service=default/unused", class]}),
+            Some("no Deployment or DaemonSet"),
+        ),
+    ];
+    for (name, kind, container, _) in &cases {
+        let mut container = container.clone();
+        container["name"] = "gateway".into();
+        container["image"] = "portcullis".into();
+        let metadata = json!({"namespace": "default", "name": name});
+        let pod =
+            json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}});
+        let workload = json!({"apiVersion": "apps/v1", "kind": kind, "metadata": metadata,
+            "spec": {"selector": {"matchLabels": {"app": name}}, "template": pod}});
+        let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+        plane.apply(&format!("---\n{workload}\n---\n{config_map}"));
+    }
+
+    for (name, _, _, warning) in cases {
+        let output = Command::new(env!("CARGO_BIN_EXE_portcullis"))
+            .args(["check", "--upgrade", &format!("--cluster=default/{name}")])
+            .env("KUBECONFIG", plane.kubeconfig())
+            .output()
+            .unwrap();
+        let report = String::from_utf8_lossy(&output.stdout);
+        let warnings = String::from_utf8_lossy(&output.stderr);
+
+        assert!(!report.contains("/pod/"), "{name}: {report}");
+        let is_read = !["invalid", "unused"].contains(&name);
+        let is_listed = report.contains("a.example/admin: closed");
+        assert_eq!(is_listed, is_read, "{name}: {output:?}");
+        let is_assumed = warnings.contains("assuming that the ConfigMap has all settings");
+        assert_eq!(is_assumed, !is_read, "{name}: {warnings}");
+        match warning {
+            Some(text) => assert!(warnings.contains(text), "{name}: {warnings}"),
+            None => assert_eq!(warnings, "", "{name}"),
+        }
+    }
+}

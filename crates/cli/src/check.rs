@@ -9,9 +9,10 @@ mod missing;
 mod outline;
 mod secrets;
 mod upgrade;
+mod workload;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -50,7 +51,8 @@ pub struct Check {
     /// Files or folders containing manifests and PEM key pairs; use - for standard input
     #[arg(required_unless_present = "cluster", value_name = "PATH")]
     paths: Vec<PathBuf>,
-    /// Read the objects from kubectl's current cluster, and the settings from this ConfigMap
+    /// Read the objects from kubectl's current cluster, and the settings from this ConfigMap and
+    /// the Deployment or DaemonSet that uses it
     #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with_all = ["paths", "settings"])]
     cluster: Option<String>,
     /// Also list the routes that are closed, and those that behave differently than in version 0.6
@@ -213,6 +215,18 @@ async fn check_cluster(mut inputs: SettingsInputs) -> anyhow::Result<CheckResult
         let found = found.with_context(|| {
             format!("ConfigMap {name} does not exist: name the one with the gateway's settings")
         })?;
+
+        match workload::inputs(&api, &name).await {
+            Ok(of_workload) => {
+                // The later value wins, so this command's flags override the workload's.
+                inputs.flags.splice(..0, of_workload.flags);
+                inputs.environment = of_workload.environment;
+            }
+            Err(error) => errln!(
+                "warning: {error:#}: assuming that the ConfigMap has all settings. For another \
+                 class than the default, add --ingress-class and --controller-class"
+            ),
+        }
         inputs.config_map = Some(ConfigMapSettings {
             name,
             data: found.data,
@@ -221,9 +235,25 @@ async fn check_cluster(mut inputs: SettingsInputs) -> anyhow::Result<CheckResult
 
     let loaded = inputs.load()?;
     let batch = list_once(api, &loaded.settings).await?;
-    let examined = examine_batch(batch, loaded.settings)?;
+    let mut examined = examine_batch(batch, loaded.settings)?;
+    ignore_files_of_pods(&mut examined.diagnostics);
     let no_files = ManifestPaths::open(Vec::new())?;
     Ok(CheckResult::new(examined, &loaded.notices, no_files))
+}
+
+/// Replaces the errors about missing mesh certificate files with one warning for each path.
+fn ignore_files_of_pods(diagnostics: &mut Vec<Diagnostic>) {
+    let is_about_file = |found: &mut Diagnostic| {
+        let object = found.object.as_ref();
+        object.is_some_and(|object| object.id.is_path())
+    };
+    let ignored = diagnostics.extract_if(.., is_about_file);
+    let paths: BTreeSet<_> = ignored
+        .filter_map(|found| Some(found.object?.id.name.clone()))
+        .collect();
+    for path in paths {
+        errln!("warning: checking without {path}, which only the gateway's pods can read");
+    }
 }
 
 impl CheckResult {

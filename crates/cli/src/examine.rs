@@ -3,6 +3,7 @@
 pub(crate) mod cluster;
 pub(crate) mod routes;
 pub(crate) mod stricter;
+pub(crate) mod workloads;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::path::Path;
 
 use portcullis_testing::backend::{After, Backend};
 use portcullis_testing::certificates::{Authority, PemPair};
@@ -446,6 +447,27 @@ fn a_guest_and_hsts_leave_the_neighbours_alone() {
     }
 }
 
+/// Returns the `ChangedByUpgrade` messages that `check` prints for `folder`.
+fn listed(folder: &Path, arguments: &[&str]) -> Vec<String> {
+    let mut command = portcullis();
+    command.args(["check", "--output=json"]).args(arguments);
+    let output = command.arg(folder).output().unwrap();
+    let all: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let all = all["diagnostics"].as_array().unwrap().iter();
+    all.filter(|found| found["reason"] == "ChangedByUpgrade")
+        .map(|found| found["message"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+/// Returns the sorted routes of the messages that contain `text`.
+fn routes_with<'a>(messages: &'a [String], text: &str) -> Vec<&'a str> {
+    let matching = messages.iter().filter(|message| message.contains(text));
+    let parts = matching.flat_map(|message| message.split(": "));
+    let mut routes: Vec<_> = parts.filter(|part| part.contains(".example/")).collect();
+    routes.sort_unstable();
+    routes
+}
+
 #[test]
 fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
     let (web, ca) = (Backend::echo(), Authority::new("ca"));
@@ -461,8 +483,13 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         .path("Prefix", "/", "web")
         .own_annotation("auth-tls-secret", "ca")
         .own_annotation("auth-tls-match-cn", "CN=a");
+    let revoking = named("revoking")
+        .own_annotation("backend-protocol", "HTTPS")
+        .own_annotation("proxy-ssl-verify", "on")
+        .own_annotation("proxy-ssl-secret", "crl");
     let ingresses = [
         rule("open", "/"),
+        revoking,
         named("admin").own_annotation("allowlist-source-range", "10.0.0.0/8"),
         named("empty").own_annotation("auth-secret", ""),
         login,
@@ -473,21 +500,15 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
     let folder = tempfile::tempdir().unwrap();
     let manifests = ingresses.map(|ingress| ingress.yaml()).concat()
         + &service("web", &[web.address()])
-        + &secret("ca", json!({"ca.crt": ca.pem()}));
+        + &secret("ca", json!({"ca.crt": ca.pem()}))
+        + &secret(
+            "crl",
+            json!({"ca.crt": ca.pem() + &ca.revocation_list(&[1])}),
+        );
     fs::write(folder.path().join("a.yaml"), manifests).unwrap();
-    let listed = |arguments: &[&str]| {
-        let mut command = portcullis();
-        command.args(["check", "--output=json"]).args(arguments);
-        let output = command.arg(folder.path()).output().unwrap();
-        let all: Value = serde_json::from_slice(&output.stdout).unwrap();
-        let all = all["diagnostics"].as_array().unwrap().iter();
-        all.filter(|found| found["reason"] == "ChangedByUpgrade")
-            .map(|found| found["message"].as_str().unwrap().to_owned())
-            .collect::<Vec<_>>()
-    };
 
-    assert_eq!(listed(&[]), [""; 0]);
-    let found = listed(&["--upgrade"]);
+    assert_eq!(listed(folder.path(), &[]), [""; 0]);
+    let found = listed(folder.path(), &["--upgrade"]);
     let expected = [
         ("a.example/admin", "guard-path-variants"),
         ("a.example/backend", "proxy-ssl-name"),
@@ -497,6 +518,7 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         ),
         ("a.example/login", "auth-response-headers"),
         ("a.example/login", "auth-ca-secret"),
+        ("a.example/revoking", "a CRL in proxy-ssl-secret"),
         ("b.example/", "auth-tls-match-cn"),
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");
@@ -504,4 +526,109 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         let names_both = |message: &String| message.starts_with(route) && message.contains(repair);
         assert!(found.iter().any(names_both), "{route} {repair}: {found:#?}");
     }
+}
+
+#[test]
+fn check_lists_the_site_paths_that_may_inherit_more_after_an_upgrade() {
+    let sites = "kind: Sites
+sites:
+  split.example: {to: 3000, auth-secret: users.htpasswd}
+  options.example: {to: 3000, proxy-body-size: 1m}
+  snippet.example: {to: 3000, configuration-snippet: 'deny all;'}
+  snippet.example/x: {configuration-snippet: 'add_header a b;'}
+  status.example: 3000
+  status.example/x: {fixed-response-status: 403}
+  status.example/x/y/z: 4000
+  any.example: {to: 3000, satisfy: any, auth-secret: users.htpasswd, allowlist-source-range: 10.0.0.0/8}
+  any.example/x: {api-key-secret: keys}
+  open.example: 3000
+  open.example/admin: {auth-secret: users.htpasswd}
+  open.example/api: {to: 4000, strip-prefix: true}
+";
+    let paths = "kind: Sites\nsites:\n  split.example/x: 4000\n  options.example/x: 4000\n";
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("sites.yaml", sites),
+        ("paths.yaml", paths),
+        ("users.htpasswd", USERS),
+        ("keys.yaml", &secret("keys", json!({"ann": KEY}))),
+    ] {
+        fs::write(folder.path().join(name), text).unwrap();
+    }
+
+    let found = listed(folder.path(), &["--upgrade"]);
+    let inheriting = [
+        "any.example/x",
+        "options.example/x",
+        "snippet.example/x",
+        "split.example/x",
+        "status.example/x/y/z",
+    ];
+    assert_eq!(routes_with(&found, "inherit"), inheriting, "{found:#?}");
+    assert_eq!(routes_with(&found, "strip-prefix"), ["open.example/api"]);
+}
+
+#[test]
+fn check_lists_the_identities_that_an_upgrade_restricts() {
+    let login = |name: &str, issuer: &str, allowed: &str| {
+        Ingress::new(name, &format!("{name}.example"))
+            .path("Prefix", "/", "web")
+            .own_annotation("oidc-issuer", issuer)
+            .own_annotation("oidc-secret", "oidc")
+            .own_annotation("oidc-allow", allowed)
+            .yaml()
+    };
+    let filter = |name: &str, http: Value| {
+        let web = json!({"name": "web", "port": 80});
+        let auth = json!({"protocol": "HTTP", "backendRef": web, "http": http});
+        let rule = json!({"backendRefs": [web], "filters": [{"type": "ExternalAuth", "externalAuth": auth}]});
+        let route = json!({"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": name},
+            "spec": {"parentRefs": [{"name": "edge"}], "hostnames": [format!("{name}.example")], "rules": [rule]}});
+        format!("---\n{route}\n")
+    };
+    let gateway = "---
+{apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {name: portcullis},
+  spec: {controllerName: portcullis.dev/gateway-controller}}
+---
+{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway,
+  metadata: {name: edge, annotations: {portcullis.dev/apply-to-routes: 'true', portcullis.dev/auth-url: 'https://id.test/'}},
+  spec: {gatewayClassName: portcullis, listeners: [{name: http, port: 80, protocol: HTTP}]}}
+";
+    let web = Backend::echo();
+    let google = "https://accounts.google.com";
+    let client = json!({"client-id": "a", "client-secret": "b", "cookie-secret": "c".repeat(32)});
+    let user = ["X-User"];
+    let manifests = [
+        service("web", &[web.address()]),
+        secret("oidc", client),
+        login("domain", google, "email_domain = shop.test"),
+        login("address", google, "email = ann@shop.test"),
+        login("other", "https://id.test", "email_domain = shop.test"),
+        gateway.into(),
+        filter("answered", json!({"allowedResponseHeaders": user})),
+        filter(
+            "sent",
+            json!({"allowedResponseHeaders": user, "allowedHeaders": user}),
+        ),
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("a.yaml"), manifests.concat()).unwrap();
+    let settings = tempfile::NamedTempFile::new().unwrap();
+    let check = |text: &str| {
+        fs::write(&settings, text).unwrap();
+        let flag = format!("--settings={}", settings.path().display());
+        listed(folder.path(), &["--upgrade", &flag])
+    };
+
+    let found = check("hsts: false");
+    assert_eq!(routes_with(&found, "Google"), ["domain.example/"]);
+    let reserving = routes_with(&found, "allowedResponseHeaders");
+    assert_eq!(reserving, ["answered.example/"]);
+    let verifying = routes_with(&found, "auth-ca-secret");
+    assert_eq!(verifying, ["answered.example/", "sent.example/"]);
+
+    let found =
+        check("global-auth-url: http://web.default.svc/\nglobal-auth-response-headers: X-User");
+    let reserving = routes_with(&found, "global-auth-response-headers");
+    assert!(reserving.contains(&"other.example/"), "{found:#?}");
 }

@@ -6,11 +6,16 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
 use portcullis_compile::verifies_backend;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::oidc::EMAIL_DOMAIN;
 use portcullis_snapshot::mesh::mesh_services::Waypoint;
 use portcullis_snapshot::routing::hosts::{HostConfig, Route};
+use portcullis_snapshot::routing::route_policy::RoutePolicy;
+use portcullis_sources::origins::FileOrigins;
 use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::RouteSet;
+use portcullis_tokens::vendors::is_google;
 
 use crate::examine::routes::Routes;
 use crate::examine::{OfflineGateway, stricter};
@@ -44,8 +49,13 @@ pub(super) fn changes(examined: &OfflineGateway) -> Vec<Diagnostic> {
         {
             let mut messages = of_guards(snapshot, host, route);
             messages.extend(of_mesh(snapshot, route));
+            messages.extend(of_site(&examined.origins, host, route));
             if let Some(set) = annotations(&examined.store, route) {
                 messages.extend(of_annotations(examined, host, route, set));
+                messages.extend(of_logins(set, &route.policy));
+            }
+            if let Some((set, policy)) = gateway_guards(&examined.store, route) {
+                messages.extend(of_logins(set, policy));
             }
 
             for message in messages {
@@ -84,6 +94,16 @@ fn annotations<'a>(store: &'a Store, route: &Route) -> Option<&'a RouteSet> {
     store.gateways().route(&key)?.annotated.as_deref()
 }
 
+/// Returns the annotations that the route's Gateway applies to it, and the guards among them.
+fn gateway_guards<'a>(
+    store: &'a Store,
+    route: &'a Route,
+) -> Option<(&'a RouteSet, &'a RoutePolicy)> {
+    let (name, policy) = route.policy.gateway_guards()?;
+    let inherited = store.gateways().gateway(name)?.for_routes.as_ref()?;
+    Some((&inherited.annotated, policy))
+}
+
 fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'static str> {
     let mut found = Vec::new();
     if stricter::guarded_variant(host, route, &snapshot.clusters).is_some() {
@@ -94,8 +114,9 @@ fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'sta
     }
     if stricter::reserves_identity_headers(route) {
         found.push(
-            "clients can no longer send the headers in auth-response-headers to any path of the \
-             host. If a public path needs one, use another name there",
+            "clients can no longer send the headers in auth-response-headers, \
+             global-auth-response-headers or allowedResponseHeaders to any path of the host. If a \
+             public path needs one, use another name there",
         );
     }
     if route.policy.location_guards.is_some() {
@@ -104,12 +125,7 @@ fn of_guards(snapshot: &Snapshot, host: &HostConfig, route: &Route) -> Vec<&'sta
              Move a public location to an object without them",
         );
     }
-
-    let mut checks = host
-        .client_rules(Some(route))
-        .iter()
-        .filter_map(|it| it.check());
-    if checks.any(|check| check.authorities.trust().current_lists().next().is_some()) {
+    if stricter::has_client_crl(host, route) {
         found.push(
             "a CRL beside the CA applies under any key, and ends a revoked client's open streams. \
              Remove a list that you do not keep current",
@@ -125,12 +141,6 @@ fn of_annotations(
     set: &RouteSet,
 ) -> Vec<&'static str> {
     let mut found = Vec::new();
-    if stricter::verifies_auth_url(&set.effects, route) {
-        found.push(
-            "the server of auth-url needs a certificate from a public CA. For another CA, set \
-             auth-ca-secret, or for global-auth-url add it to the machine's roots",
-        );
-    }
     if let Some(tls) = &set.effects.backend.tls
         && tls.verify.is_none()
         && verifies_backend(tls, &examined.store)
@@ -138,6 +148,12 @@ fn of_annotations(
         found.push(
             "the backend is verified with the CA in proxy-ssl-secret. Name its certificate in \
              proxy-ssl-name, or set proxy-ssl-verify: \"off\"",
+        );
+    }
+    if stricter::has_backend_crl(&set.effects, &examined.store) {
+        found.push(
+            "a CRL in proxy-ssl-secret applies under any key, and rejects the backend once it has \
+             expired. Remove a list that you do not keep current",
         );
     }
 
@@ -162,7 +178,53 @@ fn of_annotations(
              keep that, set auth-tls-scope: host",
         );
     }
+
+    if set.effects.rewriting.path.is_some() {
+        found.push(
+            "after strip-prefix, the path keeps its percent-encoding. Check that the backend \
+             decodes it",
+        );
+    }
     found
+}
+
+fn of_logins(set: &RouteSet, policy: &RoutePolicy) -> Vec<&'static str> {
+    let mut found = Vec::new();
+    if stricter::verifies_auth_url(&set.effects, policy) {
+        found.push(
+            "the server of auth-url needs a certificate from a public CA. For another CA, set \
+             auth-ca-secret, or for global-auth-url add it to the machine's roots",
+        );
+    }
+    for rule in policy.authentication.rules() {
+        if let AuthRule::Oidc(login) = rule
+            && is_google(&login.client.provider.issuer)
+            && login.conditions.iter().any(|it| &*it.name == EMAIL_DOMAIN)
+        {
+            found.push(
+                "email_domain denies personal Google accounts with an address in that domain. To \
+                 allow them, list the users by email",
+            );
+        }
+    }
+    found
+}
+
+/// Version 0.6 passed on only some guards, and nothing across files. This lists every path that
+/// could be affected, instead of applying that version's rules.
+fn of_site(origins: &FileOrigins, host: &HostConfig, route: &Route) -> Option<&'static str> {
+    route.owner.site()?;
+    let (above, _) = route.path.rsplit_once('/')?;
+    let parent = host.routes.find(&format!("{above}/"))?;
+    parent.owner.site()?;
+
+    let file = |site: &Route| origins.file_of(&ObjectRef::new(site.kind, &site.owner));
+    let may_change = parent.restricts_access() || file(parent) != file(route);
+    (may_change && parent.owner != route.owner).then_some(
+        "the path may inherit more: options from other files, allow and deny lines, and a fixed 4xx \
+         response. Write \"\" for an option that it must not inherit, or allow all; in its snippet. \
+         With a guard of its own, it needs its own satisfy: any",
+    )
 }
 
 fn of_mesh(snapshot: &Snapshot, route: &Route) -> Vec<&'static str> {

@@ -12,6 +12,7 @@ use portcullis_settings::load::{ConfigMapSettings, LoadedSettings};
 use serde_json::Value;
 
 use crate::arguments::CONTROLLER;
+use crate::examine::workloads;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct NginxController {
@@ -47,20 +48,13 @@ impl NginxController {
         let namespace = workload["metadata"]["namespace"]
             .as_str()
             .unwrap_or("default");
-        let containers = workload
-            .pointer("/spec/template/spec/containers")?
-            .as_array()?;
-        containers
-            .iter()
+        workloads::containers(workload)
             .find_map(|container| Self::from_container(container, namespace))
     }
 
     /// Reads a container's flags and version. Returns `None` if it does not run ingress-nginx.
     fn from_container(container: &Value, namespace: &str) -> Option<Self> {
-        let words = ["command", "args"]
-            .into_iter()
-            .filter_map(|list| container[list].as_array());
-        let mut words = words.flatten().filter_map(Value::as_str).peekable();
+        let mut words = workloads::command_line(container).peekable();
         words.find(|word| *word == CONTROLLER)?;
 
         let mut flags = BTreeMap::new();

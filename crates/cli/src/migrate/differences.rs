@@ -93,6 +93,14 @@ pub(super) const INGRESS_DIFFERENCES: &[KnownDifference] = &[
         request: tls::certificate_by_route,
     },
     KnownDifference {
+        reason: "RevocationLists",
+        subject: "a CRL in a CA Secret",
+        message: "A CRL applies under any key of the Secret, and ends a revoked client's open \
+                  streams. Once it has expired, all certificates from its CA are rejected. \
+                  ingress-nginx reads only ca.crl. Remove a CRL that you do not keep current.",
+        request: tls::revocation_lists,
+    },
+    KnownDifference {
         reason: "CipherGroups",
         subject: "a group in ssl-ciphers or proxy-ssl-ciphers",
         message: "The list also selects suites with CBC, DHE or RSA key exchange, which are not \

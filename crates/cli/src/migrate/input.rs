@@ -7,18 +7,19 @@ use std::hash::RandomState;
 use anyhow::Context;
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::object::ObjectName;
-use portcullis_kube::{Api, Collection, List};
+use portcullis_kube::Api;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_sources::directory::DirectorySource;
 use portcullis_sources::directory::content::decode_manifest;
 use portcullis_sources::kubernetes::read_config_map;
 use portcullis_store::objects::Object;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::controller::{NginxController, strings};
 use super::scope;
 use crate::examine::cluster::list_once;
+use crate::examine::workloads;
 use crate::manifests::ManifestPaths;
 
 pub(super) enum MigrationInput {
@@ -42,7 +43,7 @@ impl MigrationInput {
                 });
                 NginxController::find(&workloads, class)
             }
-            Self::Cluster(api) => NginxController::find(&workloads(api).await?, class),
+            Self::Cluster(api) => NginxController::find(&workloads::list(api, None).await?, class),
         }
     }
 
@@ -100,26 +101,4 @@ pub(super) fn decode(text: &str) -> (Vec<Object>, Vec<Diagnostic>) {
             .collect(),
         content.diagnostics,
     )
-}
-
-async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
-    let mut workloads = Vec::new();
-    for plural in ["deployments", "daemonsets"] {
-        let mut list = List::new(api.clone(), Collection::new(&["apps/v1"], plural));
-        loop {
-            let page = list
-                .next_page()
-                .await
-                .with_context(|| format!("cannot list {plural}"))?;
-            workloads.extend(
-                page.objects
-                    .iter()
-                    .filter_map(|object| serde_json::to_value(&object.document).ok()),
-            );
-            if page.completes.is_some() {
-                break;
-            }
-        }
-    }
-    Ok(workloads)
 }

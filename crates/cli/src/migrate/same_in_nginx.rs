@@ -41,7 +41,6 @@ const REASONS: &[Reason] = &[
     Reason::PathConflict,
     Reason::PathsArePatterns,
     Reason::ResourceBackend,
-    Reason::RevocationListExpired,
     Reason::RewriteDropsPath,
     Reason::SecretNotFound,
     Reason::ServiceNotFound,

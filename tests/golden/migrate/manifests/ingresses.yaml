@@ -147,6 +147,44 @@ spec:
       paths:
       - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
 ---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: partners
+stringData:
+  ca.crt: |
+    -----BEGIN CERTIFICATE-----
+    MIIBKjCB0KADAgECAgEBMAoGCCqGSM49BAMCMBMxETAPBgNVBAMMCHBhcnRuZXJz
+    MCAXDTIwMDEwMTAwMDAwMFoYDzIxMjAwMTAxMDAwMDAwWjATMREwDwYDVQQDDAhw
+    YXJ0bmVyczBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABPTQolZRhErgvugg9SPR
+    l5QDU/XZ2zZXGBKtqaO6QGajwOG3Yb00fVa+AOvIRN2Pdzy9weFKfLfCYErD+0Vv
+    FjajEzARMA8GA1UdEwEB/wQFMAMBAf8wCgYIKoZIzj0EAwIDSQAwRgIhALi03jAa
+    GQcgGS75IS4nFxqzl5ko64Ft3rEOmDYSqVdmAiEAiXtfEpcqIBYmnbBSRjBiwmz7
+    y7q06lHoUGFK9D8ngOo=
+    -----END CERTIFICATE-----
+  crl.pem: |
+    -----BEGIN X509 CRL-----
+    MIGrMFQCAQEwCgYIKoZIzj0EAwIwEzERMA8GA1UEAwwIcGFydG5lcnMXDTIwMDEw
+    MTAwMDAwMFoYDzIxMjAwMTAxMDAwMDAwWqAOMAwwCgYDVR0UBAMCAQEwCgYIKoZI
+    zj0EAwIDRwAwRAIgJzaBsswGwMX5X8GPVMNO5Ovh06cVttuim/S7DN5uS3ECIGDa
+    BDCXQvpQzmFQG68oPQlYkkLzc994QvCMfKXelEix
+    -----END X509 CRL-----
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: partners
+  annotations:
+    nginx.ingress.kubernetes.io/auth-tls-secret: default/partners
+spec:
+  ingressClassName: nginx
+  tls: [{ hosts: [partners.example.com], secretName: partners-tls }]
+  rules:
+  - host: partners.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }
+---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

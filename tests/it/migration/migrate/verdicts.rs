@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use portcullis_base::clock;
 use portcullis_testing::backend::Backend;
+use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
 use crate::fixtures::gateway::Setup;
@@ -113,6 +115,34 @@ fn unserved_requests_are_refused() {
                 (Some(1), false)
             }
         );
+    }
+}
+
+#[test]
+fn a_crl_that_ingress_nginx_ignores_is_a_difference() {
+    let ca = Authority::new("clients");
+    let now = clock::now();
+    let current = ca.revocation_list(&[1]);
+    let expired = ca.revocation_list_valid(&[1], now - 7200, now - 3600);
+    let ingress = Ingress::new("a", "a.example")
+        .path("Prefix", "/", "web")
+        .tls("tls")
+        .annotation("auth-tls-secret", "default/ca");
+    for (data, expected) in [
+        (json!({"ca.crt": ca.pem()}), "unchanged"),
+        (
+            json!({"ca.crt": ca.pem() + &current}),
+            "differs RevocationLists",
+        ),
+        (
+            json!({"ca.crt": ca.pem(), "crl.pem": expired}),
+            "differs RevocationListExpired RevocationLists",
+        ),
+    ] {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}, "stringData": data});
+        let manifests = format!("{}---\n{secret}\n", ingress.yaml());
+        let (_, report) = report(&manifests, json!({"config": {"hsts": "false"}}));
+        assert_eq!(verdict(&report, "a"), expected);
     }
 }
 

@@ -28,7 +28,7 @@ pub fn identity_headers_of_host(case: &IngressCase<'_>) -> Option<String> {
 }
 
 pub fn verified_auth_url(case: &IngressCase<'_>) -> Option<String> {
-    case.find(|served| stricter::verifies_auth_url(&case.set.effects, served.route))
+    case.find(|served| stricter::verifies_auth_url(&case.set.effects, &served.route.policy))
 }
 
 pub fn stricter_login_cache(case: &IngressCase<'_>) -> Option<String> {

@@ -7,6 +7,7 @@ use portcullis_snapshot::routing::hosts::{BackendProtocol, HttpsRedirect};
 use portcullis_store::routes::RouteSet;
 
 use super::IngressCase;
+use crate::examine::stricter;
 use crate::migrate::served::IngressRoute;
 
 pub fn certificate_over_http(case: &IngressCase<'_>) -> Option<String> {
@@ -21,6 +22,11 @@ pub fn certificate_over_http(case: &IngressCase<'_>) -> Option<String> {
 
 pub fn certificate_by_route(case: &IngressCase<'_>) -> Option<String> {
     case.find(|served| served.route.policy.client_rules.is_some())
+}
+
+pub fn revocation_lists(case: &IngressCase<'_>) -> Option<String> {
+    let of_backend = stricter::has_backend_crl(&case.set.effects, case.store);
+    case.find(|served| of_backend || stricter::has_client_crl(served.host, served.route))
 }
 
 pub fn secret_without_namespace(case: &IngressCase<'_>) -> Option<String> {
