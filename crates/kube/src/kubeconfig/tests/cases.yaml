@@ -94,6 +94,20 @@ a root for clients:
   cluster: "certificate-authority: client-ca.crt"
   kubectl: rejected
   error: UnknownIssuer
+a root with an unknown critical extension:
+  presents: by-critical-ca
+  cluster: "certificate-authority: critical-ca.crt"
+  kubectl: rejected
+  error: UnknownIssuer
+an intermediate without keyCertSign:
+  presents: by-non-signer non-signer
+  kubectl: rejected
+  error: UnknownIssuer
+a path that is too long for its root:
+  presents: by-too-deep too-deep
+  cluster: "certificate-authority: last-ca.crt"
+  kubectl: rejected
+  error: UnknownIssuer
 a root without keyCertSign:
   presents: by-non-signer
   cluster: "certificate-authority: non-signer.crt"
@@ -687,20 +701,6 @@ a token flag and a certificate:
   flags:
     token: hunter2
   kubectl: CN=client hunter2
-  ours: hunter2
-a root with an unknown critical extension:
-  presents: by-critical-ca
-  cluster: "certificate-authority: critical-ca.crt"
-  kubectl: rejected
-  ours: hunter2
-an intermediate without keyCertSign:
-  presents: by-non-signer non-signer
-  kubectl: rejected
-  ours: hunter2
-a path that is too long for its root:
-  presents: by-too-deep too-deep
-  cluster: "certificate-authority: last-ca.crt"
-  kubectl: rejected
   ours: hunter2
 a URL without a scheme:
   server: "$ADDRESS"
