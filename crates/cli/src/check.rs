@@ -101,7 +101,6 @@ impl Check {
     /// # Errors
     /// The settings are invalid, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        super::mistakes::warn_about_paths(&self.paths);
         super::mistakes::warn_about_root(&self.paths);
         let CheckResult {
             examined,

@@ -103,8 +103,7 @@ fn parse() -> Result<CliCommand, ExitCode> {
         let _ = error.print();
         return Err(ExitCode::SUCCESS);
     }
-    let advice = mistakes::argument_advice(&error, &definition, &arguments);
-    mistakes::describe(error, advice).print_to_stderr();
+    mistakes::describe(error).print_to_stderr();
     Err(ExitCode::from(WRONG_USAGE))
 }
 

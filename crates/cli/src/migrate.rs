@@ -117,7 +117,6 @@ impl MigrateArgs {
             return args.run();
         }
 
-        super::mistakes::warn_about_paths(&self.paths);
         let runtime = runtime::current_thread()?;
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
         if let Some(file) = &self.write_values {

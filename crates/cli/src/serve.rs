@@ -46,13 +46,13 @@ impl Serve {
         match Self::try_parse_from([&"serve".into()].into_iter().chain(&arguments)) {
             Ok(serve) => serve.supervise(arguments, shutdown),
             Err(error) => {
-                mistakes::describe(error, None).print_to_stderr();
+                mistakes::describe(error).print_to_stderr();
                 Ok(ExitCode::FAILURE)
             }
         }
     }
 
-    /// Starts the log, warns about likely mistakes in the paths, and becomes the supervisor.
+    /// Starts the log, warns about unread settings files, and becomes the supervisor.
     fn supervise(
         self,
         arguments: Vec<OsString>,
@@ -70,18 +70,14 @@ impl Serve {
         supervisor::signals::postpone();
         let logging = Rc::new(Logging::start(&settings)?);
 
-        let paths = settings.manifests.iter();
-        let mut warnings: Vec<_> = paths
-            .clone()
-            .filter_map(|path| mistakes::path_warning(path))
-            .collect();
-        // A settings file in a manifest folder is not read automatically, which only matters if no
+        // A settings file among the manifests is not read automatically, which only matters if no
         // other was given.
         if inputs.file.is_none() {
-            warnings.extend(paths.filter_map(|folder| mistakes::unread_settings(folder)));
-        }
-        for advice in warnings {
-            tracing::warn!("{advice}");
+            for path in &settings.manifests {
+                if let Some(advice) = mistakes::unread_settings(path) {
+                    tracing::warn!("{advice}");
+                }
+            }
         }
 
         match supervisor::run(arguments, logging.clone(), shutdown) {

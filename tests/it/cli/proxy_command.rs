@@ -227,6 +227,7 @@ fn a_folder_gets_hints_about_what_has_no_effect() {
     };
     let hint = "add --settings site/settings.yaml";
     assert!(log_of("serve site --local-ca").contains(hint));
+    assert!(log_of("serve site/app.yaml site/settings.yaml --local-ca").contains(hint));
     assert!(!log_of("serve site --local-ca --settings site/settings.yaml").contains(hint));
 }
 
