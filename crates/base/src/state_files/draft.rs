@@ -1,13 +1,11 @@
 //! The new content of a state file, before it is renamed into place.
 //!
-//! A draft has no name while it is written and synced, so a killed process leaves nothing behind.
-//! It needs a temporary name just before the rename, and on file systems without `O_TMPFILE`. Its
-//! writer holds a lock on it, which lets [`remove_abandoned_drafts`] distinguish it from a killed
-//! process's leftover.
+//! The writer holds a lock on its draft, which lets [`remove_abandoned_drafts`] distinguish it from
+//! a killed process's leftover.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use tempfile::{Builder, TempPath};
@@ -41,47 +39,23 @@ impl Draft {
         mode: u32,
         durability: Durability,
     ) -> io::Result<Self> {
-        let fill = |mut file: &File| {
-            // If this file system has no locks, no other process can lock and remove the draft
-            // either.
-            let _ = file.try_lock();
-            owner.chown(file)?;
-            file.write_all(content)?;
-            match durability {
-                Durability::Synced => file.sync_all(),
-                Durability::Unsynced => Ok(()),
-            }
-        };
-        let draft = |name, file| Self {
-            name,
-            locked: file,
-            durability,
-        };
-
-        // An unnamed file leaves nothing behind if the process is killed. If `O_TMPFILE` or `/proc`
-        // is unavailable, a named file is used instead.
-        if let Ok(file) = unnamed::create(folder, mode) {
-            fill(&file)?;
-            let linked = Builder::new()
-                .prefix(PREFIX)
-                .make_in(folder, |name| unnamed::link(&file, name));
-            if let Ok(linked) = linked {
-                return Ok(draft(linked.into_temp_path(), file));
-            }
-        }
-
         // `tempfile_in` would add the random name to errors, so repeated failures would never
         // compare equal.
-        let named = Builder::new().prefix(PREFIX).make_in(folder, |name| {
-            File::options()
-                .write(true)
-                .create_new(true)
-                .mode(mode)
-                .open(name)
-        })?;
-        let (file, name) = named.into_parts();
-        fill(&file)?;
-        Ok(draft(name, file))
+        let (mut locked, name) = Builder::new()
+            .prefix(PREFIX)
+            .make_in(folder, |name| create_locked(name, mode))?
+            .into_parts();
+
+        owner.chown(&locked)?;
+        locked.write_all(content)?;
+        if durability == Durability::Synced {
+            locked.sync_all()?;
+        }
+        Ok(Self {
+            name,
+            locked,
+            durability,
+        })
     }
 
     /// Returns the version that the file has after its rename.
@@ -106,6 +80,23 @@ impl Draft {
             Err(failed) => Err(failed.error),
         }
     }
+}
+
+/// Creates and locks a new file. `AlreadyExists` makes `tempfile` try another name.
+fn create_locked(name: &Path, mode: u32) -> io::Result<File> {
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(name)?;
+
+    // Until the file is locked, another process can mistake it for a leftover and delete it. Other
+    // errors mean that the file system has no locks, and then no process deletes drafts.
+    let is_contended = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    if is_contended || file.metadata()?.nlink() == 0 {
+        return Err(io::ErrorKind::AlreadyExists.into());
+    }
+    Ok(file)
 }
 
 fn sync_name(path: &Path, durability: Durability) -> io::Result<()> {
@@ -139,44 +130,6 @@ pub fn remove_abandoned_drafts(folder: &Path, is_legacy_name: impl Fn(&str) -> b
     }
 }
 
-#[cfg(target_os = "linux")]
-mod unnamed {
-    use std::fs::File;
-    use std::io;
-    use std::os::fd::AsRawFd;
-    use std::path::Path;
-
-    use rustix::fs::{AtFlags, CWD, Mode, OFlags};
-
-    pub(super) fn create(folder: &Path, mode: u32) -> io::Result<File> {
-        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-        Ok(rustix::fs::open(folder, flags, Mode::from_raw_mode(mode))?.into())
-    }
-
-    /// Links the file through `/proc`, which unlike `AT_EMPTY_PATH` requires no capability. See
-    /// open(2).
-    pub(super) fn link(file: &File, name: &Path) -> io::Result<()> {
-        let source = format!("/proc/self/fd/{}", file.as_raw_fd());
-        rustix::fs::linkat(CWD, source, CWD, name, AtFlags::SYMLINK_FOLLOW)?;
-        Ok(())
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-mod unnamed {
-    use std::fs::File;
-    use std::io;
-    use std::path::Path;
-
-    pub(super) fn create(_: &Path, _: u32) -> io::Result<File> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    pub(super) fn link(_: &File, _: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,5 +151,25 @@ mod tests {
         in_progress.replace(&path("state"), None).unwrap();
         assert_eq!(fs::read(path("state")).unwrap(), b"new");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_concurrent_cleanup_fails_no_write() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        let owner = FolderOwner::of(folder).unwrap();
+
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for _ in 0..2000 {
+                    let draft = Draft::write(folder, b"new", owner, 0o600, Durability::Unsynced);
+                    draft.unwrap().replace(&folder.join("state"), None).unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                remove_abandoned_drafts(folder, |_| false);
+            }
+        });
+        assert_eq!(fs::read(folder.join("state")).unwrap(), b"new");
     }
 }

@@ -1,5 +1,4 @@
-//! A real SIGKILL during each store's write, at the only moment when the new content has a
-//! temporary name.
+//! A real SIGKILL during each store's write, just before its temporary file is renamed.
 
 use std::fs;
 use std::path::Path;
