@@ -24,7 +24,6 @@ pub mod diagnostics;
 pub mod digests;
 pub mod document;
 pub mod fair_queue;
-pub mod few;
 pub mod fields;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;

@@ -25,12 +25,12 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{ChainDigest, Fingerprint, Sha256};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::address_of;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use zeroize::Zeroizing;
 
 pub(crate) use chain::is_http;
@@ -57,7 +57,7 @@ pub struct KeyPair {
     pub certified: Arc<CertifiedKey>,
     /// The DNS subject alternative names, or the common name if there are none. Malformed names are
     /// omitted.
-    pub names: Few<HostPattern>,
+    pub names: SmallVec<HostPattern, 1>,
     /// The IP subject alternative names, sorted. Clients send no SNI for them.
     pub addresses: Box<[IpAddr]>,
     /// Serial number of the leaf in lower-case hex.

@@ -192,7 +192,7 @@ impl CertsArgs {
 
 fn issuance(name: &str, answer: &Value, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("NAME").copyable(),
+        Column::essential("NAME"),
         Column::essential("STATE"),
         Column::essential("CERTIFICATE").wrapped(),
     ]);
@@ -202,7 +202,7 @@ fn issuance(name: &str, answer: &Value, layout: TableLayout) -> EscapedText {
 
 fn table(answer: &Value, now: Timestamp, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("NAMES").copyable(),
+        Column::essential("NAMES"),
         Column::useful("SOURCE"),
         Column::optional("SERIAL"),
         Column::optional("ALGORITHM"),
@@ -219,7 +219,7 @@ fn table(answer: &Value, now: Timestamp, layout: TableLayout) -> EscapedText {
 
 fn ocsp_table(answer: &Value, layout: TableLayout) -> EscapedText {
     let head = [
-        Column::essential("NAMES").copyable(),
+        Column::essential("NAMES"),
         Column::useful("SOURCE"),
         Column::essential("OCSP"),
         Column::optional("THIS UPDATE"),
@@ -237,7 +237,7 @@ fn ocsp_table(answer: &Value, layout: TableLayout) -> EscapedText {
 /// Renders the `--revocation` table: what OCSP, the CRL and ARI say about each certificate.
 fn revocation_table(answer: &Value, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("NAMES").copyable(),
+        Column::essential("NAMES"),
         Column::useful("SOURCE"),
         Column::essential("VERDICT"),
         Column::optional("OCSP"),

@@ -56,7 +56,7 @@ fn table(answer: &Value, limit: usize, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
         Column::essential("TIME"),
         Column::essential("CHANGE").wrapped(),
-        Column::essential("OBJECT").copyable(),
+        Column::essential("OBJECT"),
         Column::useful("HOSTS"),
         Column::optional("DETAIL").wrapped(),
     ]);

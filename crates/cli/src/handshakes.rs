@@ -90,7 +90,7 @@ fn text(answer: &Value, search: Option<&str>, layout: TableLayout) -> EscapedTex
 
 fn host_table(hosts: &[&Value], layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("HOST").copyable(),
+        Column::essential("HOST"),
         Column::essential("HANDSHAKES"),
         Column::essential("TLS 1.2"),
         Column::useful("POST-QUANTUM"),
@@ -125,7 +125,7 @@ fn details(title: &str, counts: &Value, layout: TableLayout) -> EscapedText {
 
     let mut table = TextTable::new([
         Column::essential("KIND"),
-        Column::essential("NEGOTIATED").copyable(),
+        Column::essential("NEGOTIATED"),
         Column::essential("COUNT"),
         Column::useful("SHARE"),
         Column::optional("LAST SEEN"),

@@ -61,7 +61,7 @@ impl HostsArgs {
 /// services.
 fn table(answer: &Value, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("HOST").copyable(),
+        Column::essential("HOST"),
         Column::essential("STATE"),
         Column::useful("CLIENTS SEE"),
         Column::useful("ENDPOINTS"),
@@ -155,9 +155,9 @@ fn defined_by(route: &Value) -> String {
 /// Renders the `--routes` table, with one row for each backend of each rule.
 fn route_table(answer: &Value, layout: TableLayout) -> EscapedText {
     let mut table = TextTable::new([
-        Column::essential("HOST").copyable(),
-        Column::essential("PATH").truncated(),
-        Column::essential("BACKEND").truncated(),
+        Column::essential("HOST"),
+        Column::essential("PATH").wrapped(),
+        Column::essential("BACKEND").wrapped(),
         Column::useful("SHARE").wrapped(),
         Column::useful("ACCESS").wrapped(),
         Column::optional("DEFINED BY"),

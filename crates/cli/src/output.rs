@@ -85,6 +85,11 @@ impl EscapedText {
         text.lines().collect()
     }
 
+    /// Takes `text` as it is, with its colors. Its input must already be escaped.
+    pub fn from_escaped(text: String) -> Self {
+        Self(text)
+    }
+
     /// Appends to the current line.
     pub fn push(&mut self, text: impl Display) {
         self.0 += &printable(text);
@@ -253,9 +258,9 @@ pub fn is_terminal() -> bool {
 }
 
 /// Returns the width of standard output in columns, if it is a terminal that reports its size.
-pub fn terminal_width() -> Option<usize> {
+pub fn terminal_width() -> Option<u16> {
     let size = rustix::termios::tcgetwinsize(io::stdout()).ok()?;
-    Some(usize::from(size.ws_col)).filter(|columns| *columns > 0)
+    Some(size.ws_col).filter(|columns| *columns > 0)
 }
 
 /// Whether output includes color escape sequences.

@@ -18,7 +18,7 @@ pub fn table(ports: &[Value], more: u64, layout: TableLayout) -> EscapedText {
         return EscapedText::default();
     }
     let mut table = TextTable::new([
-        Column::essential("PORT").copyable(),
+        Column::essential("PORT"),
         Column::essential("PROTOCOL"),
         Column::essential("STATE"),
         Column::optional("DEFINED BY"),

@@ -160,7 +160,7 @@ fn generations(status: &Value) -> TextTable<5> {
 
 fn pending_restart(status: &Value) -> TextTable<2> {
     let mut pending = TextTable::new([
-        Column::essential("PENDING RESTART").copyable(),
+        Column::essential("PENDING RESTART"),
         Column::essential("REASON").wrapped(),
     ]);
     for change in list(status, "pending_restart") {

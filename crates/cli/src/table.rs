@@ -1,25 +1,33 @@
 //! Text tables with aligned columns. On a terminal, they have colors and fit its width.
 
 mod column;
-mod fit;
-mod shorten;
 #[cfg(test)]
 mod tests;
 
+use comfy_table::{Attribute, Color, ColumnConstraint, ContentArrangement, Table, presets};
 use portcullis_base::text::printable;
 use unicode_width::UnicodeWidthStr;
 
 use super::output::{Colors, EscapedText, Tone, colors, counted, terminal_width};
-use column::CellOverflow;
 pub use column::Column;
-use fit::{MeasuredColumn, VisibleColumn};
+use column::ColumnPriority;
 
 /// The spaces between two columns.
-const GAP: usize = 2;
+const GAP: u16 = 2;
+
+/// Wrapped text is still easy to read at this width, so no other column is hidden to make it wider.
+const READABLE_WIDTH: usize = 24;
+
+/// Before wrapped text gets narrower than this, the other columns wrap too.
+const MIN_WIDTH: usize = 10;
 
 /// The maximum column width when the table is not fitted to a terminal. A longer cell shifts only
 /// its own row.
 const MAX_WIDTH: usize = 200;
+
+/// Takes the place of a cell that may overflow its column, because comfy-table would wrap the cell
+/// or widen the column. Escaped text never contains it.
+const PLACEHOLDER: &str = "\0";
 
 /// How tables are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +42,7 @@ pub enum Width {
     /// No limit, and a fixed set of columns that scripts can rely on.
     Piped,
     /// The table fits into this many terminal columns.
-    Terminal(usize),
+    Terminal(u16),
     /// No limit, and every column: `-o wide`.
     Wide,
 }
@@ -60,15 +68,6 @@ impl TableLayout {
             width: Width::Wide,
         }
     }
-
-    /// Returns the width of `text`. Scripts count characters, but a terminal displays some
-    /// characters in two columns or none.
-    fn measure(self, text: &str) -> usize {
-        match self.width {
-            Width::Piped => text.chars().count(),
-            Width::Terminal(_) | Width::Wide => text.width(),
-        }
-    }
 }
 
 /// Escaped text with its color.
@@ -89,12 +88,19 @@ impl Cell {
         }
     }
 
-    /// Creates a cell for the last column with a line of a command or manifest. It is never wrapped
-    /// or shortened, because it would no longer work when pasted.
+    /// Creates a cell for the last column with a line of a command or manifest. It is never
+    /// wrapped, because it would no longer work when pasted.
     pub fn code(text: impl AsRef<str>) -> Self {
         Self {
             is_code: true,
             ..Self::from(text)
+        }
+    }
+
+    fn may_overflow(&self, width: Width) -> bool {
+        match width {
+            Width::Terminal(_) => self.is_code,
+            Width::Piped | Width::Wide => self.text.width() > MAX_WIDTH,
         }
     }
 }
@@ -126,131 +132,128 @@ impl<const COLUMNS: usize> TextTable<COLUMNS> {
     }
 
     pub fn render(&self, layout: TableLayout) -> EscapedText {
-        let contents = self.measure(layout);
+        let mut shown: Vec<_> = (0..COLUMNS).collect();
         match layout.width {
-            Width::Terminal(width) => self.render_fitted(&contents, width, layout),
-            Width::Piped | Width::Wide => self.render_in_full(&contents, layout),
+            Width::Wide => {}
+            Width::Piped => shown.retain(|index| self.columns[*index].is_piped),
+            Width::Terminal(width) => shown = self.columns_that_fit(width.into()),
         }
+        let mut text = self.render_columns(&shown, layout);
+
+        // Nothing is lost by hiding an empty column.
+        let hidden = (0..COLUMNS)
+            .filter(|index| !shown.contains(index) && !self.is_empty(*index))
+            .count();
+        if hidden > 0 && layout.width != Width::Piped {
+            let note = format!("Use -o wide to see {}.", counted(hidden, "more column"));
+            text.push_colored(note, Tone::Faint, layout.colors);
+            text.line("");
+        }
+        text
     }
 
-    fn measure(&self, layout: TableLayout) -> Vec<MeasuredColumn> {
-        let mut contents = Vec::new();
-        for (index, column) in self.columns.into_iter().enumerate() {
-            let cells = self.rows.iter().map(|row| &row[index]);
-            let widths = cells.clone().map(|cell| layout.measure(&cell.text));
-            contents.push(MeasuredColumn {
-                column,
-                width: widths.max().unwrap_or_default(),
-                is_empty: self.rows.len() > 1 && cells.skip(1).all(|cell| cell.text.is_empty()),
-            });
+    /// Returns the positions of the essential columns and of as many others as fit.
+    fn columns_that_fit(&self, available: usize) -> Vec<usize> {
+        let mut candidates: Vec<_> = (0..COLUMNS).collect();
+        if self.width(&candidates, usize::MAX) <= available {
+            return candidates;
         }
-        contents
-    }
 
-    fn render_in_full(&self, contents: &[MeasuredColumn], layout: TableLayout) -> EscapedText {
-        let mut slots = Vec::new();
-        for (index, content) in contents.iter().enumerate() {
-            if content.column.is_piped || layout.width == Width::Wide {
-                let width = content.width.min(MAX_WIDTH);
-                slots.push(VisibleColumn { index, width });
+        candidates.retain(|index| !self.is_empty(*index));
+        candidates.sort_by_key(|index| self.columns[*index].priority);
+
+        let mut chosen = Vec::new();
+        for index in candidates {
+            chosen.push(index);
+            let is_essential = self.columns[index].priority == ColumnPriority::Essential;
+            if !is_essential && self.width(&chosen, READABLE_WIDTH) > available {
+                chosen.pop();
             }
         }
+        chosen.sort_unstable();
+        chosen
+    }
 
-        let mut out = EscapedText::default();
+    /// Returns the width of these columns and their gaps, if text wraps at `wrapped_width`.
+    fn width(&self, columns: &[usize], wrapped_width: usize) -> usize {
+        let mut total = usize::from(GAP) * columns.len().saturating_sub(1);
+        for &index in columns {
+            let widths = self.rows.iter().map(|row| row[index].text.width());
+            let widest = widths.max().unwrap_or_default();
+            total += if self.columns[index].is_wrapped {
+                widest.min(wrapped_width)
+            } else {
+                widest
+            };
+        }
+        total
+    }
+
+    /// Whether there are rows, but none has a value in this column.
+    fn is_empty(&self, column: usize) -> bool {
+        let mut rows = self.rows.iter().skip(1);
+        rows.len() > 0 && rows.all(|row| row[column].text.is_empty())
+    }
+
+    fn render_columns(&self, shown: &[usize], layout: TableLayout) -> EscapedText {
+        let mut table = Table::new();
+        let mut overflowing = Vec::new();
         for row in &self.rows {
-            let cells = slots.iter().map(|slot| row.get(slot.index));
-            write_line(&mut out, cells, &slots, layout);
-        }
-        out
-    }
-
-    /// Renders the columns that fit into `width`, followed by a note if anything was left out.
-    fn render_fitted(
-        &self,
-        contents: &[MeasuredColumn],
-        width: usize,
-        layout: TableLayout,
-    ) -> EscapedText {
-        let slots = fit::fit(contents, width);
-
-        let mut out = EscapedText::default();
-        for row in &self.rows {
-            let fitted: Vec<_> = slots
-                .iter()
-                .map(|slot| lines(&row[slot.index], self.columns[slot.index], slot.width))
-                .collect();
-            let height = fitted.iter().map(Vec::len).max().unwrap_or_default();
-            for number in 0..height {
-                let cells = fitted.iter().map(|lines| lines.get(number));
-                write_line(&mut out, cells, &slots, layout);
+            let mut cells = Vec::new();
+            for cell in shown.iter().map(|index| &row[*index]) {
+                if cell.may_overflow(layout.width) {
+                    overflowing.push(&*cell.text);
+                    cells.push(colored(PLACEHOLDER, cell.tone));
+                } else {
+                    cells.push(colored(&cell.text, cell.tone));
+                }
             }
+            table.add_row(cells);
         }
+        self.arrange(&mut table, shown, layout);
 
-        if let Some(note) = note_on_omissions(contents, &slots) {
-            for line in shorten::wrap(&note, width) {
-                out.push_colored(line, Tone::Faint, layout.colors);
-                out.line("");
-            }
+        let mut text = String::new();
+        let mut overflowing = overflowing.into_iter();
+        for part in table.trim_fmt().split(PLACEHOLDER) {
+            text += part;
+            text += overflowing.next().unwrap_or("\n");
         }
-        out
-    }
-}
-
-/// Returns the lines that `cell` occupies in a column of this width.
-fn lines(cell: &Cell, column: Column, width: usize) -> Vec<Cell> {
-    if cell.is_code {
-        return vec![cell.clone()];
+        EscapedText::from_escaped(text)
     }
 
-    let lines = match column.overflow {
-        CellOverflow::Never => vec![cell.text.clone()],
-        CellOverflow::Wrap => shorten::wrap(&cell.text, width),
-        CellOverflow::CutEnd => vec![shorten::cut_end(&cell.text, width)],
-        CellOverflow::CutMiddle => vec![shorten::cut_middle(&cell.text, width)],
-    };
-    let line = |text| Cell { text, ..*cell };
-    lines.into_iter().map(line).collect()
-}
-
-/// Returns a note that points to `-o wide`, if that would show more.
-fn note_on_omissions(contents: &[MeasuredColumn], slots: &[VisibleColumn]) -> Option<String> {
-    let mut hidden = 0;
-    let mut is_cut = false;
-    for (index, content) in contents.iter().enumerate() {
-        match slots.iter().find(|slot| slot.index == index) {
-            Some(slot) => is_cut |= slot.width < content.width && content.column.overflow.cuts(),
-            // Nothing is lost by hiding an empty column.
-            None if content.is_empty => {}
-            None => hidden += 1,
+    fn arrange(&self, table: &mut Table, shown: &[usize], layout: TableLayout) {
+        table.load_style(presets::NOTHING).force_no_tty();
+        if layout.colors == Colors::On {
+            table.enforce_styling().style_text_only();
         }
-    }
 
-    let columns = counted(hidden, "more column");
-    let rest = match (hidden, is_cut) {
-        (0, false) => return None,
-        (0, true) => "the full values".to_owned(),
-        (_, false) => columns,
-        (_, true) => format!("the full values and {columns}"),
-    };
-    Some(format!("Use -o wide to see {rest}."))
-}
+        for (position, column) in (1..).zip(table.column_iter_mut()) {
+            let gap = if position < shown.len() { GAP } else { 0 };
+            column.set_padding((0, gap));
+        }
 
-fn write_line<'a>(
-    out: &mut EscapedText,
-    cells: impl Iterator<Item = Option<&'a Cell>>,
-    slots: &[VisibleColumn],
-    layout: TableLayout,
-) {
-    // Padding is written before the next text, so that no line ends with spaces.
-    let mut padding = 0;
-    for (cell, slot) in cells.zip(slots) {
-        let Some(cell) = cell.filter(|cell| !cell.text.is_empty()) else {
-            padding += slot.width + GAP;
-            continue;
+        let Width::Terminal(available) = layout.width else {
+            return;
         };
-        out.push(" ".repeat(padding));
-        out.push_colored(&cell.text, cell.tone, layout.colors);
-        padding = slot.width.saturating_sub(layout.measure(&cell.text)) + GAP;
+        table.set_width(available);
+        table.set_content_arrangement(ContentArrangement::Dynamic);
+        if self.width(shown, MIN_WIDTH) <= available.into() {
+            for (index, column) in shown.iter().zip(table.column_iter_mut()) {
+                if !self.columns[*index].is_wrapped {
+                    column.set_constraint(ColumnConstraint::ContentWidth);
+                }
+            }
+        }
     }
-    out.line("");
+}
+
+fn colored(text: &str, tone: Tone) -> comfy_table::Cell {
+    let cell = comfy_table::Cell::new(text);
+    match tone {
+        Tone::Plain => cell,
+        Tone::Good => cell.fg(Color::DarkGreen),
+        Tone::Warning => cell.fg(Color::DarkYellow),
+        Tone::Bad => cell.fg(Color::DarkRed),
+        Tone::Faint => cell.add_attribute(Attribute::Dim),
+    }
 }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use portcullis_base::diagnostics::ObjectRef;
-use portcullis_base::few::Few;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
+use smallvec::SmallVec;
 
 use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions, author_limits, misplaced};
@@ -146,7 +146,7 @@ pub(crate) fn translate_with(
         effects,
         host_effects,
         tls,
-        references: references.into(),
+        references: references.into_iter().collect(),
         diagnostics: Box::default(),
         own_annotations: read.own.into(),
         patterns: Default::default(),
@@ -249,7 +249,7 @@ struct RuleBuilder<'a> {
 }
 
 impl RuleBuilder<'_> {
-    fn hosts(&self, written: WrittenHosts<'_>) -> Few<HostRules> {
+    fn hosts(&self, written: WrittenHosts<'_>) -> SmallVec<HostRules, 1> {
         written
             .into_iter()
             .map(|(host, written)| self.host_rules(host, &written))
@@ -355,7 +355,7 @@ fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
     hosts.sort_unstable();
     TlsBinding {
         index: entry.index,
-        hosts: hosts.into(),
+        hosts: hosts.into_iter().collect(),
         secret: match &entry.secret {
             objects::TlsSecretName::Default => TlsSecret::Default,
             objects::TlsSecretName::Named(name) => {

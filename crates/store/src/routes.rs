@@ -26,7 +26,6 @@ pub use index::{RuleIndex, is_challenge, only_challenges};
 use path_patterns::PathPatterns;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
@@ -37,6 +36,7 @@ use portcullis_snapshot::routing::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
 pub use references::Reference;
 use references::ReferenceUse;
+use smallvec::SmallVec;
 pub use solvers::SolverRules;
 pub use tls::{TlsBinding, TlsBindings, TlsSecret};
 
@@ -47,7 +47,7 @@ pub struct RouteSet {
     pub class: Class,
     pub role: CanaryRole,
     /// Sorted by host pattern, without duplicates.
-    pub hosts: Few<HostRules>,
+    pub hosts: SmallVec<HostRules, 1>,
     /// Serves hosts that no rule of any object matches.
     pub default: Option<Box<PathRule>>,
     /// An index of `hosts` and `default`.
@@ -61,7 +61,7 @@ pub struct RouteSet {
     pub guards: Box<[NamedGuard]>,
     pub tls: TlsBindings,
     /// Objects that this one refers to, except the Services of its rules. Sorted.
-    pub references: Few<Reference>,
+    pub references: SmallVec<Reference, 1>,
     /// Problems that are visible in the object itself. Reported only if the gateway serves its
     /// class.
     pub diagnostics: Box<[Diagnostic]>,
@@ -107,7 +107,7 @@ pub struct HostRules {
     pub host: HostPattern,
     /// Index of the host's first rule in `spec.rules`.
     pub written_at: usize,
-    pub rules: Few<PathRule>,
+    pub rules: SmallVec<PathRule, 1>,
 }
 
 /// One path with its backend.

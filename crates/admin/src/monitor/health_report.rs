@@ -7,13 +7,13 @@ use std::sync::Arc;
 use ahash::{HashMap, HashSet};
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_telemetry::host_events::CertificateId;
+use smallvec::SmallVec;
 
 use super::affected::Affected;
 use super::checks::certificates::TlsState;
@@ -55,7 +55,7 @@ pub struct HostVerdict {
     other_certificates: Box<[Arc<ServedCertificate>]>,
     /// The certificates whose rotations are watched. For a wildcard host, this includes the
     /// certificates of the names that it covers.
-    presented: Few<Arc<ServedCertificate>>,
+    presented: SmallVec<Arc<ServedCertificate>, 1>,
     /// One problem per cause, worst first. Equal problems are shared between hosts.
     pub problems: Box<[Arc<ServingProblem>]>,
     /// Until this time, traffic errors are attributed to a known problem.

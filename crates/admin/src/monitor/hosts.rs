@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::diagnostics::{ObjectRef, Short};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
@@ -23,6 +22,7 @@ use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_telemetry::route_stats::RouteCounters;
 use serde::Serialize;
+use smallvec::SmallVec;
 
 use super::affected::Affected;
 
@@ -33,9 +33,9 @@ pub struct ServedHost {
     /// The Ingress rules, unless a Gateway serves the host instead.
     pub ingress: Option<Arc<HostConfig>>,
     /// Listeners of Gateways that serve the host over plain HTTP.
-    pub plain_listeners: Few<Arc<Listener>>,
+    pub plain_listeners: SmallVec<Arc<Listener>, 1>,
     /// Listeners of Gateways that serve the host over TLS.
-    pub tls_listeners: Few<Arc<Listener>>,
+    pub tls_listeners: SmallVec<Arc<Listener>, 1>,
     /// A route that gets no requests. Among several, one whose requests get no route at all takes
     /// precedence.
     pub unreached: Option<Box<UnreachedRoute>>,
@@ -74,7 +74,7 @@ pub struct ServedRoute {
     /// does beside `tls.frontend`.
     pub has_open_listener: bool,
     /// The counterparts of `rule` and `route` on other listeners.
-    copies: Few<[Arc<Route>; 2]>,
+    copies: SmallVec<[Arc<Route>; 2], 1>,
 }
 
 /// Which requests of its rule a route gets.
@@ -338,7 +338,7 @@ pub(super) fn backend_shares(path_match: PathMatch, rule: &Arc<Route>) -> Vec<Se
             total_weight,
         }),
         has_open_listener: false,
-        copies: Few::default(),
+        copies: SmallVec::new(),
     };
 
     match (&rule.action, &rule.canary) {
@@ -370,8 +370,8 @@ impl ServedHost {
         Self {
             pattern,
             ingress: None,
-            plain_listeners: Few::default(),
-            tls_listeners: Few::default(),
+            plain_listeners: SmallVec::new(),
+            tls_listeners: SmallVec::new(),
             unreached: None,
             client_auth: None,
             passthrough: None,

@@ -79,7 +79,7 @@ impl KeyPair {
         let served = served_chain(&chain);
 
         Ok(Self {
-            names: names.into(),
+            names: names.into_iter().collect(),
             addresses: addresses(leaf).into(),
             serial: serial(leaf.x509.raw_serial()).into(),
             algorithm,

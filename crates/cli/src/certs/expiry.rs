@@ -110,7 +110,7 @@ fn table(mut rows: Vec<ExpiringItem>, now: Timestamp, layout: TableLayout) -> Op
         Column::useful("KIND"),
         Column::useful("SUBJECT").wrapped(),
         Column::optional("ISSUER").wrapped(),
-        Column::essential("OBJECT").copyable(),
+        Column::essential("OBJECT"),
     ]);
     for row in rows {
         let dates = CertificateRow {

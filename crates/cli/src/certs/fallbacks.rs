@@ -18,7 +18,7 @@ pub(super) fn table(answer: &Value, layout: TableLayout) -> Option<EscapedText> 
     fallbacks.peek()?;
 
     let mut table = TextTable::new([
-        Column::essential("SOURCE").copyable(),
+        Column::essential("SOURCE"),
         Column::optional("SERIAL"),
         Column::essential("FALLBACK").wrapped(),
         Column::essential("A NEW PROCESS"),

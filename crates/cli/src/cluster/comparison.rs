@@ -236,7 +236,7 @@ impl ReplicaComparison {
         layout: TableLayout,
     ) -> EscapedText {
         let mut table = TextTable::new([
-            Column::essential("REPLICA").copyable(),
+            Column::essential("REPLICA"),
             Column::optional("NODE"),
             Column::essential("STATE"),
             Column::essential("DETAILS").wrapped(),

@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "# Commands
 
 `portcullis COMMAND --help` shows the same information in a terminal. Unless noted otherwise, commands exit with 0 on success, 1 on an error and 2 on a usage error. Control characters in names, files and responses are printed as escapes, such as `\\u{1b}`.
 
-On a terminal, tables fit its width: less essential columns are left out first, then long values are wrapped or shortened. Use `-o wide` to see everything. Piped output and JSON are never fitted.
+On a terminal, tables fit its width: less essential columns are left out first, then long values are wrapped. Use `-o wide` to see everything. Piped output and JSON are never fitted.
 
 | command | purpose |
 |---|---|

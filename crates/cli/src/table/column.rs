@@ -1,11 +1,11 @@
-//! Describes how a column may be shortened or hidden on a narrow terminal.
+//! Describes whether a column is wrapped or hidden on a narrow terminal.
 
-/// The title of a column, how essential it is, and whether its cells may be shortened.
+/// The title of a column, how essential it is, and whether its cells are meant to wrap.
 #[derive(Clone, Copy, Debug)]
 pub struct Column {
     pub(super) title: &'static str,
     pub(super) priority: ColumnPriority,
-    pub(super) overflow: CellOverflow,
+    pub(super) is_wrapped: bool,
     pub(super) is_piped: bool,
 }
 
@@ -15,23 +15,6 @@ pub(super) enum ColumnPriority {
     Essential,
     Useful,
     Optional,
-}
-
-/// The handling of a cell that is wider than its column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CellOverflow {
-    /// The column is always as wide as its cells.
-    Never,
-    Wrap,
-    CutEnd,
-    CutMiddle,
-}
-
-impl CellOverflow {
-    /// Whether text is lost.
-    pub(super) fn cuts(self) -> bool {
-        matches!(self, Self::CutEnd | Self::CutMiddle)
-    }
 }
 
 impl Column {
@@ -54,27 +37,15 @@ impl Column {
         Self {
             title,
             priority,
-            overflow: CellOverflow::Never,
+            is_wrapped: false,
             is_piped: true,
         }
     }
 
-    /// Lets long cells continue on the next line.
+    /// Lets long cells continue on the next line. Other columns wrap only as a last resort,
+    /// because users copy their names.
     pub fn wrapped(mut self) -> Self {
-        self.overflow = CellOverflow::Wrap;
-        self
-    }
-
-    /// Lets long cells end in an ellipsis.
-    pub fn truncated(mut self) -> Self {
-        self.overflow = CellOverflow::CutEnd;
-        self
-    }
-
-    /// Marks the cells as names that users copy, so that they are shortened last. They are cut in
-    /// the middle, because names can differ at either end.
-    pub fn copyable(mut self) -> Self {
-        self.overflow = CellOverflow::CutMiddle;
+        self.is_wrapped = true;
         self
     }
 

@@ -9,7 +9,7 @@ fn layout(width: Width) -> TableLayout {
     }
 }
 
-fn on_terminal<const COLUMNS: usize>(table: &TextTable<COLUMNS>, width: usize) -> String {
+fn on_terminal<const COLUMNS: usize>(table: &TextTable<COLUMNS>, width: u16) -> String {
     table.render(layout(Width::Terminal(width))).to_string()
 }
 
@@ -20,13 +20,13 @@ fn table() -> TextTable<3> {
     table
 }
 
-/// Returns a table that is 60 columns wide when nothing is shortened.
+/// Returns a table that is 60 columns wide when nothing is wrapped.
 fn sites() -> TextTable<4> {
     let mut table = TextTable::new([
-        Column::essential("HOST").copyable(),
+        Column::essential("HOST"),
         Column::optional("SERIAL"),
         Column::useful("ISSUER").not_piped(),
-        Column::essential("BACKEND").truncated(),
+        Column::essential("BACKEND").wrapped(),
     ]);
     table.add(
         [
@@ -57,10 +57,11 @@ fn colors_do_not_affect_the_width() {
         width: Width::Terminal(80),
     };
     let colored = table().render(with_colors).to_string();
-    assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
-    let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"]
-        .iter()
-        .fold(colored, |text, c| text.replace(c, ""));
+    assert!(colored.contains("\x1b[2mNAME\x1b[0m    "), "{colored:?}");
+    assert!(colored.contains("mgood\x1b["), "{colored:?}");
+    let mut parts = colored.split('\x1b');
+    let mut plain = parts.next().unwrap().to_owned();
+    plain.extend(parts.map(|part| part.split_once('m').unwrap().1));
     assert_eq!(plain, *table().render(TableLayout::PIPED));
 }
 
@@ -91,18 +92,39 @@ fn the_least_essential_column_is_left_out_first() {
 }
 
 #[test]
-fn columns_are_hidden_before_cells_and_names_are_cut() {
-    let row = |width| {
-        on_terminal(&sites(), width)
+fn columns_are_hidden_before_text_wraps_and_names_wrap_last() {
+    let rows = |width| {
+        let text = on_terminal(&sites(), width);
+        let rows = text
             .lines()
-            .nth(1)
-            .unwrap()
-            .to_owned()
+            .skip(1)
+            .filter(|line| !line.contains("-o wide"));
+        rows.map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(row(40), "shop.eu.example.com  default/storefront1");
-    assert_eq!(row(31), "shop.eu.example.com  default/s…");
-    assert_eq!(row(27), "shop.eu…ple.com  default/s…");
-    assert!(on_terminal(&sites(), 39).contains("the full values"));
+    assert_eq!(rows(40), ["shop.eu.example.com  default/storefront1"]);
+    assert_eq!(
+        rows(31),
+        [
+            "shop.eu.example.com  default/st",
+            "                     orefront1"
+        ]
+    );
+    assert_eq!(
+        rows(26),
+        ["shop.eu.exam  default/stor", "ple.com       efront1"]
+    );
+}
+
+#[test]
+fn a_huge_cell_is_piped_whole_and_shifts_only_its_own_row() {
+    let huge = "x".repeat(70_000);
+    let mut table = TextTable::new(["PATH", "N"].map(Column::essential));
+    table.add([&*huge, "1"].map(Cell::from));
+    table.add(["/\0", "2"].map(Cell::from));
+    assert_eq!(
+        *table.render(TableLayout::PIPED),
+        format!("PATH    N\n{huge}       1\n/\\u{{0}}  2\n")
+    );
 }
 
 #[test]
@@ -133,38 +155,40 @@ fn sentences_wrap_and_code_stays_on_one_line() {
 
 #[test]
 fn wide_characters_take_two_columns() {
-    let mut table = TextTable::new([Column::essential("NAME").copyable(), Column::essential("N")]);
+    let mut table = TextTable::new([Column::essential("NAME"), Column::essential("N")]);
     table.add(["日本語の証明書", "1"].map(Cell::from));
     assert_eq!(
         on_terminal(&table, 80),
         "NAME            N\n日本語の証明書  1\n"
     );
-    assert!(on_terminal(&table, 14).contains("\n日本…証明書  1\n"));
+    assert!(on_terminal(&table, 13).contains("\n日本語の証  1\n明書\n"));
 }
 
 proptest! {
     #[test]
     fn no_width_panics_and_all_but_the_narrowest_fit(
         cells in proptest::array::uniform4("[ab 日é\u{301}\u{1b}🦀]{0,60}"),
-        width in 0..120_usize,
+        width in 0..120_u16,
     ) {
         let mut table = TextTable::new([
-            Column::essential("NAME").copyable(),
+            Column::essential("NAME"),
             Column::useful("EXTRA"),
-            Column::essential("VALUE").truncated(),
+            Column::essential("VALUE").wrapped(),
             Column::essential("TEXT").wrapped(),
         ]);
         table.add(cells.map(Cell::from));
 
-        // The limit allows for three essential columns at their minimum width, and two gaps.
-        let limit = width.max(34);
+        // The note about hidden columns is never wrapped.
+        let limit = usize::from(width.max(34));
         let text = on_terminal(&table, width);
         prop_assert!(text.lines().all(|line| line.width() <= limit), "{}", text);
     }
 
     #[test]
-    fn wrapping_loses_only_spaces(text in "[ab 日\u{301}]{0,60}", width in 0..30_usize) {
-        let wrapped = shorten::wrap(&text, width).concat();
-        prop_assert_eq!(wrapped.replace(' ', ""), text.replace(' ', ""));
+    fn wrapping_loses_only_spaces(text in "[ab 日\u{301}]{0,60}", width in 0..30_u16) {
+        let mut table = TextTable::new([Column::essential("").wrapped()]);
+        table.add([Cell::from(&text)]);
+        let wrapped = on_terminal(&table, width);
+        prop_assert_eq!(wrapped.replace([' ', '\n'], ""), text.replace(' ', ""));
     }
 }

@@ -408,6 +408,7 @@ impl<'a> IngressHostCompiler<'a> {
         let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else {
             return;
         };
+        drop(served);
 
         // A guest, a namespace that does not own the host, must not redirect a root that another
         // namespace serves.

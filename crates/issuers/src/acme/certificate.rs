@@ -6,7 +6,6 @@ use std::rc::Rc;
 use data_encoding::HEXLOWER;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{KeyPair, KeyPairError};
@@ -54,8 +53,8 @@ impl StoredCertificate {
             .ok()
             .filter(|pair| subject.is_covered_by(pair))?;
         pair.names = match subject {
-            AcmeSubject::Name(name) => Few::one(HostPattern::Exact(name.clone())),
-            AcmeSubject::Wildcard(parent) => Few::one(HostPattern::Wildcard(parent.clone())),
+            AcmeSubject::Name(name) => [HostPattern::Exact(name.clone())].into(),
+            AcmeSubject::Wildcard(parent) => [HostPattern::Wildcard(parent.clone())].into(),
             AcmeSubject::Address(_) => pair
                 .names
                 .iter()

@@ -29,9 +29,9 @@ pub use canonical::{
 };
 pub use covering::{covering_path, covering_prefix};
 use patterns::PathPattern;
-use portcullis_base::few::Few;
 use portcullis_base::regex::Trigrams;
 use portcullis_base::work;
+use smallvec::SmallVec;
 use string_prefixes::StringPrefixes;
 pub use tolerated::tolerated_path;
 
@@ -57,11 +57,11 @@ pub enum PathMatch {
 #[derive(Clone, Debug)]
 pub struct PathMap<T> {
     /// The routes in display order, longest path first.
-    routes: Few<PathMapEntry<T>>,
+    routes: SmallVec<PathMapEntry<T>, 1>,
     /// Exact paths, sorted, each with the index of its route.
     exact: Box<[(Arc<str>, usize)]>,
     /// Sorted by [`compare`]: a prefix is directly followed by the paths that it covers.
-    prefixes: Few<Prefix>,
+    prefixes: SmallVec<Prefix, 1>,
     /// Regular expressions in order of precedence.
     patterns: Box<[RegexEntry]>,
     texts: StringPrefixes,
@@ -103,9 +103,9 @@ struct Prefix {
 impl<T> Default for PathMap<T> {
     fn default() -> Self {
         Self {
-            routes: Few::default(),
+            routes: SmallVec::new(),
             exact: Box::default(),
-            prefixes: Few::default(),
+            prefixes: SmallVec::new(),
             patterns: Box::default(),
             texts: StringPrefixes::default(),
             reserved: Box::default(),
@@ -161,10 +161,10 @@ impl<T> PathMap<T> {
 
         Self {
             exact: exact.into(),
-            prefixes: prefixes.into(),
+            prefixes,
             patterns: patterns.collect(),
             texts: StringPrefixes::new(paths_of(PathMatch::Text)),
-            routes: routes.into(),
+            routes: routes.into_iter().collect(),
             reserved: Box::default(),
         }
     }
@@ -410,10 +410,10 @@ fn with_bare_forms(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<(Arc<str>, usize
 }
 
 /// Sorts prefixes and sets their parents.
-fn link_to_parents(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<Prefix> {
+fn link_to_parents(mut prefixes: Vec<(Arc<str>, usize)>) -> SmallVec<Prefix, 1> {
     prefixes.sort_by(|(a, _), (b, _)| compare(a, b));
 
-    let mut linked: Vec<Prefix> = Vec::with_capacity(prefixes.len());
+    let mut linked: SmallVec<Prefix, 1> = SmallVec::with_capacity(prefixes.len());
     // This stack holds the previous prefix and the prefixes that cover it, with the longest on top.
     let mut ancestors: Vec<usize> = Vec::new();
     for (path, route) in prefixes {

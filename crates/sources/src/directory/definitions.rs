@@ -4,7 +4,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use ahash::AHashMap;
-use portcullis_base::few::Few;
+use smallvec::SmallVec;
 
 use super::file_group::RankedFileGroup;
 
@@ -12,7 +12,7 @@ use super::file_group::RankedFileGroup;
 pub type Definition = (Arc<RankedFileGroup>, u64);
 
 /// The definitions of each key `K`, such as an object.
-pub struct Definitions<K>(AHashMap<K, Few<Definition>>);
+pub struct Definitions<K>(AHashMap<K, SmallVec<Definition, 1>>);
 
 impl<K> Default for Definitions<K> {
     fn default() -> Self {
@@ -36,22 +36,17 @@ impl<K: Clone + Eq + Hash> Definitions<K> {
     /// Adds or replaces the definition in `place`.
     pub fn insert(&mut self, key: &K, place: &Arc<RankedFileGroup>, digest: u64) {
         let all = self.0.entry(key.clone()).or_default();
-        if all.is_empty() {
-            return all.push((place.clone(), digest));
+        match all.binary_search_by(|(other, _)| other.cmp(place)) {
+            Ok(position) => all[position].1 = digest,
+            Err(position) => all.insert(position, (place.clone(), digest)),
         }
-        all.edit(
-            |all| match all.binary_search_by(|(other, _)| other.cmp(place)) {
-                Ok(position) => all[position].1 = digest,
-                Err(position) => all.insert(position, (place.clone(), digest)),
-            },
-        );
     }
 
     pub fn remove(&mut self, key: &K, place: &Arc<RankedFileGroup>) {
         let Some(all) = self.0.get_mut(key) else {
             return;
         };
-        all.edit(|all| all.retain(|(other, _)| other != place));
+        all.retain(|(other, _)| other != place);
         if all.is_empty() {
             self.0.remove(key);
         }

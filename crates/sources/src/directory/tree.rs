@@ -28,12 +28,12 @@ use std::time::Instant;
 use ahash::AHashMap;
 use portcullis_base::crash_marks::RefusedVersion;
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
 use portcullis_store::batch::SiteLines;
 use portcullis_store::objects::{Kind, ObjectName, Unknown};
 use portcullis_store::{Event, Unreadable};
+use smallvec::SmallVec;
 
 use self::acceptance::Versions;
 use self::pairing::GroupRead;
@@ -73,7 +73,7 @@ struct LoadedGroup {
     /// See [`DecodedFiles::has_older_objects`].
     has_older_objects: bool,
     /// The accepted objects, with their digests.
-    objects: Few<(ObjectId, u64)>,
+    objects: SmallVec<(ObjectId, u64), 1>,
     /// This is `None` for most files, which have nothing to report.
     findings: Option<Box<GroupProblems>>,
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::HashSet;
-use portcullis_base::few::Few;
 use portcullis_base::regex::RegexError;
 use portcullis_snapshot::routing::conditions::ValueMatch;
 use portcullis_snapshot::routing::fail_closed::FailClosedCause;
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use smallvec::SmallVec;
 
 use crate::routes::effects::{Effects, HostEffects, PathSyntax};
 use crate::routes::gateway::{GatewayRoute, GatewayRule, RuleMatch};
@@ -41,8 +41,8 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
     };
 
     // A canary's requests go to its main Ingress, where they have the same protection.
-    let (role, hosts, default): (_, Few<_>, _) = match set.role {
-        CanaryRole::Canary(_) => (CanaryRole::Canary(Arc::default()), Few::default(), None),
+    let (role, hosts, default): (_, SmallVec<_, 1>, _) = match set.role {
+        CanaryRole::Canary(_) => (CanaryRole::Canary(Arc::default()), SmallVec::new(), None),
         _ => (
             set.role.clone(),
             set.hosts.iter().map(host).collect(),
@@ -105,7 +105,7 @@ pub(super) fn without_annotations(owner: &RouteOwner) -> RouteSet {
         owner: owner.clone(),
         class: Class::None,
         role: CanaryRole::Main,
-        hosts: Few::default(),
+        hosts: SmallVec::new(),
         default: None,
         index: RuleIndex::default(),
         solvers: None,
@@ -113,7 +113,7 @@ pub(super) fn without_annotations(owner: &RouteOwner) -> RouteSet {
         host_effects: Arc::default(),
         guards: Box::default(),
         tls: Default::default(),
-        references: Few::default(),
+        references: SmallVec::new(),
         diagnostics: Box::default(),
         own_annotations: Box::default(),
         patterns: PathPatterns::default(),
@@ -230,7 +230,9 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
         ..own.clone()
     };
 
-    let references = union(&new.references, &old.references).into_vec().into();
+    let references = union(&new.references, &old.references)
+        .into_iter()
+        .collect();
     RouteSet {
         host_effects: host_effects.into(),
         references,

@@ -3,7 +3,7 @@
 
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::Reason;
-use portcullis_base::few::Few;
+use smallvec::SmallVec;
 
 use super::{ObjectRefusal, ObjectVersion};
 use crate::Store;
@@ -96,7 +96,7 @@ impl Store {
                 // An Ingress without rules would stand for all hosts, but here the hosts are only
                 // unreadable.
                 if !has_hosts {
-                    set.hosts = Few::default();
+                    set.hosts = SmallVec::new();
                 }
                 ObjectVersion::Ingress(set.into())
             }

@@ -1,15 +1,15 @@
 //! An index of a route set's rules, which `compile` queries for each host and backend.
 
 use super::{HostRules, PathRule, RuleAction, RuleField, ServiceBackend};
-use portcullis_base::few::Few;
+use smallvec::SmallVec;
 
 /// Lookups into the rules of a route set, computed once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleIndex {
     /// The first rule of each backend, sorted by backend.
-    by_backend: Few<RulePosition>,
+    by_backend: SmallVec<RulePosition, 1>,
     /// Positions of the hosts, in the order of `spec.rules`.
-    written: Few<usize>,
+    written: SmallVec<usize, 1>,
     /// Items of `spec.rules` that repeat an earlier host, each with the position of that host.
     /// Sorted.
     repeated: Box<[(usize, usize)]>,
@@ -31,13 +31,13 @@ impl RuleIndex {
         by_backend.sort_by_key(|at| backend_at(hosts, *at));
         by_backend.dedup_by_key(|at| backend_at(hosts, *at));
 
-        let mut written: Vec<_> = (0..hosts.len()).collect();
+        let mut written: SmallVec<_, 1> = (0..hosts.len()).collect();
         written.sort_by_key(|at| hosts.get(*at).map(|host| host.written_at));
 
         let rules = hosts.iter().flat_map(|host| &host.rules).chain(default);
         Self {
-            by_backend: by_backend.into(),
-            written: written.into(),
+            by_backend: by_backend.into_iter().collect(),
+            written,
             repeated: repeated_items(hosts),
             has_only_challenges: only_challenges(rules.map(|rule| &*rule.path)),
         }

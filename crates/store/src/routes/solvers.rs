@@ -1,7 +1,7 @@
 //! Ingress paths that lead to cert-manager's solvers.
 
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
+use smallvec::SmallVec;
 
 use super::{HostRules, PathRule, RuleIndex, ServiceBackend};
 
@@ -9,13 +9,13 @@ use super::{HostRules, PathRule, RuleIndex, ServiceBackend};
 #[derive(Clone, Debug, PartialEq)]
 pub struct SolverRules {
     /// Sorted by host pattern, without duplicates.
-    hosts: Few<HostRules>,
+    hosts: SmallVec<HostRules, 1>,
     index: RuleIndex,
 }
 
 impl SolverRules {
     /// Returns `None` if there are no hosts.
-    pub(crate) fn new(hosts: Few<HostRules>) -> Option<Box<Self>> {
+    pub(crate) fn new(hosts: SmallVec<HostRules, 1>) -> Option<Box<Self>> {
         if hosts.is_empty() {
             return None;
         }

@@ -2,16 +2,16 @@
 
 use std::ops::Deref;
 
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
+use smallvec::SmallVec;
 
 /// All entries of `spec.tls`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsBindings {
-    entries: Few<TlsBinding>,
+    entries: SmallVec<TlsBinding, 1>,
     /// Each host, with the position of an entry that lists it. Sorted.
-    by_host: Few<(HostPattern, usize)>,
+    by_host: SmallVec<(HostPattern, usize), 1>,
 }
 
 impl TlsBindings {
@@ -36,7 +36,7 @@ impl TlsBindings {
 
 impl FromIterator<TlsBinding> for TlsBindings {
     fn from_iter<I: IntoIterator<Item = TlsBinding>>(entries: I) -> Self {
-        let entries: Few<_> = entries.into_iter().collect();
+        let entries: SmallVec<_, 1> = entries.into_iter().collect();
         let mut by_host = Vec::with_capacity(entries.iter().map(|entry| entry.hosts.len()).sum());
         for (position, entry) in entries.iter().enumerate() {
             by_host.extend(entry.hosts.iter().map(|host| (host.clone(), position)));
@@ -49,7 +49,7 @@ impl FromIterator<TlsBinding> for TlsBindings {
         by_host.dedup();
         Self {
             entries,
-            by_host: by_host.into(),
+            by_host: by_host.into_iter().collect(),
         }
     }
 }
@@ -68,7 +68,7 @@ pub struct TlsBinding {
     /// Index in `spec.tls`.
     pub index: usize,
     /// Sorted.
-    pub hosts: Few<HostPattern>,
+    pub hosts: SmallVec<HostPattern, 1>,
     pub secret: TlsSecret,
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
-use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::host_events::HandshakeCounts;
 use portcullis_telemetry::reasons::HostErrorCause;
+use smallvec::SmallVec;
 
 use super::HostChecks;
 use crate::monitor::history::TrafficHistory;
@@ -20,7 +20,7 @@ use crate::monitor::rotations::{Rotation, Rotations, id};
 impl HostChecks<'_> {
     /// Returns the certificates that the host's clients can get, except the generated default
     /// certificate.
-    pub fn presented(&self, host: &ServedHost) -> Few<Arc<ServedCertificate>> {
+    pub fn presented(&self, host: &ServedHost) -> SmallVec<Arc<ServedCertificate>, 1> {
         let snapshot = &self.configuration.snapshot;
         let name = host.pattern.to_string();
         let ingress_listener = host.ingress.as_ref().map(|_| &snapshot.ingresses);
@@ -42,7 +42,7 @@ impl HostChecks<'_> {
         all.retain(|certificate| certificate.secret.is_some());
         all.sort_by_key(|certificate| id(certificate));
         all.dedup_by_key(|certificate| id(certificate));
-        all.into()
+        all.into_iter().collect()
     }
 
     /// Reports `certificate` if clients reject it more often than the one that it replaced.

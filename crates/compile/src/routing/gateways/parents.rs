@@ -9,7 +9,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Effect, Reason};
-use portcullis_base::few::Few;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPairAlgorithm;
@@ -21,6 +20,7 @@ use portcullis_store::objects::{Gateway, GatewayClass, ListenerSet, Metadata};
 use portcullis_store::routes::RouteOwner;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::policy::TlsPolicy;
+use smallvec::SmallVec;
 
 use super::addresses::{AddressPool, Placement};
 use super::assessments::{ConditionResult, GatewayProblem};
@@ -51,7 +51,7 @@ pub(super) struct CheckedParent {
     pub listeners: Vec<CheckedListener>,
     /// Positions in `listeners`, sorted by name. Most ListenerSets have one listener, for which a
     /// map would take 400 bytes.
-    positions: Few<usize>,
+    positions: SmallVec<usize, 1>,
 }
 
 /// The parts of a Gateway that its ListenerSets share.
@@ -383,7 +383,7 @@ impl ParentChecker<'_> {
         #[cfg(test)]
         CHECKED.set(CHECKED.get() + 1);
         let key = (kind, metadata.name.clone());
-        let mut positions: Vec<_> = (0..listeners.len()).collect();
+        let mut positions: SmallVec<_, 1> = (0..listeners.len()).collect();
         positions.sort_by_key(|position| &listeners[*position].name);
 
         let previous = self.previous.get(&key);
@@ -406,7 +406,7 @@ impl ParentChecker<'_> {
             gateway: gateway.clone(),
             accepted,
             listeners,
-            positions: positions.into(),
+            positions,
         }
     }
 

@@ -309,6 +309,7 @@ impl<'a> IngressHostCompiler<'a> {
                 closing.push(((kind, path), assignment));
             }
         }
+        drop(served);
 
         // The entries are added last so that each check above sees only valid paths, and never
         // replace one.

@@ -295,10 +295,8 @@ impl Tree {
             known.text = Some(Arc::new(text.into()));
             self.unsaved.insert(place.clone());
         }
-        known.objects.edit(|all| {
-            all.retain(|(id, _)| !changed.contains_key(id));
-            all.extend(changed);
-        });
+        known.objects.retain(|(id, _)| !changed.contains_key(id));
+        known.objects.extend(changed);
     }
 
     /// Removes the older versions of objects that have moved to `place` from the accepted texts of
@@ -318,9 +316,7 @@ impl Tree {
                 self.objects.remove(id, &other);
             }
             let known = self.units.entry(other.clone()).or_default();
-            known
-                .objects
-                .edit(|all| all.retain(|(id, _)| !ids.contains(id)));
+            known.objects.retain(|(id, _)| !ids.contains(id));
             if let Some(text) = &known.text {
                 let rest = select_objects(text, |id| id.is_none_or(|id| !ids.contains(&id)));
                 known.text = Some(Arc::new(rest.into()));

@@ -62,7 +62,7 @@ impl Tree {
         let defined = content.definitions().map(|(id, digest, _)| (id, digest));
         let known = self.units.entry(place.clone()).or_default();
         let before: Vec<_> = known.objects.iter().map(|(id, _)| id.clone()).collect();
-        known.objects = Vec::from_iter(defined).into();
+        known.objects = defined.into_iter().collect();
 
         for id in &before {
             self.objects.remove(id, place);

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Finding, ObjectRef, Reason, Severity};
-use portcullis_base::few::Few;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::script::ScriptStatement;
+use smallvec::SmallVec;
 
 use crate::annotations::{self, AnnotationOptions, NGINX_PREFIX, OWN_PREFIX};
 use crate::guard_annotations;
@@ -87,7 +87,7 @@ pub(in crate::objects) fn read_all(
         owner: owner.clone(),
         class: Class::None,
         role: CanaryRole::Main,
-        hosts: Few::default(),
+        hosts: SmallVec::new(),
         default: None,
         index: Default::default(),
         solvers: None,
@@ -95,7 +95,7 @@ pub(in crate::objects) fn read_all(
         effects: effects.into(),
         host_effects: host_effects.into(),
         tls: Default::default(),
-        references: read.references.into(),
+        references: read.references.into_iter().collect(),
         diagnostics: read.diagnostics.into_iter().chain(ignored).collect(),
         own_annotations: read.own.into(),
         patterns: Default::default(),
