@@ -140,7 +140,7 @@ fn the_configuration_of_nginx_gets_a_hint() {
     fs::write(folder.path().join("nginx.conf"), "server {}").unwrap();
     let (passed, text) = run(&folder, "portcullis migrate nginx.conf");
     assert!(
-        !passed && text.contains("reads Kubernetes manifests"),
+        !passed && text.contains("NotAManifest") && text.contains("migrate --cluster"),
         "{text}"
     );
     assert!(text.lines().count() < 10, "{text}");
