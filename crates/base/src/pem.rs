@@ -1,62 +1,163 @@
-//! PEM (RFC 7468): an encoder for all modules, and a parser for the workload CA. `certs::keys` has
-//! a more lenient parser for host certificates.
+//! PEM (RFC 7468): the reader and the encoder for all modules.
 //!
 //! Text between blocks is ignored. Errors never quote the input, because it may be a private key.
 
+use std::{iter, mem};
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rustls_pki_types::pem::{PemObject, SectionKind};
+use rustls_pki_types::pem::{self, PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use zeroize::Zeroizing;
 
-/// Why PEM text cannot be used. Blocks are counted from 1.
+use crate::text;
+
+const BEGIN: &str = "-----BEGIN ";
+const DASHES: &str = "-----";
+/// The byte-order mark. Concatenated files can have one before any block.
+const MARK: char = '\u{feff}';
+
+/// Why PEM text cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
-    #[error("block {0} is not well-formed PEM")]
-    Malformed(usize),
+    #[error("line {line}: {problem}")]
+    Malformed { line: usize, problem: PemProblem },
     #[error("no {0} block found")]
     Missing(&'static str),
     #[error("more than one {0} block found")]
     Several(&'static str),
 }
 
-/// Returns all certificates in order and ignores other blocks.
-pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+/// Syntax errors in a PEM block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PemProblem {
+    #[error("a BEGIN line must end with five dashes and have nothing after them")]
+    BeginLine,
+    #[error("the PEM block that starts here has no matching END line")]
+    NotEnded,
+    #[error("the PEM block that starts here is not valid base64")]
+    Base64,
+}
+
+/// A PEM block, valid or not.
+pub struct PemBlock {
+    /// The text after `-----BEGIN `.
+    pub label: String,
+    /// The line number of BEGIN, starting at 1.
+    pub line: usize,
+    /// Other text precedes BEGIN in its line, as in a comment, so the block must not be used.
+    pub is_within_line: bool,
+    /// The block has the RFC 1421 header `Proc-Type: 4,ENCRYPTED`.
+    pub is_encrypted: bool,
+    /// The contents, which are empty if `rustls-pki-types` does not know the label.
+    pub der: Result<Zeroizing<Vec<u8>>, PemProblem>,
+}
+
+/// Returns a block for each BEGIN in `file`.
+///
+/// The library gets one block at a time, because it has no line numbers and does not notice a BEGIN
+/// inside a truncated block.
+pub fn blocks(file: &[u8]) -> impl Iterator<Item = PemBlock> {
+    let text = text::decode_lossy(file);
+    let line_end = if text.contains('\n') { '\n' } else { '\r' };
+    let mut offset = 0;
+    let mut line = 1;
+
+    iter::from_fn(move || {
+        let mut parts = text.get(offset..)?.split(BEGIN);
+        let before = parts.next()?;
+        let part = parts.next()?;
+        offset += before.len() + BEGIN.len();
+        line += before.matches(line_end).count();
+
+        // In files that were joined without a line break, BEGIN follows an END line or a mark.
+        let prefix = before.rsplit(['\n', '\r']).next()?.trim_end();
+        let starts_file = prefix.ends_with(DASHES) || prefix.ends_with(MARK);
+
+        Some(PemBlock {
+            label: part.chars().take_while(is_in_label).collect(),
+            line,
+            is_within_line: !prefix.is_empty() && !starts_file,
+            is_encrypted: part.contains("Proc-Type: 4,ENCRYPTED"),
+            der: decode(part, line_end),
+        })
+    })
+}
+
+fn is_in_label(char: &char) -> bool {
+    *char != '-' && !char.is_control()
+}
+
+/// Decodes the block whose label is at the start of `part`.
+fn decode(part: &str, line_end: char) -> Result<Zeroizing<Vec<u8>>, PemProblem> {
+    let first = part.split(['\n', '\r']).next().unwrap_or_default();
+    let Some((label, "")) = first.trim_end().split_once(DASHES) else {
+        return Err(PemProblem::BeginLine);
+    };
+
+    // The library requires lines without indentation. The final size is reserved, because a
+    // reallocation would leave a copy of a key in memory.
+    let mut block = Zeroizing::new(String::with_capacity(BEGIN.len() + part.len() + 1));
+    block.push_str(BEGIN);
+    for line in part.split(line_end) {
+        block.extend([line.trim(), "\n"]);
+    }
+
+    // The library does not know this legacy label.
+    if label == "X509 CERTIFICATE" {
+        block = block.replace(label, "CERTIFICATE").into();
+    }
+
+    // The library's errors are dropped, because they can quote the input.
+    match <(SectionKind, Vec<u8>)>::from_pem_slice(block.as_bytes()) {
+        Ok((_, der)) => Ok(Zeroizing::new(der)),
+        Err(pem::Error::NoItemsFound) => Ok(Zeroizing::default()),
+        Err(pem::Error::IllegalSectionStart { .. }) => Err(PemProblem::BeginLine),
+        Err(pem::Error::MissingSectionEnd { .. }) => Err(PemProblem::NotEnded),
+        Err(_) => Err(PemProblem::Base64),
+    }
+}
+
+/// Returns the blocks of known kinds. A damaged block of any kind is an error, because skipping it
+/// could lose a revocation.
+fn sections(
+    file: &[u8],
+) -> impl Iterator<Item = Result<(SectionKind, Zeroizing<Vec<u8>>), PemError>> {
+    let used = blocks(file).filter(|it| !it.is_within_line);
+    used.filter_map(|block| match block.der {
+        Ok(der) => Some(Ok((block.label.as_bytes().try_into().ok()?, der))),
+        Err(problem) => Some(Err(PemError::Malformed {
+            line: block.line,
+            problem,
+        })),
+    })
+}
+
+/// Returns all blocks of the type `T` in order, and ignores the others.
+pub fn parse<T: PemObject>(file: &[u8]) -> Result<Vec<T>, PemError> {
     let mut found = Vec::new();
-    for (index, block) in blocks(text).enumerate() {
-        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
-        if kind == SectionKind::Certificate {
-            found.push(CertificateDer::from(der));
+    for section in sections(file) {
+        let (kind, mut der) = section?;
+        // The library would drop the contents of another type without wiping them.
+        if T::from_pem(kind, Vec::new()).is_some() {
+            found.extend(T::from_pem(kind, mem::take(&mut der)));
         }
     }
     Ok(found)
 }
 
-/// Parses the certificates or CRLs in a file as users save it: one in DER, or several in PEM. The
-/// PEM may be indented, in UTF-16, have byte order marks, or be concatenated without a line break.
-/// Skipping such a block could lose a revocation.
-pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
-    let converted = crate::text::from_utf16(bytes);
-    let text = String::from_utf8_lossy(converted.as_ref().map_or(bytes, |text| text));
+/// Returns all certificates in order, and ignores other blocks.
+pub fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    parse(file)
+}
 
+/// Parses the certificates or CRLs in a file as users save it: one in DER, or several in PEM.
+pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(file: &[u8]) -> Result<Vec<T>, PemError> {
     // DER starts with the tag of a SEQUENCE and a length in the long form.
-    let starts_like_der = matches!(bytes, [0x30, 0x81..=0xff, ..]);
-    if starts_like_der && !text.contains("-----BEGIN ") {
-        return Ok(vec![bytes.to_vec().into()]);
+    if matches!(file, [0x30, 0x81..=0xff, ..]) && !String::from_utf8_lossy(file).contains(BEGIN) {
+        return Ok(vec![file.to_vec().into()]);
     }
-
-    // The parser only finds a block whose boundary is at the start of a line.
-    let text = text
-        .replace('\u{feff}', "\n")
-        .replace("----------BEGIN ", "-----\n-----BEGIN ");
-    let text: String = text
-        .split(['\n', '\r'])
-        .flat_map(|line| [line.trim(), "\n"])
-        .collect();
-    let blocks = T::pem_slice_iter(text.as_bytes()).enumerate();
-    blocks
-        .map(|(index, block)| block.map_err(|_| PemError::Malformed(index + 1)))
-        .collect()
+    parse(file)
 }
 
 /// Returns whether the value under `key` in a Secret or ConfigMap is meant as a CRL.
@@ -85,18 +186,18 @@ pub fn join_revocation_lists<'a>(files: impl IntoIterator<Item = &'a [u8]>) -> O
     (!joined.is_empty()).then(|| joined.into_bytes())
 }
 
-/// Returns whether `text` contains a CRL block, valid or not.
-pub fn has_revocation_list(text: &[u8]) -> bool {
-    String::from_utf8_lossy(text).contains("CRL-----")
+/// Returns whether `file` contains a CRL block, valid or not.
+pub fn has_revocation_list(file: &[u8]) -> bool {
+    text::decode_lossy(file).contains("CRL-----")
 }
 
 /// Parses `text`, which must contain exactly one certificate signing request.
 pub fn signing_request(text: &[u8]) -> Result<Vec<u8>, PemError> {
     const LABEL: &str = "CERTIFICATE REQUEST";
     let mut found = None;
-    for (index, block) in blocks(text).enumerate() {
-        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
-        if kind != SectionKind::Csr || found.replace(der).is_some() {
+    for section in sections(text) {
+        let (kind, der) = section?;
+        if kind != SectionKind::Csr || found.replace(der.to_vec()).is_some() {
             return Err(PemError::Several(LABEL));
         }
     }
@@ -105,9 +206,8 @@ pub fn signing_request(text: &[u8]) -> Result<Vec<u8>, PemError> {
 
 /// Returns the first private key, in PKCS#8, PKCS#1 or SEC1 format.
 pub fn private_key(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
-    for (index, block) in blocks(text).enumerate() {
-        let (kind, der) = block.map_err(|()| PemError::Malformed(index + 1))?;
-        let der = Zeroizing::new(der);
+    for section in sections(text) {
+        let (kind, der) = section?;
         if matches!(
             kind,
             SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey
@@ -143,32 +243,6 @@ pub fn encoded_length(label: &str, der: &[u8]) -> usize {
     AROUND + 2 * label.len() + der.len().div_ceil(3) * 4 + der.len().div_ceil(48)
 }
 
-/// Parses all blocks, stopping after the first malformed one.
-fn blocks(text: &[u8]) -> impl Iterator<Item = Result<(SectionKind, Vec<u8>), ()>> + '_ {
-    // The parser silently skips a block whose boundary is not at the start of a line.
-    let text = crate::text::decode_secret(text);
-    let mut lines = Zeroizing::new(Vec::with_capacity(text.len() + 1));
-    for line in crate::text::trimmed_lines(&text) {
-        lines.extend_from_slice(line);
-        lines.push(b'\n');
-    }
-
-    let mut blocks = Vec::new();
-    for block in <(SectionKind, Vec<u8>)>::pem_slice_iter(&lines) {
-        // The parser's error is dropped, because it may quote the input.
-        let Ok((kind, der)) = block else {
-            blocks.push(Err(()));
-            break;
-        };
-        blocks.push(Ok((kind, Zeroizing::new(der))));
-    }
-
-    // Blocks that the caller does not consume are zeroized, because they can be keys.
-    blocks
-        .into_iter()
-        .map(|block| block.map(|(kind, der)| (kind, der.to_vec())))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -181,6 +255,62 @@ mod tests {
         for text in [utf16, joined.into_bytes()] {
             assert_eq!(certificates(&text).unwrap().len(), 2);
         }
+    }
+
+    #[test]
+    fn indented_and_joined_blocks_are_read() {
+        let block = encode("CERTIFICATE", b"one");
+        for text in [
+            block.repeat(2).replace('\n', "\n \t"),
+            block.repeat(2).replace('\n', "\r\n\u{a0}\u{a0}"),
+            format!("{}{block}", block.trim_end()),
+            format!("{block}# end\u{feff}{block}"),
+            format!("{block}{}{block}", encode("DH PARAMETERS", b"other")),
+        ] {
+            let expected = CertificateDer::from_slice(b"one");
+            let found = certificates(text.as_bytes()).unwrap();
+            assert_eq!(found, [expected.clone(), expected], "{text}");
+        }
+    }
+
+    #[test]
+    fn comments_are_ignored() {
+        let block = encode("CERTIFICATE", b"one");
+        let disabled = encode("CERTIFICATE", b"two").replace("-----B", "# -----B");
+        let file = [b"# caf\xe9\n", disabled.as_bytes(), block.as_bytes()].concat();
+        assert_eq!(
+            certificates(&file).unwrap(),
+            [CertificateDer::from_slice(b"one")]
+        );
+    }
+
+    #[test]
+    fn a_damaged_block_is_an_error_with_its_line() {
+        let list = encode("X509 CRL", b"one");
+        for (damaged, problem) in [
+            (
+                list.replace("-----END X509 CRL-----", ""),
+                PemProblem::NotEnded,
+            ),
+            (list.replace("END X509", "END"), PemProblem::NotEnded),
+            (list.replace("BEGIN X509", "BEGIN"), PemProblem::NotEnded),
+            (list.replace("b25l", "b2!l"), PemProblem::Base64),
+            (list.replacen("-----\n", "----\n", 1), PemProblem::BeginLine),
+            (list.replace('\n', " ") + "\n", PemProblem::BeginLine),
+        ] {
+            let file = format!("{list}{damaged}{list}");
+            let expected = PemError::Malformed { line: 4, problem };
+            let lists = parse_saved_file::<CertificateRevocationListDer>(file.as_bytes());
+            assert_eq!(lists.unwrap_err(), expected, "{file}");
+            assert_eq!(certificates(file.as_bytes()).unwrap_err(), expected);
+        }
+    }
+
+    #[test]
+    fn a_revocation_list_is_recognized_in_utf_16() {
+        let text = format!("\u{feff}{}", encode("X509 CRL", b"one"));
+        let file: Vec<_> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(has_revocation_list(&file));
     }
 
     #[test]

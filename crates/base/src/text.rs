@@ -1,9 +1,11 @@
 //! Text encodings, secret text, control characters and line wrapping.
 
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::path::Path;
 use std::{fmt, fs, io, mem};
 
+use encoding_rs::UTF_8;
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, Zeroizing};
 
@@ -38,71 +40,60 @@ impl fmt::Debug for SecretText {
     }
 }
 
-/// Reads a file that a user may have saved in an editor: converts UTF-16, and removes a byte-order
-/// mark. Binary content, such as DER, is unchanged.
-pub fn read(file: &Path) -> io::Result<Vec<u8>> {
-    fs::read(file).map(to_utf8)
+/// Bytes that are neither UTF-8 nor UTF-16 with a byte-order mark. The error never quotes them.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: the text is not UTF-8: save the file as UTF-8")]
+pub struct EncodingError {
+    /// The first line with an invalid byte, starting at 1.
+    pub line: u64,
 }
 
-/// Reads a file and [`decode`]s it.
-pub fn read_to_string(file: &Path) -> io::Result<String> {
-    decode(fs::read(file)?)
+impl From<EncodingError> for io::Error {
+    fn from(error: EncodingError) -> Self {
+        Self::new(io::ErrorKind::InvalidData, error)
+    }
 }
 
-/// Returns the text without its byte-order mark.
-///
-/// # Errors
-/// `InvalidData` if the bytes are neither UTF-8 nor UTF-16 with a mark. The error never quotes
-/// them.
-pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
-    let message = "expected text in UTF-8, or in UTF-16 with a byte-order mark";
-    String::from_utf8(to_utf8(bytes))
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, message))
+/// Decodes UTF-8, or UTF-16 with a byte-order mark as PowerShell writes it, and removes the mark.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    if !is_malformed {
+        return Ok(text);
+    }
+
+    let text = SecretText::from(text.into_owned());
+    let valid = text
+        .chars()
+        .take_while(|char| *char != char::REPLACEMENT_CHARACTER);
+    let line = 1 + valid.filter(|char| *char == '\n').count() as u64;
+    Err(EncodingError { line })
 }
 
-/// The byte-order mark in UTF-8.
-const MARK: &[u8] = "\u{feff}".as_bytes();
+/// Like [`decode`], but replaces invalid bytes with U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> SecretText {
+    let (text, ..) = UTF_8.decode(bytes);
+    text.into_owned().into()
+}
 
-/// Decodes a credential that was copied from a file, as [`read`] does. Do not use it for random
-/// bytes, which can start like a byte-order mark.
+/// Decodes a credential that may have been saved in an editor. Content that is not text, such as DER,
+/// is unchanged. Do not use it for random bytes, which can start like a byte-order mark.
 pub fn decode_secret(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(to_utf8(bytes.to_vec()))
+    Zeroizing::new(match decode(bytes) {
+        Ok(text) => text.into_owned().into_bytes(),
+        Err(_) => bytes.to_vec(),
+    })
 }
 
-/// Returns the non-blank lines, without surrounding whitespace. Concatenated files can have a
-/// byte-order mark at the start of any line.
-pub fn trimmed_lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    text.split(|byte| matches!(byte, b'\n' | b'\r'))
-        .map(|line| line.strip_prefix(MARK).unwrap_or(line).trim_ascii())
-        .filter(|line| !line.is_empty())
+/// Reads a file with [`decode_secret`].
+pub fn read(file: &Path) -> io::Result<Vec<u8>> {
+    let bytes = Zeroizing::new(fs::read(file)?);
+    Ok(mem::take(&mut decode_secret(&bytes)))
 }
 
-fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let bytes = Zeroizing::new(bytes);
-    let mut bytes = from_utf16(&bytes).unwrap_or(bytes);
-    if bytes.starts_with(MARK) {
-        bytes.drain(..MARK.len());
-    }
-    mem::take(&mut bytes)
-}
-
-/// Converts UTF-16 with a byte-order mark, as written by PowerShell, to UTF-8. Returns `None` for
-/// any other input. The result may contain a private key, so it is overwritten on drop.
-pub fn from_utf16(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let (to_unit, units): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, units @ ..] => (u16::from_le_bytes, units),
-        [0xfe, 0xff, units @ ..] => (u16::from_be_bytes, units),
-        _ => return None,
-    };
-    let (units, []) = units.as_chunks::<2>() else {
-        return None;
-    };
-    // The maximum size is reserved up front, because a reallocation would leave a copy in memory.
-    let mut text = Zeroizing::new(Vec::with_capacity(units.len() * 3));
-    for char in char::decode_utf16(units.iter().copied().map(to_unit)) {
-        text.extend_from_slice(char.ok()?.encode_utf8(&mut [0; 4]).as_bytes());
-    }
-    Some(text)
+/// Reads a file with [`decode`].
+pub fn read_to_string(file: &Path) -> io::Result<String> {
+    let bytes = Zeroizing::new(fs::read(file)?);
+    Ok(decode(&bytes)?.into_owned())
 }
 
 /// Returns whether `char` can control a terminal, end a line or reorder text: C0, DEL, C1, line and
@@ -220,28 +211,25 @@ mod tests {
     }
 
     #[test]
-    fn only_valid_utf_16_with_a_byte_order_mark_is_converted() {
-        let utf16 = |text: &str, to_bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            text.encode_utf16().flat_map(to_bytes).collect()
-        };
-        let text = "\u{feff}kind: Ingress # größer 😀\r\n";
-        for bytes in [utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
-            assert_eq!(
-                **from_utf16(&bytes).unwrap(),
-                *text.trim_start_matches('\u{feff}').as_bytes()
-            );
-            assert_eq!(
-                from_utf16(&bytes[..bytes.len() - 1]),
-                None,
-                "half a character"
-            );
-            assert_eq!(from_utf16(&bytes[2..]), None, "without a mark");
+    fn a_byte_order_mark_selects_the_encoding() {
+        let text = "kind: Ingress # größer 😀\r\n";
+        let marked = format!("\u{feff}{text}");
+        let little: Vec<_> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<_> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            assert_eq!(decode(bytes).unwrap(), text);
+            assert_eq!(*decode_secret(bytes), text.as_bytes());
         }
-        assert_eq!(
-            from_utf16(&[0xff, 0xfe, 0x00, 0xd8]),
-            None,
-            "half a surrogate pair"
-        );
-        assert_eq!(from_utf16(text.as_bytes()), None);
+    }
+
+    #[test]
+    fn invalid_text_has_a_line_and_stays_unchanged_as_a_credential() {
+        let latin_1 = b"a: 1\r\n# caf\xe9\r\n";
+        let half_a_character = b"\xff\xfea\0\n\0b";
+        let half_a_surrogate_pair = b"\xff\xfe\n\0\0\xd8";
+        for bytes in [&latin_1[..], half_a_character, half_a_surrogate_pair] {
+            assert_eq!(decode(bytes), Err(EncodingError { line: 2 }));
+            assert_eq!(*decode_secret(bytes), bytes);
+        }
     }
 }

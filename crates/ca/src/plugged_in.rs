@@ -380,9 +380,8 @@ pub(crate) fn as_secret(authority: &Authority, namespace: &str) -> RawSecret {
 
 /// Counts the PEM BEGIN and END lines, including those in a damaged block that the parser skips.
 fn count_boundaries(file: &[u8]) -> usize {
-    let decoded = text::decode_secret(file);
-    let count = |word: &[u8]| decoded.windows(word.len()).filter(|at| *at == word).count();
-    count(b"--BEGIN") + count(b"--END")
+    let text = text::decode_lossy(file);
+    text.matches("--BEGIN").count() + text.matches("--END").count()
 }
 
 fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {

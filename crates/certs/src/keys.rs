@@ -38,9 +38,10 @@ pub use chain::serial;
 pub use client_keys::ClientKeys;
 pub use completion::CaCertificate;
 pub use contents::FileContents;
-pub use error::{GenerateError, KeyPairError, KeyPairPart, KeyPairWarning, PemProblem};
+pub use error::{GenerateError, KeyPairError, KeyPairPart, KeyPairWarning};
 pub use lineage::{IssuerKind, Lineage};
 pub use name::NameId;
+pub use portcullis_base::pem::PemProblem;
 use private::{KeyDer, PrivateKey};
 pub use private::{pem_label, rsa_bits};
 

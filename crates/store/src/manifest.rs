@@ -287,8 +287,9 @@ fn parse_yaml<'a>(
         Err(error) => error,
     };
 
-    // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket. Each such
-    // comment gets a space, and the document is parsed again. A large one gets fewer attempts.
+    // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket, and stored
+    // manifests can have one. Each such comment gets a space, and the document is parsed again. A
+    // large one gets fewer attempts.
     let attempts = (MAX_REPARSED / chunk.len().max(1)).min(MAX_JOINED_COMMENTS);
     // The copy can contain private keys.
     let mut text = Zeroizing::new(String::new());
@@ -342,12 +343,8 @@ fn element_options(text: &str, expansion: &Expansion) -> Options {
 
 /// Inserts a space at the error position, if that is a `#` directly after a quote or bracket.
 fn with_spaced_comment(text: &str, error: &Error) -> Option<String> {
-    let location = error.location()?;
-    let [line, column] = [location.line(), location.column()]
-        .map(|number| usize::try_from(number).ok()?.checked_sub(1));
-    let start: usize = text.split_inclusive('\n').take(line?).map(str::len).sum();
-    let (offset, _) = text.get(start..)?.char_indices().nth(column?)?;
-    let (before, after) = text.split_at_checked(start + offset)?;
+    let offset = error.location()?.span().byte_offset()?;
+    let (before, after) = text.split_at_checked(usize::try_from(offset).ok()?)?;
     (before.ends_with(['"', '\'', ']', '}']) && after.starts_with('#'))
         .then(|| [before, " ", after].concat())
 }

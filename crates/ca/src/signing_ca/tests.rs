@@ -341,7 +341,7 @@ async fn a_typo_among_the_roots_is_reported_and_retires_none() {
 
     let [old_pem, new_pem] = [&old, &new].map(|root| root.signer().to_pem());
     for typo in [
-        format!("{}{old_pem}", new_pem.trim_end()),
+        format!("{new_pem}root: {old_pem}"),
         new_pem.clone() + &old_pem.replacen('-', "", 1),
         new_pem.clone() + &old_pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE"),
     ] {
@@ -350,6 +350,10 @@ async fn a_typo_among_the_roots_is_reported_and_retires_none() {
         assert_eq!(ca.warnings(NOW)[0], TrustWarning::RootsUnread("ca.crt"));
         assert!(mesh.trusts(old.signer()));
     }
+
+    mesh.plug_text(&second, format!("{}{old_pem}", new_pem.trim_end()), "");
+    assert_eq!(mesh.start().await.unwrap().warnings(NOW), []);
+    assert!(mesh.trusts(old.signer()));
 
     mesh.plug_text(&second, format!("# ----- Root -----\n{new_pem}"), "");
     assert_eq!(mesh.start().await.unwrap().warnings(NOW), []);

@@ -265,22 +265,23 @@ pub(super) fn decode(
     let mut ders: Vec<(usize, Vec<u8>)> = Vec::new();
     let mut count = 0;
     for block in pem::blocks(text, KeyPairPart::Certificate, warnings)? {
-        if block.is_private_key() {
+        if pem::is_private_key(&block) {
             warnings.push(KeyPairWarning::KeyAmongCertificates { line: block.line });
         }
 
         // A combined file also has keys and parameters. `X509 CERTIFICATE` is a legacy label.
-        if !matches!(block.label, b"CERTIFICATE" | b"X509 CERTIFICATE") {
+        if !matches!(&*block.label, "CERTIFICATE" | "X509 CERTIFICATE") {
             continue;
         }
 
-        // Duplicates count towards the limit too, so that it bounds the decoding work.
+        // Duplicates count towards the limit too, so that it bounds the comparisons.
         count += 1;
         if count > MAX_CERTIFICATES {
             return Err(KeyPairError::TooManyCertificates);
         }
+        let invalid = |problem| KeyPairPart::Certificate.invalid_pem(block.line, problem);
         // A certificate is public, so it need not be wiped.
-        let der = mem::take(&mut *block.der()?);
+        let der = mem::take(&mut *block.der.map_err(invalid)?);
         if !ders.iter().any(|(_, known)| *known == der) {
             ders.push((block.line, der));
         }

@@ -1,13 +1,15 @@
-//! Conversion of other encodings to PEM: UTF-16, DER, base64 without BEGIN and END lines, and
+//! Conversion of other encodings to PEM: DER, base64 without BEGIN and END lines, and
 //! base64-encoded PEM, which results from pasting the output of `base64 tls.crt` into `stringData`.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use memchr::memmem;
-use portcullis_base::text;
+use portcullis_base::pem;
 use x509_parser::asn1_rs::{Any, FromDer, Tag};
 use zeroize::Zeroizing;
 
 use super::error::KeyPairPart;
-use super::{MAX_PEM_BYTES, pem, private};
+use super::{MAX_PEM_BYTES, private};
 
 const BEGIN: &[u8] = b"-----BEGIN";
 
@@ -16,13 +18,10 @@ pub(super) fn to_pem(input: &[u8], part: KeyPairPart) -> Option<Zeroizing<Vec<u8
     if input.len() > MAX_PEM_BYTES || is_pem(input) {
         return None;
     }
-    if let Some(text) = text::from_utf16(input) {
-        return is_pem(&text).then_some(text);
-    }
     if let Some(label) = detect_label(input, part) {
         return Some(encode(label, input));
     }
-    let decoded = pem::decode_base64(&[input])?;
+    let decoded = decode_base64(input)?;
     if is_pem(&decoded) {
         return Some(decoded);
     }
@@ -42,7 +41,20 @@ pub(super) fn is_pkcs12(input: &[u8]) -> bool {
     };
     has_version_3(input)
         || input.len() <= MAX_PEM_BYTES
-            && pem::decode_base64(&[input]).is_some_and(|ber| has_version_3(&ber))
+            && decode_base64(input).is_some_and(|ber| has_version_3(&ber))
+}
+
+/// Decodes base64, ignoring whitespace. The buffers are allocated at their final size, because a
+/// reallocation would leave a copy of a key in memory.
+fn decode_base64(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let mut text = Zeroizing::new(input.to_vec());
+    text.retain(|byte| !byte.is_ascii_whitespace());
+
+    let mut decoded = Zeroizing::new(Vec::new());
+    STANDARD_PAD_INDIFFERENT
+        .decode_vec(&*text, &mut decoded)
+        .ok()?;
+    Some(decoded)
 }
 
 fn is_pem(input: &[u8]) -> bool {
@@ -73,5 +85,5 @@ fn detect_label(der: &[u8], part: KeyPairPart) -> Option<&'static str> {
 }
 
 fn encode(label: &str, der: &[u8]) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(portcullis_base::pem::encode(label, der).into_bytes())
+    Zeroizing::new(pem::encode(label, der).into_bytes())
 }

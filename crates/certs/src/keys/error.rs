@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::{MAX_CERTIFICATES, MAX_NAMES, MAX_PEM_BYTES};
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::pem::PemProblem;
 
 /// Why a key pair was rejected. Line numbers start at 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,6 +124,16 @@ pub enum KeyPairPart {
     Key,
 }
 
+impl KeyPairPart {
+    pub(super) fn invalid_pem(self, line: usize, problem: PemProblem) -> KeyPairError {
+        KeyPairError::PemInvalid {
+            part: self,
+            line,
+            problem,
+        }
+    }
+}
+
 impl fmt::Display for KeyPairPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -130,19 +141,6 @@ impl fmt::Display for KeyPairPart {
             Self::Key => "the private key",
         })
     }
-}
-
-/// Syntax errors in PEM.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PemProblem {
-    #[error("a BEGIN line must end with five dashes and have nothing after them")]
-    BeginLine,
-    #[error("the PEM block that starts here has no END line")]
-    NotEnded,
-    #[error("this END line does not match the BEGIN line before it")]
-    OtherEnd,
-    #[error("the PEM block that starts here is not valid base64")]
-    Base64,
 }
 
 /// Problems that do not prevent the use of a key pair. Line numbers start at 1.

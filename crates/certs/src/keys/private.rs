@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use portcullis_base::pem::PemBlock;
 use rustls::crypto::aws_lc_rs::sign;
 use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::{Signer, SigningKey};
@@ -79,7 +80,7 @@ impl PrivateKey {
         }
 
         let blocks = pem::blocks(text, KeyPairPart::Key, warnings)?;
-        let mut keys = blocks.iter().filter(|block| block.is_private_key());
+        let mut keys = blocks.into_iter().filter(pem::is_private_key);
         let block = keys.next().ok_or(KeyPairError::KeyMissing)?;
         let key = Self::decode(block)?;
         warnings.extend(keys.map(|other| KeyPairWarning::SecondKey { line: other.line }));
@@ -87,30 +88,32 @@ impl PrivateKey {
     }
 
     /// Loads the key of a PEM block, after checking that its format, type and size are supported.
-    fn decode(block: &pem::PemBlock<'_>) -> Result<Self, KeyPairError> {
+    fn decode(block: PemBlock) -> Result<Self, KeyPairError> {
         let line = block.line;
 
         // The gateway has no passphrase. Legacy PEM marks encryption in a header, and PKCS#8 in the
         // label.
-        if block.encrypted || block.label == b"ENCRYPTED PRIVATE KEY" {
+        if block.is_encrypted || block.label == "ENCRYPTED PRIVATE KEY" {
             return Err(KeyPairError::KeyEncrypted { line });
         }
 
-        let der = block.der()?;
-        let (kind, key) = match block.label {
-            b"RSA PRIVATE KEY" => (
+        let der = block
+            .der
+            .map_err(|problem| KeyPairPart::Key.invalid_pem(line, problem))?;
+        let (kind, key) = match &*block.label {
+            "RSA PRIVATE KEY" => (
                 check_pkcs1(&der, line)?,
                 PrivateKeyDer::Pkcs1(der.as_slice().into()),
             ),
-            b"EC PRIVATE KEY" => (
+            "EC PRIVATE KEY" => (
                 check_sec1(&der, line)?,
                 PrivateKeyDer::Sec1(der.as_slice().into()),
             ),
-            b"PRIVATE KEY" => (
+            "PRIVATE KEY" => (
                 check_pkcs8(&der, line)?,
                 PrivateKeyDer::Pkcs8(der.as_slice().into()),
             ),
-            b"OPENSSH PRIVATE KEY" => {
+            "OPENSSH PRIVATE KEY" => {
                 return Err(KeyPairError::KeyUnsupported {
                     line,
                     what: "in OpenSSH format",

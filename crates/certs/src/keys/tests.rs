@@ -227,7 +227,10 @@ fn variants_of_pem_are_accepted() {
     let (certificates, key) = (pem.certificates_pem(), &pem.key_pem);
     let expected = pem.parse();
     type Spelling = fn(&str) -> String;
-    let spellings: [(&str, Spelling); 12] = [
+    let spellings: [(&str, Spelling); 13] = [
+        ("legacy label", |text| {
+            text.replace("CERTIFICATE", "X509 CERTIFICATE")
+        }),
         ("CRLF", |text| text.replace('\n', "\r\n")),
         ("CR", |text| text.replace('\n', "\r")),
         ("CRLF at END only", |text| {
@@ -295,8 +298,8 @@ fn errors_in_pem_have_a_line_number() {
         ),
         (
             pem.leaf_pem.replace("END CERT", "END KERT"),
-            lines,
-            PemProblem::OtherEnd,
+            1,
+            PemProblem::NotEnded,
         ),
         (pem.leaf_pem.replacen('M', "!", 1), 1, PemProblem::Base64),
         (pem.leaf_pem.replace('\n', " "), 1, PemProblem::BeginLine),
@@ -746,7 +749,7 @@ proptest! {
             ("PRIVATE KEY", fixture!("p384.pkcs8"), KeyPairPart::Key),
             ("RSA PRIVATE KEY", fixture!("rsa2048.pkcs1"), KeyPairPart::Key),
         ] {
-            let mut der = pem::blocks(source.as_bytes(), part, &mut Vec::new()).unwrap()[0].der().unwrap().to_vec();
+            let mut der = pem::blocks(source.as_bytes(), part, &mut Vec::new()).unwrap()[0].der.as_ref().unwrap().to_vec();
             let size = der.len();
             der[at.index(size)] = byte;
             der.truncate(size - length.index(size) / 8);

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use portcullis_base::clock::Timestamp;
-use rustls_pki_types::pem::PemObject;
+use portcullis_base::pem;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_cert::der::{self, Decode, Encode};
 use x509_cert::ext::pkix::IssuingDistributionPoint;
@@ -89,7 +89,10 @@ pub fn verify(
 ) -> Result<CrlExcerpt, CrlError> {
     let der = match body.first() {
         Some(&SEQUENCE) => CertificateRevocationListDer::from(body),
-        _ => CertificateRevocationListDer::from_pem_slice(body).map_err(|_| CrlError::Malformed)?,
+        _ => {
+            let lists = pem::parse(body).unwrap_or_default();
+            lists.into_iter().next().ok_or(CrlError::Malformed)?
+        }
     };
 
     let signed = Signed::read(&der)?;

@@ -141,8 +141,7 @@ fn read(file: &Path) -> Option<SecretText> {
     if !metadata.is_file() || metadata.len() > MAX_FILE_SIZE {
         return None;
     }
-    let bytes = text::read(file).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned().into())
+    Some(text::decode_lossy(&text::read(file).ok()?))
 }
 
 /// An indexed file. Its own text decides what is hidden, so a file that has changed since it was

@@ -95,7 +95,7 @@ pub(super) fn read_text(path: &Path) -> io::Result<String> {
     }
     let mut bytes = Vec::new();
     io::stdin().read_to_end(&mut bytes)?;
-    text::decode(bytes)
+    Ok(text::decode(&bytes)?.into_owned())
 }
 
 /// Returns the file itself, or all manifests below the directory, sorted by path.
@@ -311,7 +311,6 @@ impl PolicyReader<'_> {
 /// Parses all documents in `text`. JSON goes to the JSON parser, which accepts tabs and documents
 /// without separators. Text that only starts like JSON is parsed as YAML.
 fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let json = || {
         serde_json::Deserializer::from_str(text)
             .into_iter()

@@ -5,11 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use portcullis_base::text::decode_secret;
+use portcullis_base::pem;
 use portcullis_settings::Settings;
 use portcullis_tls::services::{ServiceProtocol, ServiceTls, ServiceTlsError};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::PrivateKeyDer;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use zeroize::Zeroizing;
@@ -98,16 +97,16 @@ impl WebhookCertificateFiles {
             return Ok(());
         }
 
-        let chain: Result<Vec<_>, _> =
-            CertificateDer::pem_slice_iter(&decode_secret(&text)).collect();
-        let chain = chain.ok().filter(|chain| !chain.is_empty());
+        let chain = pem::certificates(&text)
+            .ok()
+            .filter(|chain| !chain.is_empty());
         let chain = chain
             .ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
 
         let key = Zeroizing::new(read(&self.key).await?);
-        // The parser's error may quote a line of the key.
-        let key = PrivateKeyDer::from_pem_slice(&decode_secret(&key));
-        let key = key.map_err(|_| CertificateFilesError::Pem(self.key.clone(), "private key"))?;
+        let key = pem::private_key(&key).ok();
+        let key = key.and_then(|der| PrivateKeyDer::try_from(der.to_vec()).ok());
+        let key = key.ok_or_else(|| CertificateFilesError::Pem(self.key.clone(), "private key"))?;
 
         let tls = ServiceTls::new((chain, key), ServiceProtocol::Http1)?;
         match &self.tls {

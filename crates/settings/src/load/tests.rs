@@ -208,7 +208,7 @@ fn supports_byte_order_marks() {
     }
     let error = load_file("settings.yaml", b"http-port: 80 # gr\xf6\xdfer").unwrap_err();
     assert!(
-        error.starts_with("cannot read settings file settings.yaml: expected text in UTF-8"),
+        error.starts_with("cannot read settings file settings.yaml: line 1: the text is not UTF-8"),
         "{error}"
     );
 }

@@ -74,8 +74,11 @@ impl Users {
     /// in nginx.
     pub fn of_file(file: &[u8]) -> Self {
         let mut users = Self::default();
-        for line in portcullis_base::text::trimmed_lines(file) {
-            if line.starts_with(b"#") {
+        for line in file.split(|byte| matches!(byte, b'\n' | b'\r')) {
+            // Concatenated files can have a byte-order mark at the start of any line.
+            let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+            let line = line.trim_ascii();
+            if line.is_empty() || line.starts_with(b"#") {
                 continue;
             }
             let mut parts = line.splitn(2, |byte| *byte == b':');

@@ -12,7 +12,7 @@ use portcullis_base::crash_marks::{self, RefusedVersion};
 use portcullis_base::diagnostics::{
     DefinitionIndex, Diagnostic, Effect, FilePosition, ObjectRef, Reason, Severity, quoted,
 };
-use portcullis_base::text::SecretText;
+use portcullis_base::text::{self, SecretText};
 use portcullis_certs::keys::KeyPairPart;
 use portcullis_store::Event;
 use portcullis_store::batch::SiteLines;
@@ -24,7 +24,6 @@ use portcullis_store::objects::{
     Coverage, DecodedDocument, Diagnostics, Element, Kind, Metadata, Object, ObjectName,
     PairFields, Provenance, ReadyPolicy, Secret, Unknown,
 };
-use zeroize::Zeroizing;
 
 pub use self::sites::expand_sites;
 use super::diagnostics::{Capped, MAX_PER_FILE, file_error};
@@ -162,8 +161,7 @@ pub fn decode(
         && content.sites.is_empty()
         && content.covered.is_empty();
     if !has_only_certificates && !content.broken {
-        let text = String::from_utf8_lossy(bytes).into_owned();
-        content.text = Some(Arc::new(text.into()));
+        content.text = Some(Arc::new(text::decode_lossy(bytes)));
     }
     content
 }
@@ -291,28 +289,15 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles 
     content
 }
 
-/// Decodes a manifest. If it has invalid UTF-8 outside of comments, it is rejected as a whole.
+/// Decodes a manifest. If it is not text, it is rejected as a whole.
 pub fn decode_documents(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles {
-    if let Ok(text) = std::str::from_utf8(bytes) {
-        return decode_text(text, hasher);
-    }
-
-    let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    // Like kubectl, this accepts comments in another encoding. An invalid byte is in a comment if
-    // its line starts with `#`, or has ` #` before it.
-    let is_damaged = |line: &str| {
-        let before = line
-            .split_once(char::REPLACEMENT_CHARACTER)
-            .map(|(before, _)| before);
-        before.is_some_and(|before| !before.starts_with('#') && !before.contains(" #"))
-    };
-    let Some(line) = text.lines().position(is_damaged) else {
-        return decode_text(&text, hasher);
+    let line = match text::decode(bytes) {
+        Ok(text) => return decode_text(&text, hasher),
+        Err(error) => error.line,
     };
 
     let mut manifest = ManifestDecoder::new(hasher);
     let message = "the text is not UTF-8: restore or decrypt the file, or save it as UTF-8";
-    let line = line as u64 + 1;
     manifest.reject_with(
         at_line(file_error(Reason::NotUtf8, message.into()), line),
         line,
@@ -322,7 +307,7 @@ pub fn decode_documents(bytes: &[u8], hasher: &impl BuildHasher) -> DecodedFiles
 
 /// Returns whether a text has neither an object nor a comment, as after a writer has truncated it.
 fn is_empty(text: &str) -> bool {
-    let mut words = text.trim_start_matches('\u{feff}').split_whitespace();
+    let mut words = text.split_whitespace();
     words.all(|word| matches!(word, "---" | "null"))
 }
 

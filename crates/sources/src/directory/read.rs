@@ -221,7 +221,7 @@ fn target(path: &Path) -> Result<Option<PathBuf>, ReadError> {
     found(fs::canonicalize(path)).map_err(|error| ReadError::io(path, error))
 }
 
-/// Reads a regular file within the size limit, and converts UTF-16 to UTF-8.
+/// Reads a regular file within the size limit, and converts text to UTF-8 without a byte-order mark.
 pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, FileStamp), ReadError> {
     let failed = |problem| ReadError {
         file: path.to_owned(),
@@ -265,6 +265,5 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, FileStamp), ReadErr
     if content.len() as u64 > MAX_FILE_SIZE {
         return Err(failed(FileProblem::TooLarge));
     }
-    let content = text::from_utf16(&content).unwrap_or(content);
-    Ok((content, FileStamp::of(&metadata)))
+    Ok((text::decode_secret(&content), FileStamp::of(&metadata)))
 }

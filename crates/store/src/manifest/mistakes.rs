@@ -6,16 +6,10 @@ use portcullis_settings::yaml::{NO_BREAK_SPACE, has_no_break_space, no_break_spa
 /// Finds a typical copy-and-paste or typing mistake near the `reported` line. The parser reports
 /// such a mistake on its own line or an adjacent one.
 pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
-    let near = (1..=reported + 1)
+    (1..=reported + 1)
         .zip(chunk.lines())
-        .skip_while(|(number, _)| number + 1 < reported);
-    // These lines can be valid, so they only count if the parser fails near them.
-    let doubtful = near
-        .clone()
-        .filter_map(|(number, line)| Some((number, likely_mistake(line)?)));
-    near.filter_map(|(number, line)| Some((number, invisible_mistake(line)?)))
-        .chain(doubtful)
-        .next()
+        .skip_while(|(number, _)| number + 1 < reported)
+        .find_map(|(number, line)| Some((number, likely_mistake(line)?)))
         // After a no-break space, the parser can read many lines as one string before it fails.
         .or_else(|| Some((no_break_space_line(chunk)?, NO_BREAK_SPACE)))
 }
@@ -29,18 +23,6 @@ pub fn has_misplaced_key(element: &Element<'_>) -> bool {
             .any(|(key, value)| has_no_break_space(key) || has_misplaced_key(value)),
         Element::List(items) => items.iter().any(has_misplaced_key),
         _ => false,
-    }
-}
-
-/// Describes a definite mistake that is hard to see.
-fn invisible_mistake(line: &str) -> Option<&'static str> {
-    match line.trim_start_matches(' ') {
-        line if line.starts_with('\t') => {
-            Some("the line is indented with a tab: YAML requires spaces")
-        }
-        line if has_no_break_space(line) => Some(NO_BREAK_SPACE),
-        line if line.starts_with("```") => Some("the line is a Markdown code fence: remove it"),
-        _ => None,
     }
 }
 
@@ -59,7 +41,13 @@ fn likely_mistake(line: &str) -> Option<&'static str> {
             && value.starts_with(|first: char| first.is_alphanumeric() || first == '"')
     };
 
-    if is_dashes && line.trim_end() != "---" {
+    if line.trim_start_matches(' ').starts_with('\t') {
+        Some("the line is indented with a tab: YAML requires spaces")
+    } else if has_no_break_space(line) {
+        Some(NO_BREAK_SPACE)
+    } else if text.starts_with("```") {
+        Some("the line is a Markdown code fence: remove it")
+    } else if is_dashes && line.trim_end() != "---" {
         Some("documents are separated by exactly --- at the start of a line: correct the line")
     } else if text.starts_with("{{") || text.contains(": {{") {
         Some("the line is part of a template: render it first, for example with helm template")

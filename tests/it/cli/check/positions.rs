@@ -189,7 +189,6 @@ fn encodings_and_standard_input_keep_the_position() {
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.into_bytes(),
         text.replace('\n', "\r").into_bytes(),
-        [text.as_bytes(), b"# \xe9"].concat(),
     ] {
         for (path, name) in [("a.yaml", "a.yaml"), ("-", "standard input")] {
             let output = String::from_utf8(run("a.yaml", &content, &[path]).stdout).unwrap();

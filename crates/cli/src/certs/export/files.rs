@@ -6,11 +6,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use portcullis_base::pem;
 use portcullis_base::state_files::{self, LoadedState, StateBytes, StateFile};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::{FileContents, KeyPair, MAX_PEM_BYTES};
 use tempfile::NamedTempFile;
-use x509_parser::pem::Pem;
+use x509_parser::parse_x509_certificate;
 
 const READABLE_BY_OTHERS: u32 = 0o004;
 
@@ -185,11 +186,9 @@ impl ExportFile {
 
     /// Returns the label of a PEM block that an export would not write to this file, such as
     /// `DH PARAMETERS`.
-    fn other_block(&self) -> Option<&str> {
-        let text = str::from_utf8(&self.content).ok()?;
-        let starts = text.split("-----BEGIN ").skip(1);
-        let mut labels = starts.filter_map(|block| Some(block.split_once("-----")?.0));
-        labels.find(|label| match *label {
+    fn other_block(&self) -> Option<String> {
+        let mut labels = pem::blocks(&self.content).map(|it| it.label);
+        labels.find(|label| match &**label {
             "CERTIFICATE" => self.role == FileRole::Key,
             "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" | "EC PARAMETERS" => {
                 self.role == FileRole::Chain
@@ -199,10 +198,12 @@ impl ExportFile {
     }
 
     fn has_only_authorities(&self) -> bool {
-        let blocks = Pem::iter_from_buffer(&self.content).filter_map(Result::ok);
-        let certificates: Vec<_> = blocks.filter(|pem| pem.label == "CERTIFICATE").collect();
-        let is_ca = |pem: &Pem| pem.parse_x509().is_ok_and(|parsed| parsed.is_ca());
-        !certificates.is_empty() && certificates.iter().all(is_ca)
+        let certificates: Vec<_> = pem::blocks(&self.content)
+            .filter(|block| block.label == "CERTIFICATE")
+            .filter_map(|block| block.der.ok())
+            .collect();
+        let is_ca = |der: &[u8]| parse_x509_certificate(der).is_ok_and(|(_, it)| it.is_ca());
+        !certificates.is_empty() && certificates.iter().all(|der| is_ca(der))
     }
 
     /// Writes `content` to a temporary file in the same folder, with the owner and mode of the file

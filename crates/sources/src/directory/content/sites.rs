@@ -5,6 +5,7 @@ use std::path::Path;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, ObjectRef, Reason, Severity};
 use portcullis_base::names::object::site_name;
+use portcullis_base::text;
 use portcullis_store::objects::{Element, Kind, ObjectName, is_subdomain};
 
 use super::{DecodedFiles, ManifestDecoder};
@@ -72,8 +73,7 @@ pub(super) fn decode_passwords(
     }
 
     // An empty file is a Secret too: removing the last user must end that user's access.
-    let text = String::from_utf8_lossy(bytes);
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &*text::decode_lossy(bytes);
     let secret = Element::map([
         ("metadata", Element::map([("name", Element::text(name))])),
         ("stringData", Element::map([("auth", Element::text(text))])),
@@ -82,15 +82,25 @@ pub(super) fn decode_passwords(
 
     let mut users = ahash::HashSet::default();
     for (entry, line) in text.lines().zip(1..) {
-        if let Some((user, _)) = entry.split_once(':')
-            && !entry.starts_with('#')
-            && !users.insert(user)
-        {
-            let message = "an earlier line has the same user, so this password does not work: \
-                           remove one";
-            let warning = Diagnostic::general(Severity::Warning, "", Reason::Duplicate, message);
-            manifest.diagnostics.push(at_line(warning, line));
-        }
+        let Some((user, _)) = entry.split_once(':').filter(|_| !entry.starts_with('#')) else {
+            continue;
+        };
+        let (reason, message) = if user.contains(char::REPLACEMENT_CHARACTER) {
+            (
+                Reason::NotUtf8,
+                "the user's name is not UTF-8, so this password does not work: save the file as \
+                 UTF-8",
+            )
+        } else if !users.insert(user) {
+            (
+                Reason::Duplicate,
+                "an earlier line has the same user, so this password does not work: remove one",
+            )
+        } else {
+            continue;
+        };
+        let warning = Diagnostic::general(Severity::Warning, "", reason, message);
+        manifest.diagnostics.push(at_line(warning, line));
     }
     manifest.into_content()
 }

@@ -45,6 +45,36 @@ fn extensions_are_case_insensitive_and_utf_16_is_supported() {
 }
 
 #[test]
+fn latin_1_in_a_manifest_is_an_error_with_its_line() {
+    let map = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
+    for last_line in [&b"# caf\xe9"[..], b"data: {a: 'no #1 caf\xe9'}"] {
+        let content = [map, last_line].concat();
+        let (events, diagnostics) =
+            read(|folder| fs::write(folder.join("a.yaml"), &content).unwrap());
+        let [error] = &diagnostics[..] else {
+            panic!("{diagnostics:?}")
+        };
+        assert!(events.is_empty());
+        assert_eq!(error.reason.as_str(), "NotUtf8");
+        assert!(error.message().starts_with("line 4: "), "{error}");
+    }
+}
+
+#[test]
+fn latin_1_in_a_password_file_is_reported_for_the_name_of_a_user() {
+    let hash = b":{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n";
+    let content = [&b"# caf\xe9: staff\nann"[..], hash, b"j\xfcrgen", hash].concat();
+    let (events, diagnostics) =
+        read(|folder| fs::write(folder.join("users.htpasswd"), &content).unwrap());
+    let [warning] = &diagnostics[..] else {
+        panic!("{diagnostics:?}")
+    };
+    assert_eq!(events.len(), 1);
+    assert_eq!(warning.reason.as_str(), "NotUtf8");
+    assert!(warning.message().starts_with("line 3: "), "{warning}");
+}
+
+#[test]
 fn pem_files_of_common_tools_are_found() {
     let (events, diagnostics) = read(|folder| {
         let write = |certificate: &str, key: &str, serial| {

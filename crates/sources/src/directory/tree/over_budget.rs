@@ -46,7 +46,7 @@ impl Tree {
         }
 
         let mut merged = select_objects(previous, |id| id.is_some_and(|id| refused.remove(&id)));
-        merged.push_str(text.trim_start_matches('\u{feff}'));
+        merged.push_str(text);
         content.text = Some(Arc::new(merged.into()));
         content.has_older_objects = true;
     }
