@@ -82,7 +82,7 @@ impl LocalCa {
     /// Creates the CA on first use.
     pub fn open(state_dir: &Path) -> anyhow::Result<Self> {
         let folder = state_dir.join(FOLDER);
-        state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".tmp"));
+        state_files::remove_abandoned_drafts(&folder);
 
         if !Self::exists(state_dir) {
             create(state_dir)

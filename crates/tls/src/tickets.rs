@@ -34,9 +34,7 @@ const KEPT: usize = 3;
 /// certificate chain.
 const MAX_TICKET: usize = 16 * 1024;
 
-/// The format version, which is authenticated with each ticket. Older releases had no issue time
-/// and authenticated nothing here, so the two kinds of tickets are incompatible, which costs a full
-/// handshake.
+/// The format version, which is authenticated with each ticket.
 const FORMAT: &[u8] = &[1];
 
 /// The keys that encrypt and decrypt session tickets. They are replaced without a lock.

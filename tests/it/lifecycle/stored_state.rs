@@ -159,13 +159,7 @@ fn a_start_deletes_the_temporary_files_of_a_killed_process() {
     let folder = stop(gateway);
     let state = folder.path("state");
 
-    let of_earlier_releases = [
-        "held-certificates.new",
-        "last-good-manifests/.staged-AbC123",
-        "acme/.tmpAbC123",
-        "local-ca/.tmpAbC123",
-    ];
-    let mut leftovers = Vec::from(of_earlier_releases.map(|name| state.join(name)));
+    let mut leftovers = Vec::new();
     for store in STORES {
         let folder = if store == HOLDS { "" } else { store };
         leftovers.push(state.join(folder).join(".draft-AbC123"));

@@ -107,13 +107,11 @@ fn sync_name(path: &Path, durability: Durability) -> io::Result<()> {
 }
 
 /// Deletes the temporary files that killed processes have left directly in `folder`.
-///
-/// `is_legacy_name` recognizes the temporary names that older releases used.
-pub fn remove_abandoned_drafts(folder: &Path, is_legacy_name: impl Fn(&str) -> bool) {
+pub fn remove_abandoned_drafts(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if !name.starts_with(PREFIX) && !is_legacy_name(&name) {
+        if !name.starts_with(PREFIX) {
             continue;
         }
         if !entry.file_type().is_ok_and(|kind| kind.is_file()) {
@@ -138,14 +136,14 @@ mod tests {
     fn only_drafts_without_a_writer_are_removed() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        for name in [".draft-killed", "old.new", "state"] {
+        for name in [".draft-killed", "state"] {
             fs::write(path(name), "key").unwrap();
         }
         let owner = FolderOwner::of(folder.path()).unwrap();
         let in_progress =
             Draft::write(folder.path(), b"new", owner, 0o600, Durability::Synced).unwrap();
 
-        remove_abandoned_drafts(folder.path(), |name| name == "old.new");
+        remove_abandoned_drafts(folder.path());
         assert_eq!(fs::read(path("state")).unwrap(), b"key");
 
         in_progress.replace(&path("state"), None).unwrap();

@@ -103,7 +103,7 @@ impl DirectoryStore {
     pub fn remove_abandoned_drafts(&self) {
         for folder in self.own_folders() {
             for namespace in list(&folder).unwrap_or_default() {
-                state_files::remove_abandoned_drafts(&namespace, |_| false);
+                state_files::remove_abandoned_drafts(&namespace);
             }
         }
     }

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 use std::{fs, io};
 
 use data_encoding::HEXLOWER;
@@ -26,10 +25,6 @@ const WITHDRAWN: &str = "withdrawn";
 
 /// The maximum number of responses that stay in memory for [`OcspCache::repair`].
 const MAX_WATCHED: usize = 10_000;
-
-/// The age at which an earlier release's temporary file counts as left by a crash. Newer ones may
-/// belong to a running process.
-const ORPHAN_AGE: Duration = Duration::from_secs(3600);
 
 /// How long a `revoked` or `unknown` response is kept after `thisUpdate`, in seconds: 400 days,
 /// longer than the lifetime of public certificates. It outlives `nextUpdate`, because an older
@@ -176,7 +171,7 @@ impl OcspCache {
     }
 
     fn sweep_where(&self, is_obsolete: impl Fn(&StateFile) -> bool) {
-        state_files::remove_abandoned_drafts(&self.dir, |_| false);
+        state_files::remove_abandoned_drafts(&self.dir);
 
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             let file = self.file_named(entry.file_name());
@@ -209,7 +204,6 @@ fn is_stale(file: &StateFile, now: Timestamp) -> bool {
         Some(WITHDRAWN) => {
             window().is_some_and(|(this_update, _)| this_update + WITHDRAWAL_KEPT <= now)
         }
-        Some("tmp") => is_orphan(path),
         _ => false,
     }
 }
@@ -229,13 +223,6 @@ fn is_cache_file(path: &Path) -> bool {
     name.split_once('.').is_some_and(|(stem, _)| {
         stem.len() == 64 && stem.bytes().all(|byte| byte.is_ascii_hexdigit())
     })
-}
-
-fn is_orphan(path: &Path) -> bool {
-    let age = fs::metadata(path)
-        .and_then(|metadata| metadata.modified())
-        .map(|time| time.elapsed());
-    matches!(age, Ok(Ok(age)) if age > ORPHAN_AGE)
 }
 
 #[cfg(test)]

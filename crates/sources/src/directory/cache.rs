@@ -82,7 +82,7 @@ impl ManifestCache {
             .map(|it| it.as_os_str().as_encoded_bytes());
         let name = short_digest(&Vec::from_iter(paths).join(&0));
         let folder = store.join(format!("{name:032x}"));
-        state_files::remove_abandoned_drafts(&folder, |_| false);
+        state_files::remove_abandoned_drafts(&folder);
 
         let index = read_index(&folder);
         let mark = read_mark(&folder);

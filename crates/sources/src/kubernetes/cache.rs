@@ -373,15 +373,10 @@ impl Partition {
     }
 
     fn remove_abandoned_drafts(&self) {
-        // Earlier releases named their temporary files after the process ID.
-        let is_process_id = |name: &str| {
-            name.strip_prefix('.')
-                .is_some_and(|id| id.parse::<u32>().is_ok())
-        };
-        state_files::remove_abandoned_drafts(&self.path(), is_process_id);
+        state_files::remove_abandoned_drafts(&self.path());
 
         for folder in visible_entries(&self.path()) {
-            state_files::remove_abandoned_drafts(&folder, |_| false);
+            state_files::remove_abandoned_drafts(&folder);
         }
     }
 }

@@ -198,7 +198,7 @@ fn a_ticket_is_accepted_for_its_lifetime() {
 fn a_ticket_without_a_time_leads_to_a_full_handshake() {
     let tickets = Tickets::new(Duration::from_secs(600)).unwrap();
     let keys = tickets.keys.load();
-    // This ticket has the format of older versions, with the same key.
+    // This ticket has another format, with the same key.
     let old = keys[0]
         .seal(b"a session that is longer than a time", &[])
         .unwrap();

@@ -1,5 +1,4 @@
 use std::fs::File;
-use std::time::SystemTime;
 
 use super::*;
 use crate::ocsp::certificate::fingerprint;
@@ -138,32 +137,20 @@ fn a_failed_rename_leaves_no_temporary_file() {
 }
 
 #[test]
-fn only_expired_and_orphaned_files_are_deleted() {
+fn only_expired_files_are_deleted() {
     let fixture = Fixture::new();
     fixture.cache.save(&fixture.id, &fixture.staple).unwrap();
     let dir = &fixture.cache.dir;
-    let put = |name: String, age: Duration| {
-        let file = File::create(dir.join(&name)).unwrap();
-        file.set_modified(SystemTime::now() - age).unwrap();
-        name
-    };
-    let orphan = put(
-        format!("{}.1-1.tmp", HEXLOWER.encode(fixture.id.as_bytes())),
-        2 * ORPHAN_AGE,
-    );
-    let at_work = put(
-        format!("{}.1-2.tmp", HEXLOWER.encode(fixture.id.as_bytes())),
-        Duration::ZERO,
-    );
-    let foreign = put("notes.tmp".to_owned(), 2 * ORPHAN_AGE);
-    let corrupt = put(format!("{}.der", "0".repeat(64)), Duration::ZERO);
+    let foreign_and_corrupt = ["notes.tmp".to_owned(), format!("{}.der", "0".repeat(64))];
+    for name in &foreign_and_corrupt {
+        File::create(dir.join(name)).unwrap();
+    }
 
     fixture.cache.sweep(NOW + 60);
     assert!(fixture.file().exists());
     fixture.cache.sweep(NOW + 3600);
     assert!(!fixture.file().exists());
-    assert!(!dir.join(orphan).exists());
-    for kept in [at_work, foreign, corrupt] {
+    for kept in foreign_and_corrupt {
         assert!(dir.join(&kept).exists(), "{kept}");
     }
 }

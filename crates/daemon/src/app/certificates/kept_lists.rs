@@ -60,7 +60,7 @@ impl CrlCache {
         let Some(folder) = folder(settings) else {
             return;
         };
-        state_files::remove_abandoned_drafts(&folder, |name| name.ends_with(".new"));
+        state_files::remove_abandoned_drafts(&folder);
 
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let file = StateFile::in_store(&folder, entry.file_name());

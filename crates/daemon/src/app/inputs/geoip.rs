@@ -200,7 +200,7 @@ fn write_copy(path: &Path, version: Option<FileVersion>, copy: &StateFile) -> Op
     }
 
     if let Some(folder) = copy.path().parent() {
-        state_files::remove_abandoned_drafts(folder, |name| name.starts_with(".tmp"));
+        state_files::remove_abandoned_drafts(folder);
     }
     // `StateFile` reports a failure itself.
     copy.ensure_version(&bytes).ok()

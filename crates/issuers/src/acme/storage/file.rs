@@ -23,7 +23,7 @@ pub(super) struct FileStorage {
 
 impl FileStorage {
     pub fn open(folder: PathBuf) -> Self {
-        state_files::remove_abandoned_drafts(&folder, |name| name.starts_with(".tmp"));
+        state_files::remove_abandoned_drafts(&folder);
         Self { folder }
     }
 

@@ -165,7 +165,7 @@ impl ManifestWriter {
     /// Deletes what version 0.6 has stored for these roots, and what is stored for folders that no
     /// longer exist.
     fn remove_unused(&self) {
-        state_files::remove_abandoned_drafts(&self.store, |name| name.starts_with(".staged-"));
+        state_files::remove_abandoned_drafts(&self.store);
         let is_gone = |path: &PathBuf| matches!(path.try_exists(), Ok(false));
         for (key, version) in read_index(&self.store) {
             let stored = read_entry(&self.store, key, version);

@@ -145,7 +145,7 @@ fn a_damaged_file_does_not_affect_others() {
     partition.put(&name("shop", "huge"), b"1").unwrap();
     cache.confirm(&partition, "1", Timestamp::EPOCH, 0).unwrap();
     // Add a temporary file from a crash, and an unrelated file.
-    fs::write(partition.path().join(".4711"), "half").unwrap();
+    fs::write(partition.path().join(".draft-4711"), "half").unwrap();
     fs::File::options()
         .write(true)
         .open(partition.path().join("shop/huge"))

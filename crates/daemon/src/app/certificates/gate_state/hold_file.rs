@@ -143,7 +143,7 @@ fn failure(file: &StateFile, error: &io::Error) -> String {
 /// Deletes the temporary files with keys that a killed process has left behind.
 pub(crate) fn remove_abandoned_drafts(settings: &Settings) {
     if let Some(state_dir) = &settings.state_dir {
-        state_files::remove_abandoned_drafts(state_dir, |name| name == "held-certificates.new");
+        state_files::remove_abandoned_drafts(state_dir);
     }
 }
 
