@@ -125,6 +125,10 @@ impl Pem {
             .into()
     }
 
+    pub fn size(&self) -> usize {
+        self.leaf.len() + self.intermediates.len() + self.key.len()
+    }
+
     pub fn parse(&self) -> Result<KeyPair, KeyPairError> {
         let text = self.join();
         KeyPair::parse(text.as_bytes(), text.as_bytes())

@@ -1,8 +1,8 @@
 //! The shared state as a main document and a fixed set of shards, each small enough for a Secret.
 //!
-//! Names go into the main document, which earlier releases can read, until it is full. From then
-//! on, new names go into the shard that their hash selects. That switch is itself a change to the
-//! main document, so no two writers place a name differently.
+//! Names go into the main document until it is full. From then on, new names go into the shard that
+//! their hash selects. That switch is itself a change to the main document, so no two writers place
+//! a name differently.
 
 mod capacity;
 #[cfg(test)]
@@ -285,7 +285,7 @@ impl StateDocuments {
     }
 
     /// Returns the document with the authoritative record for `subject`. A name is in two documents
-    /// if it has moved to its shard, or if an earlier release has ordered it again.
+    /// if it has moved to its shard.
     pub fn home(&self, subject: &AcmeSubject) -> DocumentId {
         if !self.is_sharded() {
             return DocumentId::Main;

@@ -22,8 +22,7 @@ const RETRY_DELAYS: [i64; 7] = [5, 60, 600, 1800, HOUR, 3 * HOUR, 6 * HOUR];
 /// The maximum number of early renewals per week. Let's Encrypt issues five certificates per name
 /// and week: one is the regular renewal, and one stays in reserve.
 pub const EARLY_PER_WEEK: usize = 3;
-/// The placeholder directory for a failure stored by an earlier release, which did not record the
-/// CA.
+/// The placeholder directory for a failure in a legacy record, which does not name the CA.
 pub const UNKNOWN_CA: &str = "";
 
 /// The state of one name that all replicas share.
@@ -359,7 +358,7 @@ impl AcmeRecord {
         // The throttle needs a lifetime. Without a certificate, the usual 90 days are assumed.
         let lifetime = self.newest().map_or(90 * DAY, StoredCertificate::lifetime);
 
-        // The new failure replaces one that an earlier release stored without its CA.
+        // The new failure replaces one from a legacy record.
         self.take_entry(UNKNOWN_CA);
         let (position, mut entry) = self.take_entry(directory);
 

@@ -43,7 +43,6 @@ mod overhead {
     pub const FAILURE: usize = 150;
     pub const BRAKE: usize = 52;
     pub const EARLY_RENEWAL: usize = 24;
-    pub const MIRROR: usize = 72;
 }
 
 /// An upper bound on the serialized size of the records, in bytes.
@@ -58,12 +57,10 @@ pub(super) struct SizeEstimate {
 impl SizeEstimate {
     pub fn add(&mut self, place: DocumentId, subject: &AcmeSubject, record: &AcmeRecord) {
         self.bytes += record_size(place, subject, record);
-        for (_, certificate) in record.certificates() {
-            let pem = &certificate.pem;
-            let whole = pem.leaf.len() + pem.intermediates.len() + pem.key.len();
-            self.largest_certificate = self.largest_certificate.max(whole);
-        }
-        for chain in shared_chains(place, record) {
+        for (_, StoredCertificate { pem, .. }) in record.certificates() {
+            self.largest_certificate = self.largest_certificate.max(pem.size());
+
+            let chain = &pem.intermediates;
             let count = self.intermediates.entry(chain.clone()).or_default();
             if *count == 0 {
                 self.bytes += pem_size(chain.len());
@@ -74,7 +71,8 @@ impl SizeEstimate {
 
     pub fn remove(&mut self, place: DocumentId, subject: &AcmeSubject, record: &AcmeRecord) {
         self.bytes -= record_size(place, subject, record);
-        for chain in shared_chains(place, record) {
+        for (_, StoredCertificate { pem, .. }) in record.certificates() {
+            let chain = &pem.intermediates;
             match self.intermediates.get_mut(chain) {
                 Some(count @ 2..) => *count -= 1,
                 Some(_) => {
@@ -85,24 +83,6 @@ impl SizeEstimate {
             }
         }
     }
-}
-
-/// Whether the record's certificate is stored only in the legacy format. The main document has the
-/// newest certificate in that format, and does not repeat it if it is the only one.
-fn is_only_mirrored(place: DocumentId, record: &AcmeRecord) -> bool {
-    place == DocumentId::Main && record.certificates().count() == 1
-}
-
-fn shared_chains(place: DocumentId, record: &AcmeRecord) -> impl Iterator<Item = &Rc<str>> {
-    let skipped = if is_only_mirrored(place, record) {
-        1
-    } else {
-        0
-    };
-    record
-        .certificates()
-        .skip(skipped)
-        .map(|(_, certificate)| &certificate.pem.intermediates)
 }
 
 /// Returns the size of `pem` bytes of PEM in a JSON string within a JSON string.
@@ -118,25 +98,17 @@ fn text_size(text: &str) -> usize {
 /// Returns an upper bound on a record's serialized size, without shared intermediates.
 fn record_size(place: DocumentId, subject: &AcmeSubject, record: &AcmeRecord) -> usize {
     let head = head_size(subject, record);
-    let mut content =
-        head + overhead::RECORD + record.entries.iter().map(entry_size).sum::<usize>();
-    let is_only_mirrored = is_only_mirrored(place, record);
-    if !is_only_mirrored {
-        for (_, StoredCertificate { pem, .. }) in record.certificates() {
-            content += overhead::CERTIFICATE + pem_size(pem.leaf.len() + pem.key.len());
-        }
-    }
+    let size = head + overhead::RECORD + record.entries.iter().map(entry_size).sum::<usize>();
     if place != DocumentId::Main {
-        return content;
+        return size;
     }
 
-    // The main document also has each record in the legacy format. Records that only an earlier
-    // release has written take no more space than they did.
-    let mirror = head + mirrored_certificate_size(record);
-    if record.written == Timestamp::EPOCH && is_only_mirrored {
-        mirror
-    } else {
-        mirror + content
+    // The main document must still fit when version 0.6 rewrites it. That version repeats the head
+    // and the newest certificate, or only unshares the chain if there is no other certificate.
+    match (record.newest(), record.certificates().count()) {
+        (Some(only), 1) => size + only.pem.intermediates.len(),
+        (Some(newest), _) => size + head + overhead::CERTIFICATE + pem_size(newest.pem.size()),
+        (None, _) => size + head,
     }
 }
 
@@ -168,9 +140,12 @@ fn head_size(subject: &AcmeSubject, record: &AcmeRecord) -> usize {
     size
 }
 
-/// Returns the size of an entry without its certificate.
+/// Returns the size of an entry without its intermediates.
 fn entry_size(entry: &CaEntry) -> usize {
     let mut size = overhead::ENTRY + entry.directory.len();
+    if let Some(StoredCertificate { pem, .. }) = &entry.certificate {
+        size += overhead::CERTIFICATE + pem_size(pem.leaf.len() + pem.key.len());
+    }
     if let Some(order) = &entry.order {
         size += overhead::ORDER
             + text_size(&order.url)
@@ -184,15 +159,6 @@ fn entry_size(entry: &CaEntry) -> usize {
         size += overhead::BRAKE + overhead::EARLY_RENEWAL * brake.early.len();
     }
     size
-}
-
-fn mirrored_certificate_size(record: &AcmeRecord) -> usize {
-    let Some((entry, StoredCertificate { pem, .. })) = record.certificates().next_back() else {
-        return 0;
-    };
-    let pem = pem.leaf.len() + pem.intermediates.len() + pem.key.len();
-    let escaped_newlines = pem / 64;
-    overhead::MIRROR + entry.directory.len() + pem + escaped_newlines
 }
 
 fn has_certificate_or_order(record: &AcmeRecord) -> bool {

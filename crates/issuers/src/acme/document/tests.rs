@@ -1,5 +1,6 @@
 use super::*;
 use crate::acme::format::encode;
+use crate::acme::format::tests::version_0_6;
 use crate::acme::record::DAY;
 use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
@@ -85,7 +86,13 @@ fn full(wanted: &WantedCertificates) -> (StateDocuments, Vec<AcmeSubject>) {
 
 #[track_caller]
 fn assert_fits(document: &StateDocument) {
-    let (actual, estimate) = (encode(document).unwrap().len(), document.size());
+    let json = encode(document).unwrap();
+    let mut actual = json.len();
+    if document.place == DocumentId::Main {
+        actual = actual.max(version_0_6::rewrite(&json).len());
+    }
+
+    let estimate = document.size();
     assert!(
         actual <= estimate && estimate < MAX_SECRET,
         "{actual} bytes, estimated {estimate}"

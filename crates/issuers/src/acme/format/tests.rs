@@ -1,3 +1,6 @@
+pub mod version_0_6;
+
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::testing::certificates::Authority;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -5,6 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::acme::accounts::AcmeAccounts;
 use crate::acme::document::StateDocuments;
+use crate::acme::failure::{OrderFailure, OrderFailureKind};
 use crate::acme::planner::{AcmeJob, AcmePlanner, DataArrival};
 use crate::acme::record::DAY;
 use crate::acme::subject::AcmeCertificateRequest;
@@ -12,51 +16,9 @@ use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
 const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
-/// The types with which earlier releases read and write the state.
-mod earlier {
-    use super::{BTreeMap, Deserialize, Serialize};
-
-    #[derive(Default, Serialize, Deserialize)]
-    #[serde(default)]
-    pub struct State {
-        pub accounts: BTreeMap<String, String>,
-        pub hosts: BTreeMap<String, Host>,
-    }
-
-    #[derive(Default, Serialize, Deserialize)]
-    #[serde(default)]
-    pub struct Host {
-        pub revision: u64,
-        pub certificate: Option<Certificate>,
-        pub lease: Option<Lease>,
-        pub failure: Option<Failure>,
-        pub challenge_turn: usize,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    pub struct Certificate {
-        pub pem: String,
-        pub directory: String,
-        pub not_after: i64,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    pub struct Lease {
-        pub holder: String,
-        pub until: i64,
-        pub key_authorization: Option<String>,
-    }
-
-    #[derive(Serialize, Deserialize)]
-    pub struct Failure {
-        pub count: usize,
-        pub at: i64,
-        pub message: String,
-    }
-}
-
 fn real(name: &str) -> StoredCertificate {
     let pair = Authority::new("ca")
+        .intermediate("issuer")
         .leaf(&[name])
         .valid(NOW - DAY, NOW + 89 * DAY)
         .issue()
@@ -68,7 +30,7 @@ fn read(place: DocumentId, json: &[u8]) -> Option<StateDocument> {
     decode(json, StateDocuments::new(true).at(place))
 }
 
-fn earlier_state() -> Value {
+fn legacy_state() -> Value {
     let certificate = json!({ "pem": *real("a.example").pem.join(), "directory": CA, "not_after": NOW + 89 * DAY });
     let lease = json!({ "holder": "old", "until": NOW + 200, "key_authorization": "token.key" });
     let failure = json!({ "count": 3, "at": NOW - 10, "message": "refused" });
@@ -77,16 +39,6 @@ fn earlier_state() -> Value {
         "b.example": { "revision": 1, "certificate": null, "lease": lease, "failure": null, "challenge_turn": 0 },
         "c.example": { "revision": 6, "certificate": null, "lease": null, "failure": failure, "challenge_turn": 3 },
     }})
-}
-
-/// Reads, changes and writes the main document as an earlier release does.
-fn by_earlier_release(
-    document: &StateDocument,
-    change: impl FnOnce(&mut earlier::State),
-) -> StateDocument {
-    let mut state = serde_json::from_slice(&encode(document).unwrap()).unwrap();
-    change(&mut state);
-    read(DocumentId::Main, &serde_json::to_vec(&state).unwrap()).unwrap()
 }
 
 fn planner_with(document: &StateDocument) -> AcmePlanner {
@@ -117,7 +69,7 @@ fn empty_object_is_damaged_but_no_records_is_valid() {
 
 #[test]
 fn legacy_state_loads_without_new_orders() {
-    let state = earlier_state();
+    let state = legacy_state();
     let document = read(DocumentId::Main, state.to_string().as_bytes()).unwrap();
     let mut planner = planner_with(&document);
     assert!(matches!(planner.plan(NOW).jobs[..], [AcmeJob::Check(_)]));
@@ -133,73 +85,40 @@ fn legacy_state_loads_without_new_orders() {
         [(&subject("b.example"), "token.key")]
     );
 
-    by_earlier_release(&document, |written| {
-        written.accounts.remove(CONTENT_KEY);
-        assert_eq!(serde_json::to_value(written).unwrap(), state);
-    });
+    let converted = read(DocumentId::Main, &encode(&document).unwrap()).unwrap();
+    assert_eq!(converted.records(), document.records());
+    assert_eq!(&*converted.accounts["id"], "credentials");
 }
 
 #[test]
-fn earlier_release_reads_and_preserves_the_state() {
-    let (mut document, name, issued) = (
-        read(DocumentId::Main, b"").unwrap(),
-        subject("a.example"),
-        real("a.example"),
-    );
+fn version_0_6_reads_and_preserves_the_state() {
+    let mut document = read(DocumentId::Main, b"").unwrap();
     document.is_sharded = true;
-    document.change(&name, |record| {
-        record.succeed("new", CA, issued.clone(), NOW);
-        record.acquire("new", 0, NOW);
-        record.begin(CA, order());
-        record.key_authorization = Some("token.key".into());
-        true
-    });
-    let after = by_earlier_release(&document, |state| {
-        let host = &state.hosts["a.example"];
-        let (certificate, lease) = (
-            host.certificate.as_ref().unwrap(),
-            host.lease.as_ref().unwrap(),
-        );
-        assert_eq!(
-            (&*certificate.pem, &*certificate.directory),
-            (&*issued.pem.join(), CA)
-        );
-        assert_eq!(
-            (lease.until, lease.key_authorization.as_deref()),
-            (NOW.unix() + 300, Some("token.key"))
-        );
-    });
-    assert!(after.is_sharded && after.records() == document.records());
-}
+    let credentials = "credentials".to_owned().into();
+    document.accounts.insert("id".into(), credentials);
 
-#[test]
-fn earlier_release_with_other_ca_does_not_loop() {
-    let (mut document, name) = (read(DocumentId::Main, b"").unwrap(), subject("a.example"));
-    let production = real("a.example");
-    document.change(&name, |record| {
-        record.succeed("new", OTHER_CA, real("a.example"), NOW);
-        record.succeed("new", CA, production.clone(), NOW);
-        true
-    });
-    let staging = real("a.example").pem.join().to_string();
-    let after = by_earlier_release(&document, |state| {
-        let certificate = earlier::Certificate {
-            pem: staging.clone(),
-            directory: OTHER_CA.into(),
-            not_after: 0,
-        };
-        state.hosts.get_mut("a.example").unwrap().certificate = Some(certificate);
-    });
-    assert_eq!(
-        planner_with(&after).served(NOW).next(),
-        Some((&name, &production))
-    );
-    by_earlier_release(&after, |it| {
-        assert_eq!(
-            it.hosts["a.example"].certificate.as_ref().unwrap().pem,
-            staging
-        )
-    });
+    let mut renewing = AcmeRecord::default();
+    renewing.succeed("new", CA, real("renewing.example"), NOW);
+    renewing.acquire("new", 0, NOW);
+    renewing.begin(CA, order());
+    renewing.key_authorization = Some("token.key".into());
+    document.put(&subject("renewing.example"), renewing);
+
+    let mut moved = AcmeRecord::default();
+    moved.succeed("new", OTHER_CA, real("moved.example"), NOW);
+    moved.succeed("new", CA, real("moved.example"), NOW);
+    document.put(&subject("moved.example"), moved);
+
+    let mut failing = AcmeRecord::default();
+    let failure = OrderFailure::new(OrderFailureKind::Validation, "refused");
+    failing.acquire("new", 0, NOW);
+    failing.fail("new", CA, &failure, NOW);
+    document.put(&subject("failing.example"), failing);
+
+    let rewritten = version_0_6::rewrite(&encode(&document).unwrap());
+    let after = read(DocumentId::Main, &rewritten).unwrap();
+    assert_eq!(after.records(), document.records());
+    assert!(after.is_sharded && after.accounts == document.accounts);
 }
 
 #[test]

@@ -98,7 +98,7 @@ impl AcmeClient {
             Ok(new) => {
                 self.store_account(&id, &new).await;
 
-                // If an earlier release stored an account first, all replicas use that one.
+                // If another replica stored an account first, all replicas use that one.
                 Ok(self.stored_account(&id).unwrap_or(new))
             }
             Err(failure) => {
@@ -145,8 +145,8 @@ impl AcmeClient {
         }
     }
 
-    /// Stores a new account, unless there already is one. Earlier releases register without the
-    /// lock, so all replicas use the account that is stored first.
+    /// Stores a new account, unless there already is one. The lock can expire during a
+    /// registration, so all replicas use the account that is stored first.
     async fn store_account(&self, id: &str, new: &Confidential) {
         let add = |main: &mut StateDocument| {
             main.registrations.remove(id);
