@@ -8,7 +8,7 @@
 //!
 //! A state belongs to a key, so the renewed versions of a root share it.
 
-pub(crate) mod earlier_releases;
+pub(crate) mod in_secret;
 pub(crate) mod stored;
 
 use std::time::Duration;

@@ -36,7 +36,7 @@ pub struct RootMaterial {
     pub certificate: ParsedCertificate,
     pub key: Arc<CaPrivateKey>,
     /// `certificate`, followed by the content of `root-cert.pem`: its other versions, and the roots
-    /// that earlier releases should trust.
+    /// that Citadel or a restored CA should trust.
     pub roots: RootBundle,
     /// The Secret as it was read. Unknown keys and annotations are preserved.
     pub secret: RawSecret,

@@ -85,7 +85,7 @@ pub enum SignerProblem {
          a running CA writes it back"
     )]
     OwnSecretOutdated(ObjectName),
-    #[error("cannot write Secret {0}, which Citadel and earlier releases read: {1}")]
+    #[error("cannot write Secret {0}, which Citadel and backups read: {1}")]
     OwnSecretNotStored(ObjectName, StoreError),
     #[error(
         "cannot keep a copy of the signing key in Secret {0}, so a restart may lose the key: {1}. \

@@ -8,7 +8,7 @@ use crate::bundle::RootBundle;
 use crate::candidates::{CaSource, CandidateResult, KeyLocations, RootRenewal};
 use crate::choice::{NoSigner, SignerChoice, SignerContext, choose_signer};
 use crate::published::PublishedTrust;
-use crate::root_list::{PeerOrigin, RootList, RootState, earlier_releases, stored};
+use crate::root_list::{PeerOrigin, RootList, RootState, in_secret, stored};
 use crate::roots::RootOptions;
 use crate::store::{CaStore, RawSecret, StoreError};
 
@@ -159,7 +159,7 @@ fn newest_root_list(
         Some(own) if published.roots().is_empty() && locations.plugged_in().is_none() => &own.roots,
         _ => published.roots(),
     };
-    earlier_releases::import(roots, own, &outdated, now)
+    in_secret::import(roots, own, &outdated, now)
 }
 
 /// Returns the list from the CA's copy or this process's memory, if the ConfigMap has fallen behind

@@ -7,7 +7,7 @@ use crate::candidates::KeyOrigin;
 use crate::candidates::copy::{self, ReplacedKey};
 use crate::choice::{SignerChoice, listed_root_for};
 use crate::plugged_in;
-use crate::root_list::{RootList, RootState, earlier_releases};
+use crate::root_list::{RootList, RootState, in_secret};
 use crate::roots::RootMaterial;
 use crate::store::{CaStore, RawSecret, StoreError};
 
@@ -220,7 +220,7 @@ fn expected_secret(
         .next_key()
         .filter(|next| list.state_of(&next.certificate).is_none());
     expected.set_next_key(listed_next.or(unlisted_next.as_ref()));
-    earlier_releases::export(list, &mut expected);
+    in_secret::export(list, &mut expected);
 
     let (name, stored) = state.locations.target_secret(own);
     let found = match stored {

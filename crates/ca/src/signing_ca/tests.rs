@@ -1,5 +1,5 @@
-mod earlier_releases;
 mod revocation;
+mod without_list;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem::encode;

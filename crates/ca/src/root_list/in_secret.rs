@@ -1,6 +1,5 @@
-//! Citadel and earlier releases have no root list. They keep the trusted roots and the rotation
-//! phase in the self-signed Secret. [`import`] builds the list from that, and [`export`] keeps the
-//! Secret usable for a rollback.
+//! The roots and the rotation phase in the self-signed Secret. That Secret is the CA's whole backup,
+//! and all that Citadel reads. [`export`] keeps it current, and [`import`] builds a list from it.
 
 use std::time::Duration;
 
@@ -16,16 +15,14 @@ const PHASE: &str = "ca.portcullis.dev/rollover-phase";
 const TRUST_PHASE: &str = "trust";
 const SIGN_PHASE: &str = "sign";
 const SINCE: &str = "ca.portcullis.dev/rollover-since";
-/// The digest of the replaced key, in the sign phase only.
-const OLD_KEY: &str = "ca.portcullis.dev/rollover-old-key";
 /// The longest workload TTL, in seconds.
 const LONGEST_TTL: &str = "ca.portcullis.dev/longest-life";
 /// The fingerprints of the roots that outlast a rotation, separated by spaces.
 const FOREIGN_ROOTS: &str = "ca.portcullis.dev/foreign-roots";
 
 /// Builds the list of the `published` roots, with the states that the self-signed Secret `own`
-/// gives them. Earlier releases keep no root list, so this runs after an upgrade from one.
-/// `outdated` is the list from before a rollback to such a release, or an empty one.
+/// gives them. `outdated` is a stored list that [no longer counts](super::stored::is_outdated), or
+/// an empty one.
 pub fn import(
     published: &RootBundle,
     own: Option<&RootMaterial>,
@@ -34,7 +31,7 @@ pub fn import(
 ) -> RootList {
     let mut list = outdated.clone();
 
-    // The earlier release may have changed anything, so only peers (roots of other CAs) and
+    // Anything may have changed since that list, so only peers (roots of other CAs) and
     // previous roots that are still published keep their state. The other published roots become
     // peers below, until the Secret says otherwise.
     for listed in outdated.iter() {
@@ -70,8 +67,7 @@ pub fn import(
     list
 }
 
-/// Gives the roots in the self-signed Secret `own` the states that an earlier release recorded in
-/// its annotations.
+/// Gives the roots in the self-signed Secret `own` the states in its annotations.
 fn apply_annotations(
     list: &mut RootList,
     own: &RootMaterial,
@@ -125,16 +121,13 @@ fn apply_annotations(
 }
 
 /// Writes the state of `list` into the self-signed Secret `own`, which must hold the signing key.
-/// Earlier releases read only that Secret, so this keeps a rollback possible.
 pub fn export(list: &RootList, own: &mut RootMaterial) {
-    // An earlier release adds the `--root-cert` roots itself, and they must disappear when that
-    // flag is removed.
+    // The `--root-cert` roots must disappear when that flag is removed.
     let others =
         list.roots(|state| state.is_trusted() && state != RootState::peer(PeerOrigin::Flag));
     own.set_other_roots(&others);
 
-    // Earlier releases drop all other roots at the end of a rotation, except the ones marked as
-    // foreign. Those are the roots of other CAs that the operator has added.
+    // After a restore, a rotation retires all other roots, except the ones marked as foreign.
     let is_foreign = |state| {
         state == RootState::peer(PeerOrigin::Command) || state == RootState::peer(PeerOrigin::Files)
     };
@@ -154,7 +147,7 @@ pub fn export(list: &RootList, own: &mut RootMaterial) {
 
     // The annotations of a finished rotation or of a removed root must not remain. `LONGEST_TTL`
     // never decreases, so it needs no removal.
-    for name in [PHASE, SINCE, OLD_KEY, FOREIGN_ROOTS] {
+    for name in [PHASE, SINCE, FOREIGN_ROOTS] {
         own.secret.annotations.remove(name);
     }
     for (name, value) in annotations {
@@ -162,8 +155,8 @@ pub fn export(list: &RootList, own: &mut RootMaterial) {
     }
 }
 
-/// Returns the annotations that describe the rotation. There are none unless an earlier release
-/// could continue it with the keys in `own`.
+/// Returns the annotations that describe the rotation. There are none unless a restored CA could
+/// continue it with the keys in `own`.
 fn rotation_annotations(list: &RootList, own: &RootMaterial) -> Vec<(&'static str, String)> {
     let Some(rotation) = list.rotation() else {
         return Vec::new();
@@ -180,19 +173,10 @@ fn rotation_annotations(list: &RootList, own: &RootMaterial) -> Vec<(&'static st
     });
     let has_new_key = list.state_of(&own.certificate) == Some(RootState::Signing);
 
-    // An earlier release needs the next key in the Secret to leave the trust phase, and the new
-    // signing key to leave the sign phase.
-    match rotation.phase {
-        RotationPhase::Trust if has_next_key => {
-            vec![(PHASE, TRUST_PHASE.to_owned()), (SINCE, since)]
-        }
-        RotationPhase::Sign if has_new_key => {
-            let mut annotations = vec![(PHASE, SIGN_PHASE.to_owned()), (SINCE, since)];
-            if let Some(old) = list.roots(RootState::is_previous).iter().last() {
-                annotations.push((OLD_KEY, old.key_digest()));
-            }
-            annotations
-        }
-        RotationPhase::Trust | RotationPhase::Sign => Vec::new(),
-    }
+    let phase = match rotation.phase {
+        RotationPhase::Trust if has_next_key => TRUST_PHASE,
+        RotationPhase::Sign if has_new_key => SIGN_PHASE,
+        RotationPhase::Trust | RotationPhase::Sign => return Vec::new(),
+    };
+    vec![(PHASE, phase.to_owned()), (SINCE, since)]
 }

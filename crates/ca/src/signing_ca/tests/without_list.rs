@@ -1,4 +1,5 @@
-//! The state left by releases that predate the root list, written here as they wrote it.
+//! A CA that starts without a root list: from a backup, or from the state of a release that
+//! predates the list.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -110,7 +111,7 @@ async fn upgrade_continues_a_rotation_from_any_phase() {
                 .same_as(&RootBundle::from_pem_lossy(written.bytes("root-cert.pem")))
         );
 
-        // After a rollback, the earlier release finds the Secret as it left it.
+        // A backup taken now still has the phase.
         let secret = mesh.own_secret();
         assert_eq!(secret.data, written.data);
         for (name, value) in &written.annotations {
@@ -160,4 +161,27 @@ async fn upgrade_during_move_to_plugged_in_ca_keeps_old_root() {
     assert!(mesh.leaf().is_issued_by(signer.signer()));
     let state = mesh.state_of(roots.old.signer()).await.unwrap();
     assert!(state.is_previous() && state.may_renew());
+}
+
+#[tokio::test]
+async fn a_backup_of_the_secret_keeps_the_phase_and_the_peers() {
+    let (mesh, roots) = (Mesh::new(), Roots::new());
+    roots.write(&mesh, 0);
+    mesh.start().await.unwrap();
+
+    for _ in 0..2 {
+        next_phase(&mesh.store).await;
+        let original = mesh.commands().signer().await.unwrap().list;
+
+        let rebuilt = Mesh::new();
+        rebuilt.put(mesh.own_secret());
+        rebuilt.start().await.unwrap();
+        let restored = rebuilt.commands().signer().await.unwrap().list;
+
+        assert_eq!(restored.rotation(), original.rotation());
+        assert_eq!(
+            restored.state_of(roots.partner.signer()),
+            Some(RootState::peer(PeerOrigin::Command))
+        );
+    }
 }
