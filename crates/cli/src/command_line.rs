@@ -38,8 +38,7 @@ enum CliCommand {
     Proxy(proxy::ProxyArgs),
     Trust(trust::TrustArgs),
     Serve(Box<serve::Serve>),
-    // Older supervisors start this program with the old name.
-    #[command(hide = true, alias = "worker")]
+    #[command(hide = true)]
     Generation(Box<generation::GenerationArgs>),
     Demo(demo::Demo),
     Check(check::Check),

@@ -46,8 +46,7 @@ impl StatusArgs {
         self.target.print(&report, WatchArgs::default())
     }
 
-    /// Returns the table of ports. It is empty for a cluster, and for older gateways that lack this
-    /// API path.
+    /// Returns the table of ports. It is empty for a cluster, and if the request fails.
     fn ports(&self, layout: TableLayout) -> EscapedText {
         if self.target.cluster.is_used() {
             return EscapedText::default();

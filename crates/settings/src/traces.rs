@@ -25,10 +25,8 @@ impl SettingScalar for Ratio {
             .map(Self)
     }
 
-    /// Writes the ratio as text, because supervisors from earlier releases reject settings with
-    /// fractions.
     fn write(&self, _: SettingUnit) -> Json {
-        Json::from(self.0.to_string())
+        Json::from(self.0)
     }
 
     fn expected(_: SettingUnit) -> String {

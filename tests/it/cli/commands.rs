@@ -100,17 +100,10 @@ fn a_failed_start_is_logged_once_in_the_requested_format() {
 }
 
 #[test]
-fn accepts_the_subcommand_of_older_supervisors() {
-    let folder = folder(&[]);
-    for name in ["generation", "worker"] {
-        let output = run(folder.path(), &[name]);
-        assert_eq!(
-            output.status.code(),
-            Some(1),
-            "the internal command is recognized: {}",
-            stderr(&output)
-        );
-    }
+fn the_internal_command_requires_a_supervisor() {
+    let output = run(folder(&[]).path(), &["generation"]);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(stderr(&output).contains("this command is internal"));
 }
 
 #[test]

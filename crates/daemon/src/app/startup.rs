@@ -86,7 +86,7 @@ impl Control {
 
         // The supervisor owns the sockets and the previous generation's state.
         let sockets = GenerationSockets::from_supervisor(&settings, &link)?;
-        let http3 = Http3Ports::from_supervisor(&settings, &sockets.workers, &link, start)?;
+        let http3 = Http3Ports::from_supervisor(&settings, &sockets.workers, &link)?;
         let announcement = Announcement::new(&sockets)?;
         let inherited = SuccessorState::from_predecessor(&link, &settings);
 

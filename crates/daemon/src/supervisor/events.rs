@@ -19,8 +19,7 @@ use super::messages::{
 };
 use super::retry::RestartRetry;
 
-/// How long a ready generation waits for the traffic state. The serving one may hang, or run a
-/// version that sends none.
+/// How long a ready generation waits for the traffic state. The serving one may hang.
 const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Supervisor {

@@ -18,8 +18,7 @@ use super::progress::{GenerationProgress, SharedProgress};
 #[derive(Debug)]
 pub struct SupervisorLink {
     channel: Channel,
-    /// `None` if a supervisor of another version sent none.
-    progress: Option<SharedProgress>,
+    progress: SharedProgress,
     state: Option<HandoverState>,
 }
 
@@ -62,7 +61,7 @@ impl SupervisorLink {
 
         // The order of the descriptors is part of the protocol.
         let mut descriptors = descriptors.into_iter();
-        let progress = descriptors.next().map(SharedProgress::from);
+        let progress = descriptors.next().ok_or(LinkError::Unexpected)?.into();
         let state = descriptors.next().map(HandoverState::from);
         Ok((
             Self {
@@ -180,9 +179,7 @@ impl SupervisorLink {
     /// Records the published snapshot and changes, from which the next generation continues to
     /// count.
     pub fn record_progress(&self, progress: &GenerationProgress) {
-        if let Some(shared) = &self.progress
-            && let Err(error) = shared.write(progress)
-        {
+        if let Err(error) = self.progress.write(progress) {
             tracing::debug!(%error, "cannot record the progress for the next generation");
         }
     }

@@ -1,7 +1,7 @@
 //! Messages between the supervisor and its generations.
 //!
-//! After an upgrade, the two can run different versions. Unknown messages are ignored, missing
-//! fields get their default, and existing names never change their meaning.
+//! After an upgrade or a rollback, one of the two can run version 0.6 or a later one. Unknown
+//! messages are ignored, a new field needs a default, and existing names never change their meaning.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,14 +25,13 @@ pub enum FromGeneration {
     /// Requests sockets. The reply is one or more [`ToGeneration::Sockets`], or
     /// [`ToGeneration::Refused`].
     Listen { listeners: Vec<SocketRequest> },
-    /// Requests UDP sockets for HTTP/3, if [`Start::has_quic`]. The reply is one or more
-    /// [`ToGeneration::QuicSockets`], or [`ToGeneration::Refused`].
+    /// Requests UDP sockets for HTTP/3. The reply is one or more [`ToGeneration::QuicSockets`], or
+    /// [`ToGeneration::Refused`].
     ListenQuic { address: SocketAddr, sockets: u16 },
     /// The generation's settings. Sent before it is ready and after each change.
     Settings {
         settings: Box<Settings>,
         /// Some settings come from the settings file.
-        #[serde(default)]
         uses_file: bool,
     },
     /// Why the generation is not ready yet.
@@ -83,8 +82,7 @@ pub enum ToGeneration {
     /// `SO_REUSEPORT` group.
     QuicSockets { first: u16, secret: GroupSecret },
     /// The requested sockets are not available. Replies to [`FromGeneration::Listen`], or to
-    /// [`FromGeneration::Ready`] if another process has listened on a port since; older generations
-    /// ignore the latter.
+    /// [`FromGeneration::Ready`] if another process has listened on a port since.
     Refused { reason: String },
     /// Starts accepting connections, in reply to [`FromGeneration::Ready`]. From here on, the
     /// generation is replaced if it exits. The message carries the latest state learned from
@@ -123,7 +121,7 @@ pub struct StartMessage {
     pub revision: u64,
     /// Counts of the previous generations, to continue from.
     pub changes: ChangeCounts,
-    /// Whether the supervisor replies to [`FromGeneration::ListenQuic`].
+    /// Always set, because a generation of version 0.6 turns HTTP/3 off without it.
     pub has_quic: bool,
     /// Object versions that crashed earlier generations. With `None`, the generation reads them
     /// from the state directory.
@@ -140,7 +138,6 @@ pub struct SocketRequest {
     /// Requested number of sockets.
     pub sockets: usize,
     /// Another gateway may listen on the address too.
-    #[serde(default)]
     pub is_shared: bool,
     /// An object requests the address, so `port` is only a placeholder.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -239,10 +236,10 @@ pub(super) mod tests {
         }
     }
 
-    /// The files contain every message as of commit c660d07. Their lines must never change, because
+    /// The files contain the messages of version 0.6. Their lines must never change, because
     /// an upgrade mixes versions.
     #[test]
-    fn messages_of_older_versions_keep_their_format() {
+    fn messages_keep_their_format() {
         assert_compatible::<FromGeneration>(include_str!(
             "../../../../tests/golden/supervisor/from-generation.jsonl"
         ));

@@ -28,8 +28,6 @@ pub struct GenerationProgress {
 }
 
 const SIZE: usize = 32;
-/// The size in the first version, which did not count rejected changes.
-const MIN_SIZE: usize = 24;
 /// The maximum number of reads while the value keeps changing.
 const MAX_READS: usize = 8;
 
@@ -67,9 +65,7 @@ impl SharedProgress {
 
     fn read_once(&self) -> io::Result<GenerationProgress> {
         let mut numbers = [[0; 8]; SIZE / 8];
-        if self.0.read_at(numbers.as_flattened_mut(), 0)? < MIN_SIZE {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        self.0.read_exact_at(numbers.as_flattened_mut(), 0)?;
         let [revision, dynamic, restart, rejected] = numbers.map(u64::from_ne_bytes);
         Ok(GenerationProgress {
             revision,
@@ -105,7 +101,7 @@ impl From<OwnedFd> for SharedProgress {
 
 #[cfg(test)]
 mod tests {
-    use rustix::fs::{MemfdFlags, ftruncate, memfd_create};
+    use rustix::fs::{MemfdFlags, memfd_create};
 
     use super::*;
 
@@ -139,25 +135,6 @@ mod tests {
             },
         };
         assert_eq!(entry(5, 1, 9).max(entry(4, 8, 2)), entry(5, 8, 9));
-    }
-
-    #[test]
-    fn the_size_of_the_first_version_is_accepted() {
-        let older = SharedProgress::new().unwrap();
-        ftruncate(&older.0, MIN_SIZE as u64).unwrap();
-        older.0.write_all_at(&[1; 16], 0).unwrap();
-        let number = u64::from_ne_bytes([1; 8]);
-        let changes = ChangeCounts {
-            dynamic: number,
-            ..ChangeCounts::default()
-        };
-        assert_eq!(
-            older.read().unwrap(),
-            GenerationProgress {
-                revision: number,
-                changes
-            }
-        );
     }
 
     #[test]

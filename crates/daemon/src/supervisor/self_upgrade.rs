@@ -235,8 +235,8 @@ mod tests {
     use super::*;
     use crate::supervisor::messages::tests::assert_compatible;
 
-    /// The lines in this file must never change, because running supervisors of every version since
-    /// 0.4.0 write them.
+    /// The lines in this file must never change, because supervisors of version 0.6 write and read
+    /// them.
     #[test]
     fn the_state_keeps_its_format() {
         assert_compatible::<UpgradeMessage>(include_str!(

@@ -1,23 +1,17 @@
 //! Restarts and crashes with HTTP/3 clients.
 
 use std::cell::Cell;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::fd::AsFd;
-use std::process::{Command, Stdio};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use portcullis_daemon::supervisor::channel::Channel;
-use portcullis_daemon::supervisor::messages::{FromGeneration, ToGeneration};
 use portcullis_testing::backend::Backend;
-use portcullis_testing::client::Client;
 use portcullis_testing::process::{has_exited, own_memory};
 use portcullis_testing::{eventually_async, open_files};
 use quinn::{ConnectionError, ReadError, TransportConfig};
 use rustix::process::Signal;
-use serde_json::json;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
@@ -252,52 +246,4 @@ async fn an_idle_connection_takes_at_most_40_kib() {
         "{} KiB each",
         (after - before) / 200
     );
-}
-
-/// The test acts as a supervisor from a version without HTTP/3.
-#[test]
-fn older_supervisor_gets_tcp_only_and_a_report() {
-    let plan = Plan::new(backend::start()).with("use-http3", "true");
-    let (serve, (channel, theirs)) = (plan.command(), Channel::pair().unwrap());
-    let mut generation = Command::new(serve.get_program())
-        .arg("generation")
-        .args(serve.get_args().skip(1))
-        .envs(serve.get_envs().map(|(name, value)| (name, value.unwrap())))
-        .stdin(theirs.into_inner())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    channel
-        .send(&json!({"says": "start", "generation": 1}), &[])
-        .unwrap();
-    loop {
-        match channel.receive().unwrap().message {
-            FromGeneration::Listen { mut listeners } => {
-                while let Some(listener) = listeners.pop() {
-                    let socket = TcpListener::bind(listener.address).unwrap();
-                    socket.set_nonblocking(true).unwrap();
-                    let message = ToGeneration::Sockets {
-                        listener,
-                        more: !listeners.is_empty(),
-                    };
-                    channel.send(&message, &[socket.as_fd()]).unwrap();
-                }
-            }
-            FromGeneration::ListenQuic { .. } => panic!("the generation would wait for a reply"),
-            FromGeneration::Ready => channel.send(&ToGeneration::Serve, &[]).unwrap(),
-            FromGeneration::Serving => break,
-            _ => {}
-        }
-    }
-    let [_, https, admin] = plan.launcher.ports;
-    let response = Client::tls(https, Some(HOST)).get(HOST, "/");
-    assert_eq!((response.status, response.field("alt-svc")), (200, None));
-    assert!(
-        Client::plain(admin)
-            .get("localhost", "/api/v1/diagnostics")
-            .text()
-            .contains("Http3Unavailable")
-    );
-    drop(channel);
-    generation.wait().unwrap();
 }

@@ -50,9 +50,8 @@ pub(crate) struct SuccessorState {
     is_sent: bool,
 }
 
-/// One item of the serialized state. The meaning of a field must never change, because other
-/// versions read it. Each entry has either a certificate or one of the optional fields, so that
-/// older versions skip the entries that they do not know.
+/// One item of the serialized state: a certificate, or one of the optional fields. Version 0.6
+/// writes this form, and after a rollback requires the certificate's fields in every entry.
 #[derive(Default, Serialize, Deserialize)]
 struct SuccessorEntry {
     #[serde(flatten)]
@@ -64,8 +63,8 @@ struct SuccessorEntry {
     /// The fingerprint of a certificate that its CRL lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     revoked: Option<(Fingerprint, CrlAnswer)>,
-    /// A certificate of a Gateway or ListenerSet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Version 0.6 sends a listener's certificate here instead.
+    #[serde(default, skip_serializing)]
     gateway: Option<SavedBinding>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     memory: Option<SavedMemory>,
@@ -127,8 +126,6 @@ impl SuccessorState {
 
     /// Restores one entry that the previous generation's [`Self::to_json`] wrote.
     fn restore(&mut self, entry: SuccessorEntry, restored: &mut RestoredCertificates) {
-        // An entry normally has only one of these fields, so that older versions can skip the kinds
-        // that they do not know.
         if let Some(InheritedManifest { path, text }) = entry.accepted {
             self.manifests.push(LastGood {
                 path,
@@ -150,15 +147,8 @@ impl SuccessorState {
         }
         self.is_new_replica |= entry.is_new_replica;
 
-        // Listener certificates have their own field, so that versions without listeners skip them.
-        match entry.gateway {
-            Some(mut saved) => {
-                // Without a listener, the certificate would be restored as the default one.
-                saved.listener.get_or_insert_default();
-                self.gate.restore(saved, restored);
-            }
-            None => self.gate.restore(entry.certificate, restored),
-        }
+        let certificate = entry.gateway.unwrap_or(entry.certificate);
+        self.gate.restore(certificate, restored);
     }
 
     /// Makes the gate's state and the revocation lists available to the first compile.
@@ -321,22 +311,16 @@ impl SuccessorState {
         }
     }
 
-    /// Serializes the state for the next generation, which may run another version. Each item is a
-    /// separate entry, so that an older version skips only the kinds that it does not know.
+    /// Serializes the state for the next generation, which may run another version.
     fn to_json(&self) -> std::io::Result<Zeroizing<Vec<u8>>> {
         let mut entries = Vec::new();
 
-        for saved in self.gate.bindings() {
-            let mut entry = SuccessorEntry::default();
-            // A version that predates listeners would mistake this for the default certificate.
-            if saved.listener.is_some() {
-                entry.gateway = Some(saved);
-            } else {
-                entry.certificate = saved;
-            }
-            entries.push(entry);
+        for certificate in self.gate.bindings() {
+            entries.push(SuccessorEntry {
+                certificate,
+                ..SuccessorEntry::default()
+            });
         }
-
         for (fingerprint, withdrawal) in self.withdrawals() {
             entries.push(SuccessorEntry {
                 withdrawn: Some(SavedWithdrawal {
@@ -398,28 +382,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificate_format_of_older_versions_round_trips() {
+    fn certificates_from_version_0_6_are_passed_on_in_a_form_that_it_reads() {
         let pem = Authority::new("test").pair(&["*.a.test"]).to_pem();
         let entry = |host| json!({ "host": host, "secret": ["default", "a"], "ingress": ["default", "web"], "missing_since": 7, "pem": pem });
-        let nested = json!({ "host": "", "secret": ["", ""], "ingress": null, "missing_since": null, "pem": "", "gateway": entry("") });
-        let old = json!([entry("x.a.test"), entry("*.a.test"), entry(""), nested]);
-        let state = SuccessorState::from_json(old.to_string().as_bytes()).unwrap();
-        let mut new: serde_json::Value = serde_json::from_slice(&state.to_json().unwrap()).unwrap();
-        assert_eq!(
-            new[3]["gateway"]
-                .as_object_mut()
-                .unwrap()
-                .remove("listener"),
-            Some(json!(""))
-        );
-        let new = new.as_array().unwrap();
-        assert!(
-            old.as_array()
-                .unwrap()
-                .iter()
-                .all(|entry| new.contains(entry)),
-            "{new:?}"
-        );
+        let mut of_listener = entry("");
+        of_listener["listener"] = json!("Gateway default/edge/https");
+        let nested = json!({ "host": "", "secret": ["", ""], "ingress": null, "missing_since": null, "pem": "", "gateway": of_listener });
+        let received = json!([entry("x.a.test"), entry("*.a.test"), entry(""), nested]);
+
+        let state = SuccessorState::from_json(received.to_string().as_bytes()).unwrap();
+        let sent: Vec<serde_json::Value> =
+            serde_json::from_slice(&state.to_json().unwrap()).unwrap();
+
+        for expected in [entry("x.a.test"), entry("*.a.test"), entry(""), of_listener] {
+            assert!(sent.contains(&expected), "{sent:?}");
+        }
+        for required in ["host", "secret", "pem"] {
+            assert!(sent.iter().all(|entry| !entry[required].is_null()));
+        }
     }
 
     #[test]

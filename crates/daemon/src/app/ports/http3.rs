@@ -11,7 +11,6 @@ use portcullis_tls::accept::TlsPort;
 use socket2::SockRef;
 
 use crate::supervisor::link::{LinkError, SupervisorLink};
-use crate::supervisor::messages::StartMessage;
 
 #[derive(Default)]
 pub(crate) struct Http3Ports {
@@ -27,19 +26,9 @@ impl Http3Ports {
         settings: &Settings,
         workers: &[Vec<WorkerListener>],
         link: &SupervisorLink,
-        start: &StartMessage,
     ) -> anyhow::Result<Self> {
         let mut http3 = Self::default();
         if !settings.serves_http3() {
-            return Ok(http3);
-        }
-
-        // The supervisor opens the sockets, and an older one would not reply to the request.
-        if !start.has_quic {
-            http3.report(
-                "HTTP/3 is off: the supervisor process is from a version without it. Stop and \
-                 start the service; a reload keeps the supervisor.",
-            );
             return Ok(http3);
         }
 
@@ -60,17 +49,18 @@ impl Http3Ports {
                 }
                 // HTTP/3 is optional, because clients fall back to TCP. Any other error means that
                 // the link to the supervisor is broken.
-                Err(LinkError::Refused(reason)) => http3.report(&format!(
-                    "HTTP/3 is off on UDP address {address}: {reason}. Remove the cause and run \
-                     portcullis restart."
-                )),
+                Err(LinkError::Refused(reason)) => http3.report_unavailable(address, &reason),
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(http3)
     }
 
-    fn report(&mut self, message: &str) {
+    fn report_unavailable(&mut self, address: SocketAddr, reason: &str) {
+        let message = format!(
+            "HTTP/3 is off on UDP address {address}: {reason}. Remove the cause and run \
+             portcullis restart."
+        );
         self.diagnostics.push(Diagnostic::general(
             Severity::Error,
             "use-http3",
