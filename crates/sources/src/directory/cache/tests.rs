@@ -1,5 +1,5 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use portcullis_base::state_files::REPAIR_INTERVAL;
 use portcullis_store::objects::ObjectName;
@@ -385,6 +385,26 @@ fn entries_of_version_06_become_the_accepted_configuration() {
     assert!(read_index(&fixture.path("cache")).is_empty());
     fixture.write("new.yaml", BROKEN);
     assert_eq!(fixture.run(), "ab");
+}
+
+#[test]
+fn an_edit_during_a_rollback_replaces_the_accepted_configuration() {
+    let (long_ago, hour) = (SystemTime::UNIX_EPOCH, Duration::from_secs(3600));
+    for (accepted, expected) in [(long_ago, "b"), (SystemTime::now() + hour, "a")] {
+        let fixture = Fixture::new(&[("1.yaml", &map("a"))]);
+        fixture.run();
+        let (folder, aside) = (fixture.folder(), fixture.path("aside"));
+        let mark = fs::File::open(folder.join(MARK)).unwrap();
+        mark.set_modified(accepted).unwrap();
+
+        fs::rename(&folder, &aside).unwrap();
+        fixture.write("1.yaml", &map("b"));
+        fixture.store_as_version_06();
+        fs::rename(&aside, &folder).unwrap();
+
+        fixture.write("1.yaml", BROKEN);
+        assert_eq!([fixture.run(), fixture.run()], [expected; 2]);
+    }
 }
 
 #[test]
