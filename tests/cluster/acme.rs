@@ -2,11 +2,13 @@
 
 use std::fs;
 
+use portcullis_testing::backend::refusing_address;
 use portcullis_testing::certificates::Authority;
 use portcullis_testing::eventually;
 use portcullis_testing::pebble::{Pebble, served};
 use serde_json::{Map, json};
 
+use super::balancer::Balancer;
 use super::chart::{helm, rendered};
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
@@ -60,6 +62,66 @@ fn replicas_order_once_with_the_provided_permissions() {
     let late = Gateway::start_in(&kubeconfig, "acme", &arguments);
     assert_eq!(served(late.https_address(), "shop.example"), Some(first));
     assert_eq!(pebble.issued(), 1);
+}
+
+#[test]
+#[ignore = "requires a control plane and Pebble: cargo xtask test cluster"]
+fn a_rollout_and_its_rollback_order_nothing_again() {
+    let mut pebble = Pebble::new(required::tool_folder("pebble"));
+    let plane = ControlPlane::shared();
+    plane.namespace("rollout");
+    plane.apply(&rbac_in("rollout"));
+    plane.apply(&role_in("rollout"));
+    let settings = plane.path().join("rollout.yaml");
+    fs::write(&settings, pebble.settings() + "\nacme-challenges: http-01").unwrap();
+    let kubeconfig = kubeconfig(plane, "rollout");
+    let arguments = [
+        "--watch-namespace=rollout",
+        "--acme-secret=rollout/portcullis-acme",
+        "--settings",
+        settings.to_str().unwrap(),
+    ];
+    let program = required::earlier_program();
+    let earlier = || Gateway::start_program(&program, &kubeconfig, "rollout", &arguments);
+    let current =
+        || Gateway::start_with_variables(&kubeconfig, &[("POD_NAMESPACE", "rollout")], &arguments);
+
+    let mut replicas = [earlier(), earlier()];
+    let service = Balancer::start(&[replicas[0].http_address()]);
+    pebble.start(service.address(), refusing_address(), json!({}));
+
+    // Each step replaces one replica and adds a host.
+    let steps: [&dyn Fn() -> Gateway; 5] = [&earlier, &current, &current, &earlier, &earlier];
+    let mut issued = Vec::<(String, Vec<u8>)>::new();
+    for (step, start) in steps.into_iter().enumerate() {
+        let new = start();
+        for (host, certificate) in &issued {
+            let first = served(new.https_address(), host);
+            assert_eq!(first.as_ref(), Some(certificate), "{host} in step {step}");
+        }
+        std::mem::replace(&mut replicas[step % 2], new).end();
+        service.set(&replicas.each_ref().map(Gateway::http_address));
+
+        let name = format!("step-{step}");
+        let host = format!("{name}.example");
+        plane.apply(&ingress("rollout", &name, &host, "null"));
+        let [first, second] = replicas.each_ref().map(|replica| {
+            eventually(&host, || {
+                served(replica.https_address(), &host).ok_or_else(|| replica.log())
+            })
+        });
+        assert_eq!(first, second);
+        issued.push((host, first));
+    }
+
+    for (host, certificate) in &issued {
+        for replica in &replicas {
+            let last = served(replica.https_address(), host);
+            assert_eq!(last.as_ref(), Some(certificate), "{host}");
+        }
+    }
+    assert_eq!(pebble.issued(), issued.len());
+    assert_eq!(pebble.log().matches("POST /sign-me-up").count(), 1);
 }
 
 #[test]

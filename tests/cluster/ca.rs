@@ -9,6 +9,7 @@ mod citadel_state;
 mod installing;
 mod operators;
 mod pod_certificates;
+mod rollout;
 mod takeover;
 mod waypoint;
 

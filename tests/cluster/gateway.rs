@@ -105,14 +105,13 @@ impl Gateway {
         gateway
     }
 
-    /// Starts the program named by `EARLIER_PROGRAM` as a pod in `namespace`. A checkout may not
-    /// have that program, so the default is the current one outside a pod, where it shares no
-    /// fallbacks either.
-    pub fn start_earlier_release(kubeconfig: &Path, namespace: &str, arguments: &[&str]) -> Self {
-        let Some(program) = std::env::var_os("EARLIER_PROGRAM") else {
-            return Self::start(kubeconfig, arguments);
-        };
-
+    /// Starts `program`, which may be another release, as a pod in `namespace`.
+    pub fn start_program(
+        program: &str,
+        kubeconfig: &Path,
+        namespace: &str,
+        arguments: &[&str],
+    ) -> Self {
         let ports = ports::free();
         let https = format!("--https-port={}", ports[1]);
         let mut command = Command::new(program);

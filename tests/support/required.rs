@@ -34,3 +34,8 @@ pub fn program(name: &str, debian_packages: &str) -> PathBuf {
         .find(|file| file.is_file());
     found.unwrap_or_else(|| panic!("{name} is not installed: apt-get install {debian_packages}"))
 }
+
+/// Returns the release that rollback tests go back to: `EARLIER_PROGRAM`, or else this build.
+pub fn earlier_program() -> String {
+    env::var("EARLIER_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_portcullis").into())
+}

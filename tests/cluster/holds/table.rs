@@ -185,8 +185,7 @@ fn every_replica_serves_the_good_certificate() {
     replica = through_replacements(replica, &kubeconfig, &root, &bare, "a completed chain");
     assert!(!stored(&plane, "portcullis").contains("PRIVATE KEY"));
 
-    // An earlier release ignores the stored fallbacks. They are still there after upgrading to this
-    // release again.
+    // The stored fallbacks survive a rollback and the next upgrade.
     renew(&plane, cases[0].1);
     eventually("the holds", || {
         stored(&plane, "portcullis")
@@ -195,13 +194,9 @@ fn every_replica_serves_the_good_certificate() {
             == SOURCES.len()
     });
     replica.end();
-    let mut earlier = Gateway::start_earlier_release(&kubeconfig, "portcullis", &FLAGS);
-    for source in SOURCES {
-        let error = earlier
-            .https_trusting(root.der(), &format!("{source}.example"))
-            .unwrap_err();
-        assert!(error.contains("expired"), "{source}: {error}");
-    }
+    let program = crate::required::earlier_program();
+    let mut earlier = Gateway::start_program(&program, &kubeconfig, "portcullis", &FLAGS);
+    assert_eq!(check(&earlier, &root, &bare), Ok(()), "after a rollback");
     earlier.end();
     assert_eq!(
         check(&start(&kubeconfig), &root, &bare),

@@ -4,6 +4,7 @@ mod backend;
 mod gateway;
 mod http3;
 mod load;
+mod rollback;
 mod supervisor;
 
 use std::fs;

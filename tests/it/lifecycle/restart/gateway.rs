@@ -60,9 +60,13 @@ impl Plan {
     }
 
     /// Runs a copy of the executable that can be replaced.
-    pub fn with_program(mut self) -> Self {
+    pub fn with_program(self) -> Self {
+        self.with_copy_of(PROGRAM)
+    }
+
+    pub fn with_copy_of(mut self, program: &str) -> Self {
         self.program = self.launcher.folder.path("portcullis");
-        copy_program(PROGRAM, &self.program);
+        copy_program(program, &self.program);
         self
     }
 

@@ -37,7 +37,12 @@ fn runs_the_program_on_disk(gateway: &Gateway) -> bool {
 }
 
 fn upgrade(gateway: &Gateway) {
-    gateway.replace_program(PROGRAM);
+    switch_to(gateway, PROGRAM);
+}
+
+/// Restarts gracefully with `program`, and waits until the supervisor runs it too.
+pub fn switch_to(gateway: &Gateway, program: &str) {
+    gateway.replace_program(program);
     assert!(!runs_the_program_on_disk(gateway));
 
     gateway.hang_up();
@@ -46,7 +51,7 @@ fn upgrade(gateway: &Gateway) {
     });
 }
 
-fn status_over_http3(gateway: &Gateway) -> u16 {
+pub fn status_over_http3(gateway: &Gateway) -> u16 {
     runtime().block_on(async {
         Http3::connect(gateway.https, HOST)
             .await

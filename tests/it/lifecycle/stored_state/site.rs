@@ -169,11 +169,16 @@ impl Site {
     }
 
     pub fn spawn_without_sources(&self, folder: Folder) -> Gateway {
+        self.break_downloads();
+        folder.write("manifests/admin.yaml", &(admin() + "\nbroken: ["));
+        spawn(folder)
+    }
+
+    /// Leaves the state directory as the only source of the CRL, the revocation and the database.
+    pub fn break_downloads(&self) {
         self.has_lists.store(false, Ordering::SeqCst);
         self.responder.behave(ResponderMode::Cached);
         fs::write(self.geoip.path().join(DATABASE), "Invalid license key").unwrap();
-        folder.write("manifests/admin.yaml", &(admin() + "\nbroken: ["));
-        spawn(folder)
     }
 
     #[track_caller]
