@@ -12,7 +12,13 @@ use super::value::Raw;
 /// Settings are serialized in the same format as a settings file.
 impl Serialize for Settings {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(FIELDS.iter().map(|field| (field.key, (field.get)(self))))
+        // A setting that was left unset is omitted, because another release may require a value for
+        // it, as 0.6 does for `strict-guards`.
+        let defaults = Self::default();
+        let stated = FIELDS
+            .iter()
+            .filter(|field| !((field.get)(self).is_null() && (field.get)(&defaults).is_null()));
+        serializer.collect_map(stated.map(|field| (field.key, (field.get)(self))))
     }
 }
 

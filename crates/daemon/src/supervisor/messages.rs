@@ -277,6 +277,14 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn settings_that_version_0_6_reads_as_switches_are_not_sent_empty() {
+        let sent = serde_json::to_value(Settings::default()).unwrap();
+        for key in ["strict-guards", "hsts-include-subdomains"] {
+            assert!(sent.get(key).is_none_or(Value::is_boolean), "{key}");
+        }
+    }
+
+    #[test]
     fn settings_arrive_as_they_were_sent() {
         let settings = Box::new(Settings {
             workers: 7,

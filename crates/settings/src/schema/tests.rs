@@ -173,7 +173,12 @@ fn serializes_settings_by_key() {
         json["ssl-protocols"],
         serde_json::json!(["TLSv1.2", "TLSv1.3"])
     );
-    assert_eq!(json.as_object().unwrap().len(), FIELDS.len());
+
+    let defaults = Settings::default();
+    for field in FIELDS {
+        let value = Some((field.get)(&defaults)).filter(|value| !value.is_null());
+        assert_eq!(json.get(field.key), value.as_ref(), "{}", field.key);
+    }
 }
 
 #[test]
