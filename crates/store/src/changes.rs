@@ -29,6 +29,8 @@ pub struct Changes {
     pub ingresses: HashSet<ObjectName>,
     /// Changed Secrets; one of them may be the default certificate.
     pub secrets: HashSet<ObjectName>,
+    /// The list of unusable certificate files changed.
+    pub unusable_files: bool,
     /// A policy changed, or the policies that a pod lists.
     pub policies: bool,
     /// Addresses of changed pods.
@@ -79,6 +81,7 @@ impl Changes {
             && self.clusters.is_empty()
             && self.ingresses.is_empty()
             && self.secrets.is_empty()
+            && !self.unusable_files
             && !self.policies
             && self.pods.is_empty()
             && self.services.is_empty()

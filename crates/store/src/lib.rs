@@ -143,6 +143,17 @@ pub struct Unreadable {
     pub secrets: BTreeSet<ObjectName>,
     /// A manifest is invalid, and could contain any Secret.
     pub has_manifests: bool,
+    pub certificate_files: BTreeSet<UnusableFile>,
+}
+
+/// A certificate file or a folder whose certificates cannot be served.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UnusableFile {
+    pub path: ObjectName,
+    /// The Secret that a file would define.
+    pub secret: Option<ObjectName>,
+    /// The hosts that it may cover. `Any` if its content does not say.
+    pub hosts: Vec<HostPattern>,
 }
 
 #[derive(Default)]
@@ -387,6 +398,7 @@ impl Store {
             .symmetric_difference(&new.secrets)
             .cloned()
             .collect();
+        self.changes.unusable_files |= self.unreadable.certificate_files != new.certificate_files;
         self.unreadable = new;
         for secret in &changed {
             self.touch_secret(secret);

@@ -361,7 +361,7 @@ fn extensions<'a>(
 }
 
 /// Returns the sorted DNS names of `leaf`, or its common name if it has no alternative names.
-fn dns_names(
+pub(super) fn dns_names(
     leaf: &ChainCertificate<'_>,
     warnings: &mut Vec<KeyPairWarning>,
 ) -> Result<Vec<HostPattern>, KeyPairError> {

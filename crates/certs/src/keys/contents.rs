@@ -1,8 +1,10 @@
 //! Classification of a file whose name does not say whether it has certificates or a private key.
 
 use portcullis_base::digests::{Fingerprint, KeyId};
+use portcullis_base::names::HostPattern;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use super::chain::ChainCertificate;
 use super::error::{KeyPairError, KeyPairPart};
 use super::private::PrivateKey;
 use super::{chain, encoding, sha256};
@@ -46,6 +48,19 @@ impl FileContents {
             Self::Certificates { key, .. } | Self::Key(key) => Some(*key),
             Self::Both | Self::Pkcs12 | Self::Other => None,
         }
+    }
+
+    /// Returns the DNS names of all certificates in a file.
+    pub fn names(bytes: &[u8]) -> Result<Vec<HostPattern>, KeyPairError> {
+        let converted = encoding::to_pem(bytes, KeyPairPart::Certificate);
+        let text = converted.as_ref().map_or(bytes, |text| text);
+
+        let mut names = Vec::new();
+        for (line, der) in chain::decode(text, &mut Vec::new())? {
+            let certificate = ChainCertificate::parse(line, &der)?;
+            names.extend(chain::dns_names(&certificate, &mut Vec::new())?);
+        }
+        Ok(names)
     }
 
     fn certificates(bytes: &[u8]) -> Option<Self> {

@@ -8,8 +8,9 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{CertificateBinding, Hold, ServedCertificate};
-use portcullis_store::Store;
+use portcullis_settings::certificate_folders::allows;
 use portcullis_store::routes::TlsSecret;
+use portcullis_store::{Store, UnusableFile};
 
 use super::certificates::RenewalGate;
 use super::certificates::precedence::is_lasting;
@@ -31,8 +32,8 @@ pub struct Requester {
     pub covered: Vec<Range<Timestamp>>,
     /// Whether such a certificate is from another tool, or is the spare for one.
     pub has_foreign_certificate: bool,
-    /// A Secret that may be meant for the host, but has no certificate now. Only set with
-    /// `acme-spare`.
+    /// A Secret or file that may be meant for the host, but has no usable certificate now. Only set
+    /// with `acme-spare`.
     pub missing_secret: Option<ObjectName>,
 }
 
@@ -142,8 +143,10 @@ impl Compiled {
 
         if self.snapshot.settings.acme_spare {
             for requester in &mut requesters {
-                requester.missing_secret =
-                    self.missing_secret(store, host, &requester.object.namespace);
+                let namespace = &requester.object.namespace;
+                let file = self.unusable_files(store, host, namespace).next();
+                let secret = self.missing_secret(store, host, namespace);
+                requester.missing_secret = secret.or(file.map(|file| file.path.clone()));
             }
         }
         requesters
@@ -172,6 +175,23 @@ impl Compiled {
             .into_iter()
             .find(|it| lacks_certificate(store, it))
             .cloned()
+    }
+
+    /// Returns the unusable files from which `namespace` might otherwise serve `host`.
+    pub(super) fn unusable_files<'a>(
+        &self,
+        store: &'a Store,
+        host: &HostPattern,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'a UnusableFile> {
+        let settings = &self.snapshot.settings;
+        let is_mounted = settings.source.capabilities().api_server;
+        let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
+        let files = store.unreadable().certificate_files.iter();
+        files.filter(move |file| {
+            (!is_mounted || allows(&settings.certificate_folders, &file.path, namespace))
+                && names.iter().flatten().any(|name| file.hosts.contains(name))
+        })
     }
 
     /// Returns all routed hosts that can have requesters, possibly with duplicates.

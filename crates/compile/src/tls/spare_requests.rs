@@ -129,13 +129,23 @@ impl Compiled {
         // If the host also has a private certificate, only a public one with the exact name shows
         // that the name is already in Certificate Transparency logs.
         let allowed = requests.filter(|request| !(has_private && request.is_under_wildcard));
-        let request = allowed.min_by_key(|request| request.urgency(self.time))?;
+        let mut request = allowed.min_by_key(|request| request.urgency(self.time))?;
 
         if request.state == SpareState::NoCertificate
             && !has_private
             && let Some(continued) = previous.and_then(|it| it.after_deletion(&gate))
         {
-            return Some(continued);
+            request = continued;
+        }
+
+        // The wildcard may only stand in for a private certificate in a damaged file.
+        if request.is_under_wildcard
+            && let SpareState::Standby { secret, .. } = &request.state
+        {
+            let file = self
+                .unusable_files(store, host, &request.requester.object.namespace)
+                .find(|file| file.secret.as_ref() != Some(secret));
+            request.requester.missing_secret = file.map(|file| file.path.clone());
         }
         Some(request)
     }

@@ -151,6 +151,8 @@ pub struct Tree {
     /// The invalid or unused file groups, each with the Secrets that it may have defined in an
     /// earlier version.
     stale: AHashMap<Arc<RankedFileGroup>, Vec<ObjectName>>,
+    /// The hosts that a file without a key is for, if its content shows them.
+    keyless_hosts: AHashMap<Arc<RankedFileGroup>, Vec<HostPattern>>,
     /// The last reported summary of `stale`.
     unreadable: Unreadable,
     schedule: CheckSchedule,

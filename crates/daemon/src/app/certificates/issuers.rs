@@ -241,9 +241,11 @@ impl AutomaticIssuers {
                 .certificates
                 .iter()
                 .any(|host| matches!(host, HostPattern::Wildcard(_)));
+        let affects_orders = changes.unusable_files && compiled.snapshot.settings.acme_spare;
 
         // These changes can affect any host, so every candidate is evaluated again.
-        if changes.all_hosts || covers_others || has_new_files || has_new_settings {
+        if changes.all_hosts || covers_others || has_new_files || affects_orders || has_new_settings
+        {
             for set in store.routes() {
                 hosts.extend(self.listed.update(store, set.name()));
             }
@@ -473,13 +475,19 @@ impl AutomaticIssuers {
             return IssuerChoice::LocalCa(None);
         }
 
+        // The spare for a wildcard publishes no name below it.
+        let is_public = terms.is_spare && matches!(host, HostPattern::Wildcard(_));
         match (&self.acme, origin.missing_secret()) {
-            (Some(acme), Some(secret)) if !acme.is_published(host) => {
+            (Some(acme), Some(secret)) if !is_public && !acme.is_published(host) => {
+                let (cause, repair) = if secret.is_path() {
+                    (format!("{secret} is unusable"), "repair it, delete it")
+                } else {
+                    let cause = format!("{} has no certificate", secret.as_source());
+                    (cause, "restore the certificate, remove the reference to it")
+                };
                 IssuerChoice::Rejected(format!(
-                    "{} has no certificate, so the host may be private, and an order would publish \
-                     its name: restore the certificate, remove the reference to it, or run \
-                     portcullis certs renew for the host",
-                    secret.as_source()
+                    "{cause}, so the host may be private, and an order would publish its name: \
+                     {repair}, or run portcullis certs renew for the host"
                 ))
             }
             (Some(acme), _) => acme.source_for(host, terms),

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Repair, Severity, quoted};
-use portcullis_store::Unreadable;
-use portcullis_store::objects::Kind;
+use portcullis_base::names::HostPattern;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Unreadable, UnusableFile};
 
 use super::super::diagnostics::{Capped, file_error};
 use super::super::file_group::FileGroup;
@@ -71,12 +72,40 @@ impl Tree {
         let current = Unreadable {
             secrets,
             has_manifests: self.refusal.is_some(),
+            certificate_files: self.unusable_files(),
         };
         if current == self.unreadable {
             return None;
         }
         self.unreadable = current.clone();
         Some(current)
+    }
+
+    fn unusable_files(&self) -> BTreeSet<UnusableFile> {
+        let mut all = BTreeSet::new();
+        for place in self.stale.keys().filter(|place| place.unit.is_pair()) {
+            let file = place.unit.files().find(|file| file.exists());
+            let hosts = self.keyless_hosts.get(place).cloned();
+            all.insert(UnusableFile {
+                path: ObjectName::of_file(file.unwrap_or(&place.unit.path)),
+                secret: Some(place.unit.secret_in(&self.namespace)),
+                hosts: hosts.unwrap_or_else(|| vec![HostPattern::Any]),
+            });
+        }
+
+        for folder in self.folders.all_unreadable() {
+            // A manifest folder may be optional, and is then no error.
+            let mut errors = self.known_folder_errors.iter();
+            let is_required = errors.any(|error| error.file.as_deref() == Some(folder));
+            if is_required || (self.is_mounted() && !folder.ends_with("lost+found")) {
+                all.insert(UnusableFile {
+                    path: ObjectName::of_file(folder),
+                    secret: None,
+                    hosts: vec![HostPattern::Any],
+                });
+            }
+        }
+        all
     }
 
     /// Returns the diagnostics of each file for which they have changed.

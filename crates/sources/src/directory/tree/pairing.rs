@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::names::HostPattern;
 use portcullis_base::pem;
 use portcullis_certs::keys::{CaCertificate, FileContents, KeyPairError, KeyPairPart};
 use portcullis_store::{Event, TrustFile};
@@ -41,6 +42,8 @@ impl Tree {
         stamps: Stamps,
     ) -> Result<(GroupRead, Stamps), ReadError> {
         let unit = &place.unit;
+        self.keyless_hosts.remove(place);
+
         // A pair is read from one file if its key or certificate is missing, or both have one path.
         let only_file = match (&unit.key, stamps) {
             (Some(key), [None, Some(_)]) => Some(key),
@@ -109,6 +112,9 @@ impl Tree {
 
         self.again
             .extend(self.unpaired.set(place, Some(single.half.clone())));
+        if let Some(hosts) = single.keyless_hosts() {
+            self.keyless_hosts.insert(place.clone(), hosts);
+        }
 
         // Only a certificate without a key can serve as a CA for verifying peers.
         let trust_file = match self.unpaired.counterpart(&single.half) {
@@ -204,6 +210,19 @@ impl SingleFile {
         let extension = self.half.file.extension();
         let is_crt = extension.is_some_and(|extension| extension.eq_ignore_ascii_case("crt"));
         self.had_pair || is_crt || self.is_key_file
+    }
+
+    /// Returns the hosts that a file without a key is for, or `None` if its content does not say.
+    fn keyless_hosts(&self) -> Option<Vec<HostPattern>> {
+        let contains = |text: &str| memchr::memmem::find(&self.bytes, text.as_bytes()).is_some();
+        match self.half.contents {
+            FileContents::Certificates { .. } => FileContents::names(&self.bytes).ok(),
+            // Other PEM blocks, such as DH parameters or a CRL, are no damaged certificate.
+            FileContents::Other if !contains("CERTIFICATE-----") && !has_key_block(&self.bytes) => {
+                contains("-----END ").then(Vec::new)
+            }
+            _ => None,
+        }
     }
 
     fn has_only_cas(&self) -> bool {

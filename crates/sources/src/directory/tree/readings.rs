@@ -235,7 +235,13 @@ impl Tree {
         known.digest = None;
 
         // Certificate and key are replaced one after the other, so the first error is not reported.
-        if is_first_attempt && self.synced {
+        // A new pair is marked at once, because its hosts may arrive with it.
+        let may_be_incomplete = is_first_attempt && self.synced;
+        if !may_be_incomplete || known.objects.is_empty() {
+            let secret = place.unit.secret_in(&self.namespace);
+            self.stale.insert(place.clone(), vec![secret]);
+        }
+        if may_be_incomplete {
             return;
         }
 
@@ -245,8 +251,6 @@ impl Tree {
             }
         }
         known.findings.get_or_insert_default().diagnostics = diagnostics;
-        let secret = place.unit.secret_in(&self.namespace);
-        self.stale.insert(place.clone(), vec![secret]);
         self.dirty.insert(place.clone());
     }
 
@@ -292,6 +296,7 @@ impl Tree {
         }
 
         self.again.extend(self.unpaired.set(place, None));
+        self.keyless_hosts.remove(place);
         self.set_ca_file(place, &[]);
         self.set_trust_file(place, None);
         self.folders.remove(place);

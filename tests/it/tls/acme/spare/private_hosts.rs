@@ -142,6 +142,142 @@ fn nothing_is_ordered_while_the_secret_that_may_cover_a_host_is_missing() {
 }
 
 #[test]
+fn nothing_is_ordered_while_a_file_that_may_cover_a_host_is_unusable() {
+    let company = Authority::new("company");
+    let (pair, other) = (private(&company, "site"), private(&company, "site"));
+    let (chain, key) = (pair.certificates_pem(), pair.key_pem.as_str());
+    let other_chain = other.certificates_pem();
+    let cases: [&[(&str, &str)]; 8] = [
+        &[("site.crt", &chain[..300]), ("site.key", key)],
+        &[("site.crt", &other_chain), ("site.key", key)],
+        &[("site.crt", &chain)],
+        &[("site.key", key)],
+        &[("site.pem", &chain[..300])],
+        &[("site.pem", &chain)],
+        &[("site.pem", key)],
+        &[("site.pem", "")],
+    ];
+
+    for files in cases {
+        let ca = ScriptedCa::start();
+        let mut setup = PublicCa::new()
+            .scripted(&ca)
+            .setting("acme-spare: true")
+            .manifest("kind: Sites\nsites: {site.example: 1}");
+        for (path, text) in files {
+            setup = setup.named(path, text);
+        }
+        let gateway = setup.start();
+
+        let (path, _) = files[0];
+        let reason = format!("{path} is unusable, so the host may be private");
+        until_answer(&gateway, "site.example", "impossible", &reason);
+
+        if path == "site.pem" {
+            gateway.write(path, &file(&pair));
+        } else {
+            gateway.write("site.crt", &chain);
+            gateway.write("site.key", key);
+        }
+        until_presented(&gateway, "site.example", &pair);
+        assert_no_other_order(&ca, &gateway, "public");
+        assert_eq!(orders(&ca), 1, "{files:?}");
+    }
+}
+
+#[test]
+fn only_files_that_may_cover_a_host_delay_its_order() {
+    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+    let parameters = "-----BEGIN DH PARAMETERS-----\nMAA=\n-----END DH PARAMETERS-----\n";
+    let gateway = PublicCa::new()
+        .scripted(&ca)
+        .setting("acme-spare: true")
+        .manifest("kind: Sites\nsites: {site.example: 1, a.corp.example: 1}")
+        .named("dhparam.pem", parameters)
+        .named("clients.crt", &company.pem())
+        .named("corp.crt", &private(&company, "*.corp").certificates_pem())
+        .named("empty.pem", "")
+        .start();
+    until_answer(&gateway, "site.example", "impossible", "empty.pem");
+
+    remove(&gateway, "empty.pem");
+    until_answer(&gateway, "site.example", "issued", "");
+    until_answer(&gateway, "a.corp.example", "impossible", "corp.crt");
+    assert_eq!(orders(&ca), 1);
+}
+
+#[test]
+fn a_host_that_arrives_with_half_of_its_pair_is_not_ordered() {
+    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+    let setup = PublicCa::new().scripted(&ca);
+    let gateway = setup.setting("acme-spare: true").start();
+
+    gateway.write("site.crt", &private(&company, "site").certificates_pem());
+    gateway.write("site.yaml", "kind: Sites\nsites: {site.example: 1}");
+    until_answer(&gateway, "site.example", "impossible", "site.crt");
+    assert_no_other_order(&ca, &gateway, "public");
+    assert_eq!(orders(&ca), 1);
+}
+
+#[test]
+fn a_public_wildcard_makes_no_spare_due_for_a_host_with_an_unusable_file() {
+    let (ca, public) = (ScriptedCa::start(), PublicCa::new());
+    let own = private(&Authority::new("company"), "a.wide");
+    let gateway = public
+        .scripted(&ca)
+        .setting("acme-spare: true")
+        .manifest("kind: Sites\nsites: {a.wide.example: 1, b.wide.example: 1}")
+        .named("wide.pem", &file(&public.overdue("*.wide.example")))
+        .named("own.crt", &own.certificates_pem())
+        .start();
+
+    problem(&gateway, "b.wide.example", "RenewalMissed");
+    let problem = problem(&gateway, "a.wide.example", "CertificateNotIssued").to_string();
+    assert!(problem.contains("own.crt is unusable"), "{problem}");
+    assert_eq!(orders(&ca), 1);
+}
+
+#[test]
+fn a_damaged_renewal_of_a_public_wildcard_does_not_prevent_its_spares() {
+    let (ca, public) = (ScriptedCa::start(), PublicCa::new());
+    let gateway = public
+        .scripted(&ca)
+        .manifest("kind: Sites\nsites: {a.wide.example: 1}")
+        .setting("acme-spare: true")
+        .named("wide.pem", &file(&public.overdue("*.wide.example")))
+        .start();
+    gateway.write("wide.pem", "");
+    eventually("the damage", || {
+        gateway.reasons().contains(&"UnusedFile".to_owned())
+    });
+
+    gateway.write("b.yaml", &without_tls("b.wide").yaml());
+    eventually("both spares", || orders(&ca) == 2);
+}
+
+#[test]
+fn nothing_is_ordered_after_a_start_without_the_folder() {
+    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
+    let gateway = PublicCa::new()
+        .scripted(&ca)
+        .setting("acme-spare: true")
+        .manifest("kind: Sites\nsites: {site.example: 1}")
+        .named("site.pem", &file(&private(&company, "site")))
+        .start();
+
+    let gateway = gateway.stop_and_start_after(|gateway| {
+        fs::rename(gateway.path("manifests"), gateway.path("moved")).unwrap();
+    });
+    until_answer(
+        &gateway,
+        "site.example",
+        "impossible",
+        "manifests is unusable",
+    );
+    assert_eq!(orders(&ca), 0);
+}
+
+#[test]
 fn a_deleted_stand_in_makes_no_spare_due() {
     let (ca, public) = (ScriptedCa::start(), PublicCa::new());
     let wildcard = Ingress::new("all", "*.secret.example").path("Prefix", "/", "web");

@@ -34,8 +34,10 @@ pub(super) enum IssuanceOrigin {
 impl IssuanceOrigin {
     pub fn missing_secret(&self) -> Option<&ObjectName> {
         match self {
-            Self::Object(requester) => requester.missing_secret.as_ref(),
-            Self::Address | Self::Customer | Self::Spare(_) => None,
+            Self::Object(requester) | Self::Spare(SpareRequest { requester, .. }) => {
+                requester.missing_secret.as_ref()
+            }
+            Self::Address | Self::Customer => None,
         }
     }
 
