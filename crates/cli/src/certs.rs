@@ -450,6 +450,14 @@ mod tests {
     }
 
     #[test]
+    fn wide_output_has_the_whole_serial_number() {
+        let answer = json!({ "certificates": [{ "serial": "0123456789abcdef" }] });
+        let now = datetime!(2026-11-30 00:00 UTC).into();
+        let table = table(&answer, now, TableLayout::wide()).to_string();
+        assert!(table.contains("0123456789abcdef"), "{table}");
+    }
+
+    #[test]
     fn the_color_of_the_expiry_follows_the_lifetime() {
         let (not_before, not_after) = (
             Some("2026-12-01T00:00:00Z".into()),

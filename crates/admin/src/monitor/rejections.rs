@@ -108,6 +108,11 @@ impl Baseline {
         completed <= self.peak_accepted.min(failed) / UNVERIFYING_ONE_IN
     }
 
+    /// Returns whether clients accepted the certificate, or `None` if too few have seen it.
+    pub fn was_accepted(self) -> Option<bool> {
+        (self.total() >= MIN_REJECTIONS.into()).then(|| self.percent() < MIN_PERCENT)
+    }
+
     /// Returns the baseline for a second rotation, where `self` is the first rotation's. A
     /// certificate that was rejected or hardly used says nothing about the usual traffic.
     #[must_use]

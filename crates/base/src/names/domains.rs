@@ -45,6 +45,22 @@ pub fn is_internal(host: &str) -> bool {
     is_private(host) && !["com", "net", "org"].iter().any(|it| is_within(host, it))
 }
 
+/// Returns whether `host` has no domain, or a common private one that is not reserved. Neither a
+/// public CA nor the local CA may certify it.
+pub fn is_unofficial(host: &str) -> bool {
+    const DOMAINS: [&str; 7] = [
+        "corp",
+        "home",
+        "intranet",
+        "lan",
+        "localdomain",
+        "private",
+        "svc",
+    ];
+    let is_single_label = !host.contains('.') && !is_address(host) && !is_private(host);
+    is_single_label || DOMAINS.iter().any(|domain| is_within(host, domain))
+}
+
 /// Returns whether `host` is reserved for the local machine or for tests (RFC 6761).
 #[inline]
 pub fn is_for_development(host: &str) -> bool {

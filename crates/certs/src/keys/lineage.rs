@@ -208,7 +208,7 @@ impl Lineage {
     }
 
     /// Whether the two chains have a CA in common.
-    pub(crate) fn shares_ca_with(&self, other: &Self) -> bool {
+    pub fn shares_ca_with(&self, other: &Self) -> bool {
         self.issuers
             .iter()
             .any(|own| other.issuers.iter().any(|issuer| own.is_same_ca(issuer)))

@@ -62,6 +62,16 @@ fn until_reported_as_gone(gateway: &Gateway) {
     });
 }
 
+/// Fails handshakes as a client that trusts `pki`, until `problems` prints `advice`.
+fn until_advised(gateway: &Gateway, pki: &Pki, source: Source, advice: &str) {
+    eventually(advice, || {
+        assert!(verified(gateway, &pki.root.pem(), &source.host()).is_err());
+        let (_, text, _) = run_against(gateway, &["problems"]);
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        text.contains(advice).then_some(()).ok_or(text)
+    });
+}
+
 #[test]
 fn the_setting_brings_back_each_predecessor_and_holds_it() {
     let (old, new) = (Pki::new(), Pki::new());
@@ -104,6 +114,9 @@ fn renewals_from_the_rejected_root_stay_held_and_others_end_the_hold() {
 
         until_served(&gateway, &next.root, &renew(&gateway, &next.second, 0xd));
         eventually("the keys are deleted", || !has_keys(&gateway));
+
+        // The rejected root is forgotten with the hold, although the setting stands.
+        until_served(&gateway, &new.root, &renew(&gateway, &new.first, 0xe));
     }
 }
 
@@ -249,27 +262,69 @@ fn without_a_predecessor_a_valid_wildcard_stands_in() {
 #[test]
 fn problems_says_how_to_undo_or_that_it_is_too_late() {
     let (old, new) = (Pki::new(), Pki::new());
-    let until_advised = |gateway: &Gateway, source: Source, advice: &str| {
-        eventually(advice, || {
-            assert!(verified(gateway, &old.root.pem(), &source.host()).is_err());
-            let (_, text, _) = run_against(gateway, &["problems"]);
-            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-            text.contains(advice).then_some(()).ok_or(text)
-        });
-    };
-
     let first = SOURCES.map(|source| old.first.leaf(&[&source.host()]).serial(0xa).issue());
     let gateway = sites::start(&first, "");
     assert_serves(&gateway, &old, &first, "before the renewal");
     run_against(&gateway, &["problems"]);
     renew(&gateway, &new.first, 0xb);
-    until_advised(&gateway, Source::Ingress, &format!("{REJECT}: \"0b\""));
-    until_advised(&gateway, Source::File, "reject-certificates: \"0b\"");
+    until_advised(
+        &gateway,
+        &old,
+        Source::Ingress,
+        &format!("{REJECT}: \"0b\""),
+    );
+    until_advised(&gateway, &old, Source::File, "reject-certificates: \"0b\"");
 
     gateway.apply("accept-certificates: [0b]");
     until_advised(
         &gateway,
+        &old,
         Source::Ingress,
         "no longer has the previous certificate",
+    );
+}
+
+#[test]
+fn the_advice_undoes_all_bad_renewals_at_once() {
+    let (old, new, third) = (Pki::new(), Pki::new(), Pki::new());
+    for next in [&new, &third] {
+        let first = SOURCES.map(|source| old.first.leaf(&[&source.host()]).serial(0xa).issue());
+        let gateway = sites::start(&first, "");
+        assert_serves(&gateway, &old, &first, "before the renewal");
+        run_against(&gateway, &["problems"]);
+
+        // Clients of the file see both renewals, and those of the Ingress only the second.
+        renew(&gateway, &new.first, 0xb);
+        for _ in 0..10 {
+            until_advised(&gateway, &old, Source::File, "reject-certificates: \"0b\"");
+        }
+        renew(&gateway, &next.second, 0xc);
+        let setting = "reject-certificates: \"0b,0c\"";
+        until_advised(&gateway, &old, Source::File, setting);
+        if std::ptr::eq(next, &new) {
+            let annotation = format!("{REJECT}: \"0b,0c\"");
+            until_advised(&gateway, &old, Source::Ingress, &annotation);
+        }
+
+        gateway.apply(setting);
+        until_served(&gateway, &old.root, &first);
+    }
+}
+
+#[test]
+fn the_advice_keeps_a_renewal_that_clients_have_accepted() {
+    let (old, new) = (Pki::new(), Pki::new());
+    let (gateway, _) = rotated(&old, &new);
+    for _ in 0..10 {
+        assert!(verified(&gateway, &new.root.pem(), HOST).is_ok());
+    }
+    run_against(&gateway, &["problems"]);
+
+    renew(&gateway, &new.first, 0xc);
+    until_advised(
+        &gateway,
+        &old,
+        Source::Ingress,
+        &format!("{REJECT}: \"0c\""),
     );
 }

@@ -91,7 +91,7 @@ impl HostChecks<'_> {
             message,
             repair: self
                 .repairs
-                .rejected(host, secret, &certificate.pair, self.now),
+                .rejected(host, secret, &certificate.pair, history, self.now),
             since: self.now,
         })
     }

@@ -5,15 +5,18 @@ use std::path::PathBuf;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{CertificateWriter, ObjectRef};
 use portcullis_base::names::HostPattern;
-use portcullis_base::names::domains::{is_for_development, is_private};
+use portcullis_base::names::domains::{is_for_development, is_private, is_unofficial};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::REJECT_CERTIFICATE;
 
 use super::{Mode, Repairs, example_name, quote, reachable};
+use crate::monitor::history::TrafficHistory;
 use crate::monitor::problem::Instructions;
+use crate::monitor::rotations::id;
 
 impl Repairs<'_> {
     /// Returns instructions for replacing the certificate in `secret`.
@@ -229,6 +232,14 @@ impl Repairs<'_> {
     pub fn not_issued(self, host: &HostPattern) -> Instructions {
         let has_public_port = self.settings().http_port == 80 || self.settings().https_port == 443;
         match self.mode() {
+            _ if is_unofficial(&host.to_string()) && !self.settings().has_private_acme() => {
+                Instructions {
+                    text: "No public CA can certify this name. Provide a certificate, or use a \
+                           name that ends in .internal, which the local CA certifies with"
+                        .into(),
+                    code: "--local-ca".into(),
+                }
+            }
             Mode::Folder | Mode::Proxy if self.missing_flag(host).is_some() => {
                 self.no_certificate(host)
             }
@@ -305,14 +316,28 @@ impl Repairs<'_> {
         host: &HostPattern,
         secret: &ObjectName,
         pair: &KeyPair,
+        history: &TrafficHistory,
         now: Timestamp,
     ) -> Instructions {
         let predecessors = self.0.predecessors.of(secret).iter();
-        let earlier = predecessors
-            .map(|old| &old.certificate.pair)
-            .take_while(|old| old.fingerprint != pair.fingerprint);
-        if let Some(previous) = earlier.filter(|old| old.is_accepted_at(now)).last() {
-            return self.undo(secret, &pair.serial, &previous.serial);
+        let earlier: Vec<_> = predecessors
+            .map(|old| &*old.certificate)
+            .take_while(|old| old.pair.fingerprint != pair.fingerprint)
+            .filter(|old| old.pair.is_accepted_at(now))
+            .collect();
+
+        // Earlier renewals may be as bad. Without traffic to show that, those of the same CA are.
+        let has_worked = |old: &&ServedCertificate| {
+            let traffic = history.of_certificate(host, id(old));
+            let observed = traffic.and_then(|traffic| traffic.baseline.was_accepted());
+            observed.unwrap_or_else(|| !old.pair.lineage.shares_ca_with(&pair.lineage))
+        };
+        let last_good = earlier.iter().rposition(has_worked);
+        let start = last_good.unwrap_or(earlier.len().saturating_sub(1));
+        if let [previous, bad @ ..] = &earlier[start..] {
+            let mut serials: Vec<_> = bad.iter().map(|old| &*old.pair.serial).collect();
+            serials.push(&pair.serial);
+            return self.undo(secret, &serials.join(","), &previous.pair.serial);
         }
 
         let mut repair = match self.0.inventory.writer_of(secret) {
@@ -333,8 +358,8 @@ impl Repairs<'_> {
         repair
     }
 
-    /// Returns instructions for rejecting `serial`, so that `previous` is served again.
-    fn undo(self, secret: &ObjectName, serial: &str, previous: &str) -> Instructions {
+    /// Returns instructions for rejecting `serials`, so that `previous` is served again.
+    fn undo(self, secret: &ObjectName, serials: &str, previous: &str) -> Instructions {
         let text = format!("Undo the renewal, so that clients get serial {previous} again");
         let is_secret = matches!(
             self.0.inventory.writer_of(secret),
@@ -343,14 +368,14 @@ impl Repairs<'_> {
         if is_secret && self.is_cluster() {
             let (namespace, name) = (quote(&secret.namespace), quote(&secret.name));
             let code = format!(
-                "kubectl -n {namespace} annotate secret {name} --overwrite {REJECT_CERTIFICATE}={serial}"
+                "kubectl -n {namespace} annotate secret {name} --overwrite {REJECT_CERTIFICATE}={serials}"
             );
             return Instructions { text, code };
         }
         if is_secret {
             return Instructions {
                 text: format!("{text}. Add this to the metadata of Secret {secret}"),
-                code: format!("annotations: {{ {REJECT_CERTIFICATE}: \"{serial}\" }}"),
+                code: format!("annotations: {{ {REJECT_CERTIFICATE}: \"{serials}\" }}"),
             };
         }
 
@@ -358,7 +383,7 @@ impl Repairs<'_> {
         let earlier = self.settings().reject_certificates.iter();
         let serials: Vec<_> = earlier
             .map(ToString::to_string)
-            .chain([serial.to_owned()])
+            .chain([serials.to_owned()])
             .collect();
         let serials = serials.join(",");
         match &self.settings().configmap {

@@ -121,6 +121,33 @@ fn a_failed_order_names_the_ports_that_a_ca_connects_to() {
 }
 
 #[test]
+fn a_failed_order_says_that_no_public_ca_certifies_a_lan_name() {
+    let advice = |host, directory: Option<&str>| {
+        let mut settings = folder(FOLDER);
+        settings.acme_email = Some("a@example.com".into());
+        if let Some(directory) = directory {
+            settings.acme_directory = directory.into();
+        }
+        texts(settings, host, |it, host| vec![it.not_issued(host)])
+    };
+
+    for host in ["nas.lan", "nas.home", "nas.corp", "nas", "web.default.svc"] {
+        let text = advice(host, None);
+        assert!(text.starts_with("No public CA can certify"), "{text}");
+        assert!(
+            text.contains(".internal") && !text.contains("port"),
+            "{text}"
+        );
+
+        let text = advice(host, Some("https://ca.internal/acme"));
+        assert!(text.contains("--http-port"), "{text}");
+    }
+    for host in ["lan.org", "nas.milan"] {
+        assert!(advice(host, None).contains("--http-port"), "{host}");
+    }
+}
+
+#[test]
 fn missing_certificate_suggests_a_suitable_issuer() {
     let acme = |settings| Settings {
         acme_email: Some("a@example.com".into()),
