@@ -460,3 +460,21 @@ fn data_that_moved_while_the_folder_was_refused_is_not_restored_from_its_former_
     };
     assert!(map.data.contains_key("new"), "{map:?}");
 }
+
+#[test]
+fn an_unreadable_folder_may_cover_any_host_unless_it_is_optional() {
+    let folder = tempfile::tempdir().unwrap();
+    let [present, missing] = ["present", "missing"].map(|name| folder.path().join(name));
+    fs::create_dir(&present).unwrap();
+    let hosts = |roots: [&PathBuf; 2], namespace| {
+        let mut tree = Tree::new(roots.map(PathBuf::clone).into(), namespace);
+        tree.scan(Instant::now());
+        let unreadable = tree.take_batch().unwrap().unreadable.unwrap_or_default();
+        let files = unreadable.certificate_files.into_iter();
+        files.flat_map(|file| file.hosts).collect::<Vec<_>>()
+    };
+
+    assert_eq!(hosts([&present, &missing], ""), [HostPattern::Any]);
+    assert_eq!(hosts([&missing, &present], "default"), [HostPattern::Any]);
+    assert_eq!(hosts([&present, &missing], "default"), []);
+}

@@ -256,28 +256,6 @@ fn a_damaged_renewal_of_a_public_wildcard_does_not_prevent_its_spares() {
 }
 
 #[test]
-fn nothing_is_ordered_after_a_start_without_the_folder() {
-    let (ca, company) = (ScriptedCa::start(), Authority::new("company"));
-    let gateway = PublicCa::new()
-        .scripted(&ca)
-        .setting("acme-spare: true")
-        .manifest("kind: Sites\nsites: {site.example: 1}")
-        .named("site.pem", &file(&private(&company, "site")))
-        .start();
-
-    let gateway = gateway.stop_and_start_after(|gateway| {
-        fs::rename(gateway.path("manifests"), gateway.path("moved")).unwrap();
-    });
-    until_answer(
-        &gateway,
-        "site.example",
-        "impossible",
-        "manifests is unusable",
-    );
-    assert_eq!(orders(&ca), 0);
-}
-
-#[test]
 fn a_deleted_stand_in_makes_no_spare_due() {
     let (ca, public) = (ScriptedCa::start(), PublicCa::new());
     let wildcard = Ingress::new("all", "*.secret.example").path("Prefix", "/", "web");
