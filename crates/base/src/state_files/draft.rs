@@ -165,7 +165,7 @@ mod tests {
                 }
             });
             while !writer.is_finished() {
-                remove_abandoned_drafts(folder, |_| false);
+                remove_abandoned_drafts(folder);
             }
         });
         assert_eq!(fs::read(folder.join("state")).unwrap(), b"new");
