@@ -6,7 +6,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use data_encoding::{BASE64, BASE64_MIME_PERMISSIVE};
+use data_encoding::BASE64;
 use http::Uri;
 use kube::Config;
 use kube::config::{AuthInfo, Cluster, Context, ExecAuthCluster, KubeConfigOptions, Kubeconfig};
@@ -15,6 +15,7 @@ use serde_json::Value;
 use serde_saphyr::options::DuplicateKeyPolicy;
 use zeroize::Zeroizing;
 
+use super::tls::data_or_file;
 use super::{ApiError, proxy, verifier};
 
 /// The location of the kubeconfig.
@@ -275,24 +276,6 @@ fn server_url(text: &str) -> Result<Uri, ApiError> {
             "`server` is not a URL such as https://HOST:PORT",
         )),
     }
-}
-
-/// Decodes the field `FIELD-data`, or else reads the file that `FIELD` names.
-pub(super) fn data_or_file(
-    field: &str,
-    data: Option<&str>,
-    file: Option<&str>,
-) -> Result<Option<Zeroizing<Vec<u8>>>, ApiError> {
-    let bytes = match (data, file) {
-        (Some(data), _) => BASE64_MIME_PERMISSIVE
-            .decode(data.as_bytes())
-            .map_err(|_| format!("`{field}-data` is not valid base64")),
-        (None, Some(file)) => {
-            std::fs::read(file).map_err(|error| format!("cannot read the `{field}` file: {error}"))
-        }
-        (None, None) => return Ok(None),
-    };
-    Ok(Some(bytes.map_err(ApiError::Credentials)?.into()))
 }
 
 #[cfg(test)]

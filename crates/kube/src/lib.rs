@@ -12,6 +12,7 @@ pub mod lease;
 mod backoff;
 mod collection;
 mod credentials;
+mod dialer;
 mod discovery;
 mod kubeconfig;
 mod lines;

@@ -13,8 +13,8 @@ use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing;
 use tower::ServiceExt;
 
+use super::dialer::{Dialer, tcp};
 use super::redaction::with_causes;
-use super::transport::{Dialer, tcp};
 use super::{ApiError, BoxError, tls};
 
 const SETTING: &str = "`proxy-url` of the kubeconfig, or else HTTPS_PROXY";

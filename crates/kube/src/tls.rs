@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use data_encoding::BASE64_MIME_PERMISSIVE;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use kube::Config;
 use kube::config::AuthInfo;
@@ -12,9 +13,9 @@ use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use secrecy::ExposeSecret;
 use x509_parser::parse_x509_certificate;
+use zeroize::Zeroizing;
 
 use super::ApiError;
-use super::kubeconfig::data_or_file;
 use super::verifier::ApiServerVerifier;
 
 /// Adds TLS to the connections of `inner`, for `https` URLs.
@@ -96,4 +97,22 @@ fn signing_key(text: &[u8]) -> Option<Arc<dyn SigningKey>> {
     let der = pem::private_key(text).ok()?;
     let key = PrivateKeyDer::try_from(der.as_slice()).ok()?;
     aws_lc_rs::sign::any_supported_type(&key).ok()
+}
+
+/// Decodes the field `FIELD-data`, or else reads the file that `FIELD` names.
+pub(super) fn data_or_file(
+    field: &str,
+    data: Option<&str>,
+    file: Option<&str>,
+) -> Result<Option<Zeroizing<Vec<u8>>>, ApiError> {
+    let bytes = match (data, file) {
+        (Some(data), _) => BASE64_MIME_PERMISSIVE
+            .decode(data.as_bytes())
+            .map_err(|_| format!("`{field}-data` is not valid base64")),
+        (None, Some(file)) => {
+            std::fs::read(file).map_err(|error| format!("cannot read the `{field}` file: {error}"))
+        }
+        (None, None) => return Ok(None),
+    };
+    Ok(Some(bytes.map_err(ApiError::Credentials)?.into()))
 }

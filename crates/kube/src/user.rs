@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use kube::Config;
 use kube::config::{AuthInfo, Cluster, KubeConfigOptions};
 
-use super::kubeconfig::{KubeconfigLocation, SelectedContext, data_or_file};
+use super::kubeconfig::{KubeconfigLocation, SelectedContext};
+use super::tls::data_or_file;
 use super::{Api, ApiError, verifier};
 
 /// The kubectl flags. Each one overrides the corresponding kubeconfig field.

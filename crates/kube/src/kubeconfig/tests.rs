@@ -298,5 +298,5 @@ fn truncated_utf_16_is_an_error() {
     fs::write(&file, b"\xff\xfe{\0}").unwrap();
     let location = KubeconfigLocation::File(file.path().into());
     let error = location.read().err().unwrap().to_string();
-    assert!(error.contains("UTF-16"), "{error}");
+    assert!(error.contains("save the file as UTF-8"), "{error}");
 }
