@@ -95,7 +95,7 @@ fn the_next_generation_refuses_the_object_until_it_changes() {
     eventually("the refusal in the log", || gateway.log().contains(REFUSED));
     // The crash came before the text was an object, so the file counts as unreadable.
     let assert_refused = || {
-        assert!(is_refused(&gateway));
+        eventually("the refusal", || is_refused(&gateway));
         assert!(!gateway.admin("/api/v1/hosts").contains("/large"));
         assert_eq!(statuses(&gateway, ["/", "/large/1"]), [200, 200]);
     };
