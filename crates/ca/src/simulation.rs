@@ -210,6 +210,7 @@ async fn step(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "requires minutes: cargo xtask test ca"]
 async fn invariants_hold_at_every_step() {
     let seeds = std::env::var("CA_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
     let (mut events, mut failures) = (Vec::new(), Vec::new());

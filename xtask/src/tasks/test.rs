@@ -141,13 +141,15 @@ pub fn on_newest_kubernetes() -> Plan {
 }
 
 pub fn thorough() -> Plan {
-    let all_slips =
-        Plan::of("cargo test --test it properties::slips").env("PORTCULLIS_ROUNDS", "12");
+    let all_slips = Plan::of("cargo test --test it -- --include-ignored properties::slips")
+        .env("PORTCULLIS_ROUNDS", "12");
     let more_edits =
         Plan::of("cargo test --test it properties::edits").env("PORTCULLIS_ROUNDS", "30");
-    Plan::of("cargo test --tests -- invariants_hold incremental_checks history tests::properties")
-        .env("CA_SEEDS", "16")
+    let simulations =
+        Plan::of("cargo test --lib -- --include-ignored invariants_hold").env("CA_SEEDS", "16");
+    Plan::of("cargo test --tests -- incremental_checks history tests::properties")
         .env("PROPTEST_CASES", "256")
+        .then(simulations)
         .then(all_slips)
         .then(more_edits)
 }

@@ -27,6 +27,7 @@ use crate::fixtures::gateway::Gateway;
 const ROUNDS_FOR_ALL: u64 = 12;
 
 #[test]
+#[ignore = "requires minutes: cargo xtask test it"]
 fn check_and_diff_agree_with_a_running_gateway() {
     portcullis_certs::crypto::install_provider();
     assert_for_each_setup(wrong_predictions);
