@@ -16,6 +16,9 @@ const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 /// The byte-order mark. Concatenated files can have one before any block.
 const MARK: char = '\u{feff}';
+/// Dashes in UTF-16 that are read as UTF-8, and the reverse. PowerShell's `>>` appends UTF-16 to any
+/// file.
+const MISREAD_DASHES: [&str; 2] = ["-\0-\0-\0-\0-", "\u{2d2d}\u{2d2d}"];
 
 /// Why PEM text cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,6 +40,8 @@ pub enum PemProblem {
     NotEnded,
     #[error("the PEM block that starts here is not valid base64")]
     Base64,
+    #[error("the text that starts here has another encoding: save the whole file as UTF-8")]
+    Encoding,
 }
 
 /// A PEM block, valid or not.
@@ -62,8 +67,9 @@ pub fn blocks(file: &[u8]) -> impl Iterator<Item = PemBlock> {
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
     let mut offset = 0;
     let mut line = 1;
+    let misread = misread_block(&text);
 
-    iter::from_fn(move || {
+    let readable = iter::from_fn(move || {
         let mut parts = text.get(offset..)?.split(BEGIN);
         let before = parts.next()?;
         let part = parts.next()?;
@@ -81,6 +87,22 @@ pub fn blocks(file: &[u8]) -> impl Iterator<Item = PemBlock> {
             is_encrypted: part.contains("Proc-Type: 4,ENCRYPTED"),
             der: decode(part, line_end),
         })
+    });
+    misread.into_iter().chain(readable)
+}
+
+/// Returns an invalid block for a part in another encoding, which would otherwise pass for a comment.
+fn misread_block(text: &str) -> Option<PemBlock> {
+    let mut splits = MISREAD_DASHES
+        .iter()
+        .filter_map(|dashes| text.split_once(dashes));
+    let (before, _) = splits.next()?;
+    Some(PemBlock {
+        label: String::new(),
+        line: 1 + before.matches('\n').count(),
+        is_within_line: false,
+        is_encrypted: false,
+        der: Err(PemProblem::Encoding),
     })
 }
 
@@ -303,6 +325,25 @@ mod tests {
             let lists = parse_saved_file::<CertificateRevocationListDer>(file.as_bytes());
             assert_eq!(lists.unwrap_err(), expected, "{file}");
             assert_eq!(certificates(file.as_bytes()).unwrap_err(), expected);
+        }
+    }
+
+    #[test]
+    fn a_part_in_another_encoding_is_an_error() {
+        let utf8 = |text: &str| text.as_bytes().to_vec();
+        let utf16 = |text: &str| {
+            let marked = format!("{MARK}{text}");
+            Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes))
+        };
+        let [root, list] = ["CERTIFICATE", "X509 CRL"].map(|label| encode(label, b"one"));
+
+        for parts in [[utf8(&root), utf16(&list)], [utf16(&root), utf8(&list)]] {
+            let expected = PemError::Malformed {
+                line: 4,
+                problem: PemProblem::Encoding,
+            };
+            let file = text::decode_secret(&parts.concat());
+            assert_eq!(certificates(&file).unwrap_err(), expected);
         }
     }
 
