@@ -11,7 +11,7 @@
 //! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the
 //! current time. Private keys never appear in logs, errors or `Debug`.
 //!
-//! Start with [`controller::Controller::reconcile`], one turn of the control loop. From there,
+//! Start with [`controller::CaController::reconcile`], one turn of the control loop. From there,
 //! [`signing_ca`] reads the keys and the [`root_list`], and [`choice`] decides which key signs.
 //! [`commands`] change the list. [`instance`] runs all parts together.
 

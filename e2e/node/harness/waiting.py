@@ -3,14 +3,11 @@
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 DEADLINE = int(os.environ["DEADLINE"])
 
-T = TypeVar("T")
 
-
-def eventually(what: str, condition: Callable[[], T | None]) -> T:
+def eventually[T](what: str, condition: Callable[[], T | None]) -> T:
     """Returns the first result that is true."""
     end = time.monotonic() + DEADLINE
     while not (result := condition()):
