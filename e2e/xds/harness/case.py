@@ -7,16 +7,12 @@ import pathlib
 import time
 import unittest
 from collections.abc import Callable
-from typing import TypeVar
 
 from .api import Api
 from .node import Node, Release
 from .objects import ROOT_NAMESPACE, manifest, pod_spec
 from .programs import NODE_ACCOUNT, Program, Replica
 from .stream import Credentials
-
-T = TypeVar("T")
-P = TypeVar("P", bound=Program)
 
 DEADLINE = float(os.environ.get("DEADLINE", "50"))
 NAMESPACES = (ROOT_NAMESPACE, "shop", "web", "markers")
@@ -48,7 +44,7 @@ class ClusterCase(unittest.TestCase):
             lambda: self.api.get("ConfigMap", f"{ROOT_NAMESPACE}/istio-ca-root-cert")["data"]["root-cert.pem"]
         )
 
-    def eventually(self, check: Callable[[], T]) -> T:
+    def eventually[T](self, check: Callable[[], T]) -> T:
         """Lets the nodes work until `check` raises nothing. A fault that a node finds fails at once."""
         deadline = time.monotonic() + DEADLINE
         while True:
@@ -62,7 +58,7 @@ class ClusterCase(unittest.TestCase):
                     raise
             time.sleep(0.01)
 
-    def own(self, program: P) -> P:
+    def own[P: Program](self, program: P) -> P:
         """Stops the program at the end of the test."""
         self._programs.append(program)
         self.addCleanup(program.stop)
