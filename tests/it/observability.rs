@@ -3,6 +3,7 @@
 pub mod access_log;
 pub mod causes;
 pub mod debug_log;
+pub mod grpc_status;
 pub mod log;
 pub mod metrics;
 pub mod monitoring;

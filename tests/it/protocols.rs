@@ -3,6 +3,7 @@
 pub mod expect;
 pub mod framing;
 pub mod grpc_metadata;
+pub mod grpc_web;
 pub mod h2spec;
 pub mod header_case;
 pub mod http1;

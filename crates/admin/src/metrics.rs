@@ -1,7 +1,7 @@
 //! `/metrics` in the Prometheus text format.
 //!
 //! A scrape reads the snapshot, whose routes contain their counters, and takes no lock that a
-//! worker uses. Label values come from the configuration, never from clients, so clients cannot add
+//! request uses. Label values come from the configuration, never from clients, so clients cannot add
 //! series.
 
 mod certificate_risks;
@@ -59,6 +59,7 @@ pub fn render(
     let mut out = Exposition::new(&constant, send);
 
     traffic::write_requests(&mut out, &snapshot, &state.workers);
+    traffic::write_in_flight(&mut out, &snapshot, &state.workers);
     workers::write(&mut out, &state.workers);
     workers::write_handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
     workers::write_negotiated(&mut out, &state.monitor.negotiated_total());

@@ -27,6 +27,7 @@ pub mod fair_queue;
 pub mod fields;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+pub mod grpc;
 pub mod handshake_cause;
 pub mod http_exchange;
 pub mod message;

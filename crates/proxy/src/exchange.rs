@@ -11,6 +11,7 @@
 //! | state of one worker | [`worker_state`], [`handles`] |
 //! | caches of all workers | [`providers`], [`renewals`], [`password_cache`], [`last_addresses`] |
 
+pub mod attempts;
 pub mod body_error;
 pub mod budgets;
 pub mod buffered;
@@ -18,6 +19,7 @@ pub mod chunked;
 pub mod debug_log;
 pub mod field_case;
 pub mod field_line;
+pub mod grpc_web;
 pub mod guards;
 pub mod handles;
 pub mod headers;

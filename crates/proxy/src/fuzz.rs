@@ -1,10 +1,12 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
 use bytes::BytesMut;
+use portcullis_base::grpc::GrpcDialect;
 use portcullis_snapshot::access::passwords::Users;
 
 use crate::client::http1::head::{HeadLimits, take_head};
 use crate::exchange::chunked::{ChunkDecoder, DecodedPart};
+use crate::exchange::grpc_web::decode_in_pieces;
 use crate::pipeline::access::auth_filter::by_grpc;
 use crate::pipeline::access::digest::DigestCredentials;
 pub use crate::pipeline::access::oidc::fuzz::login_request;
@@ -61,4 +63,18 @@ fn compare_read_sizes(bytes: &[u8], limits: HeadLimits) {
 /// Fuzzes the handling of frames from an HTTP/2 backend.
 pub fn backend_frames(bytes: &[u8]) {
     crate::upstream::multiplexed::fuzz::backend_frames(bytes);
+}
+
+/// Checks that the result does not depend on the size of the pieces, and that binary is unchanged.
+pub fn grpc_web_body(bytes: &[u8]) {
+    for dialect in [GrpcDialect::Web, GrpcDialect::WebText] {
+        let whole = decode_in_pieces(dialect, bytes, usize::MAX);
+        assert_eq!(whole, decode_in_pieces(dialect, bytes, 1));
+        if let Some(decoded) = whole {
+            assert_eq!(
+                decode_in_pieces(GrpcDialect::Web, &decoded, 3),
+                Some(decoded)
+            );
+        }
+    }
 }

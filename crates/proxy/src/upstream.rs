@@ -94,6 +94,7 @@ use self::timer::{ExchangeTimeouts, ResponseWait};
 use super::exchange::headers::client_fields::ClientFields;
 use super::exchange::in_place::pin_in_place;
 use super::exchange::interim::Interim;
+use crate::exchange::attempts::AttemptNotes;
 use crate::exchange::last_addresses::LastAddresses;
 use crate::exchange::upload_body::UploadBody;
 
@@ -120,8 +121,8 @@ pub struct SelectedBackend<'a> {
     pub preference: Option<&'a dyn Preference>,
     /// `None` for the gateway's own requests.
     pub stats: Option<&'a RouteStats>,
-    /// Set if the request is dropped while its response is overdue.
-    pub is_abandoned: Option<&'a Cell<bool>>,
+    /// `None` for the gateway's own requests.
+    pub notes: Option<&'a AttemptNotes>,
 }
 
 /// One attempt to send a request.
@@ -226,8 +227,6 @@ impl Upstream {
         clippy::too_many_arguments,
         reason = "a struct would be stored twice in the future"
     )]
-    /// Sends `request` to an endpoint of `backend`, with retries, and returns the response once its
-    /// head has arrived. `admit` authorizes each attempt.
     pub async fn forward<B: UploadBody>(
         &self,
         backend: SelectedBackend<'_>,
@@ -261,7 +260,7 @@ impl Upstream {
             policy,
             preference,
             stats,
-            is_abandoned,
+            notes,
         } = backend;
 
         let started = self.deadlines.now();
@@ -331,6 +330,7 @@ impl Upstream {
 
             // The block keeps the outcome from being stored in the future during the delay.
             let retry = 'attempt: {
+                let is_abandoned = notes.map(|notes| &notes.is_abandoned);
                 let waiting =
                     AbandonmentGuard::start(&choice, &self.deadlines, is_abandoned, || {
                         // A client that gives up can mean that the endpoint hangs. The endpoint is
@@ -377,6 +377,10 @@ impl Upstream {
                         AttemptFailure::Error(error)
                     }
                 };
+
+                if let Some(notes) = notes {
+                    failure.add_to(notes, endpoint);
+                }
 
                 if configured.name().is_some()
                     && outcome.as_ref().is_err_and(UpstreamError::is_unreachable)
@@ -427,9 +431,12 @@ impl Upstream {
                     live = wait.await?;
                     tried.resume_after_wait();
                     check = Some(IdleCheck::Thorough);
-                    continue;
+                    Duration::ZERO
                 }
             };
+            if let Some(notes) = notes {
+                notes.add_retry();
+            }
             if !delay.is_zero() {
                 Box::pin(tokio::time::sleep(delay)).await;
             }

@@ -79,6 +79,10 @@ variables! {
     ServerName = "ssl_server_name",
     Host = "host" | "server_name" | "best_http_host",
     Status = "status",
+    /// The number, as in F5's NGINX Ingress Controller.
+    GrpcStatus = "grpc_status",
+    /// The `reason` of the standard formats.
+    Reason = "portcullis_reason",
     /// Size of the response body in bytes.
     SentBody = "body_bytes_sent",
     /// The same; with the controller class of ingress-nginx, the head counts too.

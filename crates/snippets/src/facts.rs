@@ -197,6 +197,16 @@ pub struct UpstreamResponse {
     pub status: StatusCode,
     pub address: Option<SocketAddr>,
     pub duration: Option<Duration>,
+    /// Whether the request was sent to the same backend again.
+    pub is_retried: bool,
+}
+
+impl UpstreamResponse {
+    /// Returns the text before the next value in a list. As in nginx, two attempts and an error
+    /// page are `503, 404 : 200`.
+    pub fn separator(&self) -> &'static str {
+        if self.is_retried { ", " } else { " : " }
+    }
 }
 
 /// The upstream responses of one request, recorded for the `$upstream_*` variables.
@@ -249,10 +259,14 @@ impl ResponseFact {
     /// Appends this variable's value in nginx's format.
     pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
         let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
-        // As in nginx, the values of several backends are listed as `200 : 206`.
         let mut list = |value: &dyn Fn(&UpstreamResponse) -> Option<String>| {
-            let values: Vec<_> = response.upstreams.iter().filter_map(value).collect();
-            out.extend(values.join(" : ").bytes());
+            let mut separator = "";
+            for upstream in response.upstreams {
+                if let Some(value) = value(upstream) {
+                    out.extend(separator.bytes().chain(value.bytes()));
+                    separator = upstream.separator();
+                }
+            }
         };
 
         match self {

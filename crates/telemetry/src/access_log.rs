@@ -4,6 +4,7 @@
 //! the writer cannot keep up or fails, lines are dropped and counted; requests never wait for the
 //! log. An ordinary line needs neither `fmt` nor an allocation.
 
+pub mod causes;
 pub mod custom;
 mod digits;
 mod escape;
@@ -24,10 +25,12 @@ use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode, Version};
 use portcullis_base::clock;
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::LogFormat;
 use portcullis_settings::log_line::LogLineFormat;
+use portcullis_snippets::facts::UpstreamResponse;
 
 use self::custom::LogDetails;
 pub use self::escape::Escape;
@@ -50,10 +53,13 @@ pub struct AccessLogEntry<'a> {
     pub protocol: LoggedProtocol,
     pub tls: bool,
     pub status: StatusCode,
+    pub grpc_status: Option<GrpcStatus>,
     pub bytes: u64,
     pub duration: Duration,
     pub ingress: Option<&'a ObjectName>,
     pub upstream: Option<LoggedEndpoint<'a>>,
+    /// The attempts before the one at `upstream`.
+    pub retried: &'a [RetriedAttempt],
     pub request_id: &'a [u8],
     /// Why the gateway sent its own response, or why the response was incomplete.
     pub reason: &'a str,
@@ -65,6 +71,49 @@ pub struct AccessLogEntry<'a> {
     pub user_agent: &'a [u8],
     /// Values that only custom formats use.
     pub details: Option<&'a LogDetails<'a>>,
+}
+
+/// An attempt that has failed, after which the request was sent again.
+#[derive(Clone, Copy, Debug)]
+pub struct RetriedAttempt {
+    /// `None` for a Unix socket.
+    pub address: Option<SocketAddr>,
+    pub status: StatusCode,
+    /// Empty if the endpoint has responded with `status`.
+    pub reason: &'static str,
+    pub duration: Duration,
+}
+
+impl RetriedAttempt {
+    pub fn total_duration(attempts: &[Self]) -> Duration {
+        attempts.iter().map(|attempt| attempt.duration).sum()
+    }
+
+    /// Describes the attempt that has followed `retried`. `total` is the time of all attempts.
+    pub fn followed_by(
+        retried: &[Self],
+        status: StatusCode,
+        address: Option<SocketAddr>,
+        total: Option<Duration>,
+    ) -> UpstreamResponse {
+        UpstreamResponse {
+            status,
+            address,
+            duration: total.map(|total| total.saturating_sub(Self::total_duration(retried))),
+            is_retried: false,
+        }
+    }
+}
+
+impl From<&RetriedAttempt> for UpstreamResponse {
+    fn from(attempt: &RetriedAttempt) -> Self {
+        Self {
+            status: attempt.status,
+            address: attempt.address,
+            duration: Some(attempt.duration),
+            is_retried: true,
+        }
+    }
 }
 
 /// The endpoint that a request was forwarded to.
@@ -320,6 +369,8 @@ mod tests {
     pub(super) fn entry() -> AccessLogEntry<'static> {
         static INGRESS: LazyLock<ObjectName> = LazyLock::new(|| ObjectName::new("shop", "web"));
         AccessLogEntry {
+            grpc_status: None,
+            retried: &[],
             client: IpAddr::from([192, 0, 2, 1]),
             method: &Method::GET,
             host: b"example.com",

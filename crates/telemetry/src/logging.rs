@@ -35,7 +35,7 @@ const QUEUE_CAPACITY: usize = 4096;
 pub const IN_BULK: &str = "portcullis::in_bulk";
 /// The most lines that a caller may write to [`IN_BULK`] at once.
 pub const MAX_IN_BULK: usize = 100;
-/// Log target for the debug lines that explain a handshake or a request.
+/// Log target for the lines that explain a handshake or a request.
 pub const TRAFFIC: &str = "portcullis::traffic";
 /// The most lines that one log statement may write per [`WINDOW`].
 const BURST: u32 = 20;

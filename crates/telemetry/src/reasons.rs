@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use portcullis_base::backend_tls_fault::TlsFault;
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_base::handshake_cause::HandshakeCause;
 
 /// Declares [`Reason`] from rows of the form `Variant: "name", STATUS, "description", "repair";`.
@@ -190,6 +191,8 @@ pub enum HostErrorCause {
     BackendTls(TlsFault),
     /// The backend itself responded with 5xx.
     Backend,
+    /// The backend ended a gRPC call with a server's fault.
+    GrpcStatus(GrpcStatus),
     Handshake(HandshakeCause),
 }
 
@@ -200,7 +203,7 @@ impl HostErrorCause {
             Self::Refusal(reason) => reason.name(),
             Self::Exchange(name) => name,
             Self::BackendTls(_) => "upstream_tls_failed",
-            Self::Backend => "backend_error",
+            Self::Backend | Self::GrpcStatus(_) => "backend_error",
             Self::Handshake(_) => "handshake_failed",
         }
     }

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::{Method, StatusCode};
+use portcullis_base::grpc::GrpcStatus;
 
 use self::nginx::{Buckets, Measured, NginxSeries};
 use self::stall::BackendStall;
@@ -87,6 +88,9 @@ pub struct RouteCounters {
     reused: AtomicU64,
     abandoned: AtomicU64,
     limited: AtomicU64,
+    retries: AtomicU64,
+    /// gRPC calls by status. Allocated at the first one.
+    calls: OnceLock<Box<[AtomicU64; GrpcStatus::COUNT]>>,
     tls_successes: AtomicU64,
     /// Responses with a 5xx status that took as long as a long poll.
     slow_failures: AtomicU64,
@@ -226,6 +230,19 @@ impl RouteStats {
         counters.limited.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts the attempts of a request after its first.
+    pub fn observe_retries(&self, retries: u64) {
+        let counters = self.0.get_or_init(Box::default).for_this_worker();
+        counters.retries.fetch_add(retries, Ordering::Relaxed);
+    }
+
+    /// Counts a gRPC call, in addition to [`Self::observe`].
+    pub fn observe_call(&self, status: GrpcStatus) {
+        let counters = self.0.get_or_init(Box::default).for_this_worker();
+        let calls = counters.calls.get_or_init(Box::default);
+        calls[usize::from(status.code())].fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Records that a client disconnected before the response. Returns how long many clients have
     /// been doing so while the backend answered almost nothing, or zero.
     pub fn observe_departure(&self, now: Instant) -> Duration {
@@ -296,6 +313,8 @@ impl Default for RouteCounters {
             reused: AtomicU64::default(),
             abandoned: AtomicU64::default(),
             limited: AtomicU64::default(),
+            retries: AtomicU64::default(),
+            calls: OnceLock::new(),
             tls_successes: AtomicU64::default(),
             slow_failures: AtomicU64::default(),
             request_size: Histogram::new(&SIZE_BOUNDS),
@@ -378,6 +397,17 @@ impl RouteCounters {
     /// not server errors.
     pub fn limited(&self) -> u64 {
         self.limited.load(Ordering::Relaxed)
+    }
+
+    pub fn retries(&self) -> u64 {
+        self.retries.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of gRPC calls for each status code that has occurred.
+    pub fn calls(&self) -> impl Iterator<Item = (usize, u64)> {
+        let calls = self.calls.get().into_iter().flat_map(|calls| calls.iter());
+        let counts = calls.map(|count| count.load(Ordering::Relaxed));
+        counts.enumerate().filter(|(_, count)| *count > 0)
     }
 
     /// Returns the number of requests over TLS with a 1xx or 2xx status.

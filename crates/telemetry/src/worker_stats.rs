@@ -1,7 +1,9 @@
 //! Per-worker counters, except the route counters. Each worker has its own, so that workers do not
 //! share cache lines; a scrape adds them up.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use portcullis_base::names::object::ObjectName;
 
 pub use super::gauge::Gauge;
 use super::handshake_failures::HandshakeFailures;
@@ -28,6 +30,8 @@ pub struct WorkerStats {
     pub requests: Gauge,
     /// Requests whose response is not complete.
     pub requests_in_flight: Gauge,
+    /// The requests at each backend, by its Service, as of the worker's last sweep.
+    service_requests: Mutex<Vec<(ObjectName, u64)>>,
     /// Responses that were aborted, by the client, the backend or the gateway.
     pub responses_broken: Counter,
     /// Shared by all workers, and set before they start.
@@ -72,8 +76,22 @@ pub struct WorkerStats {
     pub quic: QuicStats,
 }
 
-/// Only the worker itself calls these methods, so they need no atomic read-modify-write.
 impl WorkerStats {
+    pub fn set_service_requests(&self, requests: Vec<(ObjectName, u64)>) {
+        *self
+            .service_requests
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = requests;
+    }
+
+    pub fn service_requests(&self) -> Vec<(ObjectName, u64)> {
+        self.service_requests
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Only the worker itself counts requests, so that needs no atomic read-modify-write.
     #[inline]
     pub fn start_request(&self) {
         self.requests.set(self.requests.get() + 1);

@@ -10,7 +10,8 @@ pub use portcullis_http::fuzz::{http2_frames, http3_frames, qpack_block};
 pub use portcullis_issuers::fuzz::renewal_info;
 pub use portcullis_net::fuzz::{postgres_request, proxy_header};
 pub use portcullis_proxy::fuzz::{
-    backend_frames, check_response, chunked_body, login_request, passwords, request_head,
+    backend_frames, check_response, chunked_body, grpc_web_body, login_request, passwords,
+    request_head,
 };
 pub use portcullis_snapshot::fuzz::path;
 pub use portcullis_sources::fuzz::manifests;
@@ -54,6 +55,7 @@ mod tests {
             let targets = [
                 request_head,
                 chunked_body,
+                grpc_web_body,
                 check_response,
                 http2_frames,
                 backend_frames,

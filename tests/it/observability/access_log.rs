@@ -1,6 +1,7 @@
 //! The access log: lost lines, and content that no line may have.
 
 mod fields;
+mod history;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, PipeWriter, Read, Write, pipe};

@@ -3,6 +3,7 @@
 mod delivery;
 mod outages;
 mod prometheus;
+mod scaling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -139,6 +139,13 @@ families! {
         "Requests whose client gave up waiting for response headers. Other request metrics count them as 504.";
     LIMITED: Counter "portcullis_requests_limited_total" ROUTE
         "Requests that a rate or connection limit refused with a 5xx status. Alerts do not count them as server errors.";
+    GRPC_CALLS: Counter "portcullis_grpc_calls_total"
+        ["grpc_status", "path", "namespace", "ingress", "service", "canary", "host"]
+        "gRPC calls by route and status code. Other request metrics count a server's faults as 5xx.";
+    RETRIES: Counter "portcullis_retries_total" ROUTE
+        "Attempts that followed a failed attempt of the same request.";
+    SERVICE_REQUESTS: Gauge "portcullis_service_requests_in_flight" ["namespace", "service"]
+        "Requests and relayed connections that are open at a Service or wait for it, updated every second.";
     ENDPOINTS: Gauge "portcullis_endpoints" []
         "Endpoints across all backends.";
     ENDPOINT_UNHEALTHY: Gauge "portcullis_endpoint_unhealthy" ["namespace", "service", "endpoint", "reason"]

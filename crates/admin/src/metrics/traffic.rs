@@ -182,6 +182,12 @@ pub(super) fn write_requests(
     if is_wanted(&family::LIMITED) {
         write_rare(out, &traffic, &family::LIMITED, RouteCounters::limited);
     }
+    if is_wanted(&family::RETRIES) {
+        write_rare(out, &traffic, &family::RETRIES, RouteCounters::retries);
+    }
+    if is_wanted(&family::GRPC_CALLS) {
+        write_calls(out, &traffic);
+    }
     if is_wanted(&family::CONNECT_DURATION) {
         write_connect_durations(out, &traffic);
     }
@@ -300,6 +306,37 @@ fn write_counts(out: &mut Exposition, traffic: &CountersByLabels<'_>, by_class: 
                 count,
             );
         }
+    }
+}
+
+fn write_calls(out: &mut Exposition, traffic: &CountersByLabels<'_>) {
+    let mut family = out.family(&family::GRPC_CALLS);
+    for (labels, counters) in traffic {
+        let [path, namespace, ingress, service, canary, host] = labels.values();
+        for (code, count) in sum_by_key(counters.iter().flat_map(|counters| counters.calls())) {
+            let code = code.to_string();
+            family.add(
+                &[&code, path, namespace, ingress, service, canary, host],
+                count,
+            );
+        }
+    }
+}
+
+/// Writes a series for each Service, even an idle one, because an autoscaler does not act on a
+/// missing value.
+pub(super) fn write_in_flight(
+    out: &mut Exposition,
+    snapshot: &Snapshot,
+    workers: &[Arc<WorkerStats>],
+) {
+    let clusters = snapshot.clusters.0.values();
+    let idle = clusters.map(|cluster| (cluster.key.service.clone(), 0));
+    let busy = workers.iter().flat_map(|worker| worker.service_requests());
+
+    let mut family = out.family(&family::SERVICE_REQUESTS);
+    for (service, count) in sum_by_key(idle.chain(busy)) {
+        family.add(&[&service.namespace, &service.name], count);
     }
 }
 

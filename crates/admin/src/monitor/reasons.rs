@@ -1,5 +1,6 @@
 //! Describes the causes of errors as sentences.
 
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_telemetry::reasons::{HostErrorCause, Reason};
 
 pub fn describe(cause: HostErrorCause) -> &'static str {
@@ -8,7 +9,19 @@ pub fn describe(cause: HostErrorCause) -> &'static str {
         HostErrorCause::Exchange(failure) => describe_failure(failure),
         HostErrorCause::BackendTls(fault) => fault.description(),
         HostErrorCause::Backend => "The backend responded with a server error.",
+        HostErrorCause::GrpcStatus(status) => describe_call(status),
         HostErrorCause::Handshake(cause) => cause.description(),
+    }
+}
+
+fn describe_call(fault: GrpcStatus) -> &'static str {
+    match fault {
+        GrpcStatus::DEADLINE_EXCEEDED => "The backend ended a gRPC call with DEADLINE_EXCEEDED.",
+        GrpcStatus::UNIMPLEMENTED => "The backend ended a gRPC call with UNIMPLEMENTED.",
+        GrpcStatus::INTERNAL => "The backend ended a gRPC call with INTERNAL.",
+        GrpcStatus::UNAVAILABLE => "The backend ended a gRPC call with UNAVAILABLE.",
+        GrpcStatus::DATA_LOSS => "The backend ended a gRPC call with DATA_LOSS.",
+        _ => "The backend ended a gRPC call with UNKNOWN, or without a status.",
     }
 }
 

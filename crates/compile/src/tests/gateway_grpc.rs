@@ -58,10 +58,39 @@ fn an_older_grpc_route_leaves_other_requests_to_an_http_route() {
             let expected = if year == 4 { "b" } else { "a" };
             assert_eq!(
                 routed(&world, "/x/y"),
-                [expected, "b", "b"],
+                [expected, expected, "b"],
                 "{matched} {year} {hostnames}"
             );
         }
+    }
+}
+
+#[test]
+fn an_http_route_for_a_service_gets_its_calls() {
+    let world = world([
+        gateway("a", 1, None),
+        grpc(3, json!({})),
+        route("b", 2, "a", "/x"),
+    ]);
+    assert_eq!(routed(&world, "/x/y"), ["b"; 3]);
+}
+
+#[test]
+fn a_preflight_request_goes_where_its_call_will_go() {
+    let world = world([
+        gateway("a", 1, None),
+        grpc(2, json!({})),
+        route("b", 3, "a", "/"),
+    ]);
+    let snapshot = &world.compiled.snapshot;
+    let listener = snapshot.listener(SiteKey::Http, Some(HOST)).unwrap();
+    for (requested, namespace) in [("content-type, x-grpc-web", "a"), ("content-type", "b")] {
+        let request = http::Request::options("/x/y")
+            .header("access-control-request-headers", requested)
+            .body(())
+            .unwrap();
+        let found = listener.find(Some(HOST), "/x/y", &request.into()).unwrap();
+        assert_eq!(&*found.route.unwrap().owner.namespace, namespace);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Request bodies from clients. Data is passed on without a copy.
 
 mod copied;
+mod grpc_web;
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use copied::{CopiedBody, MirroredBody};
+use grpc_web::GrpcWebBody;
 use http::HeaderName;
 use http_body::{Body, Frame, SizeHint};
 use portcullis_http::{http2, http3};
@@ -19,6 +21,7 @@ use super::http2::request::StreamBody;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::shares::PoolShare;
 use crate::exchange::buffered::Buffered;
+use crate::exchange::grpc_web::RequestDecoder;
 use crate::exchange::stored::StoredBody;
 use crate::exchange::upload_body::UploadBody;
 
@@ -32,6 +35,7 @@ pub enum RequestBody {
     Http3(Box<StreamBody<http3::Http3RequestStream>>),
     Limited(Box<CountedBody>),
     Filtered(Box<TrailerFilteredBody>),
+    GrpcWeb(Box<GrpcWebBody>),
     /// The body is also sent to a mirror.
     Copying(Box<MirroredBody>),
     Copied(Box<CopiedBody>),
@@ -59,6 +63,15 @@ impl RequestBody {
         Self::Filtered(Box::new(TrailerFilteredBody {
             body: self,
             is_removed: Box::new(is_removed),
+        }))
+    }
+
+    /// Translates a gRPC-Web body into gRPC.
+    #[must_use]
+    pub fn decoded_by(self, decoder: RequestDecoder) -> Self {
+        Self::GrpcWeb(Box::new(GrpcWebBody {
+            body: self,
+            decoder,
         }))
     }
 
@@ -96,6 +109,7 @@ impl RequestBody {
             Self::Http3(body) => body.allow_pause(pause, is_grpc),
             Self::Limited(limited) => limited.body.allow_pause(pause, is_grpc),
             Self::Filtered(filtered) => filtered.body.allow_pause(pause, is_grpc),
+            Self::GrpcWeb(web) => web.body.allow_pause(pause, is_grpc),
             Self::Copying(copying) => copying.body.allow_pause(pause, is_grpc),
             Self::Buffered(buffered) => {
                 if let Some(source) = &mut buffered.source {
@@ -121,6 +135,7 @@ impl UploadBody for RequestBody {
             Self::Http1(body) => body.is_abandoned(),
             Self::Limited(limited) => limited.body.is_abandoned(),
             Self::Filtered(filtered) => filtered.body.is_abandoned(),
+            Self::GrpcWeb(web) => web.body.is_abandoned(),
             Self::Copying(copying) => copying.body.is_abandoned(),
             Self::Buffered(buffered) => buffered.source.as_ref().is_some_and(Self::is_abandoned),
             Self::Empty | Self::Http2(_) | Self::Http3(_) | Self::Copied(_) | Self::Stored(_) => {
@@ -197,6 +212,7 @@ impl Body for RequestBody {
             Self::Http3(body) => body.poll_frame(cx),
             Self::Limited(limited) => limited.poll_frame(cx),
             Self::Filtered(filtered) => filtered.poll_frame(cx),
+            Self::GrpcWeb(web) => web.poll_frame(cx),
             Self::Copying(copying) => copying.poll_frame(cx),
             Self::Copied(copied) => copied.poll_frame(cx),
             Self::Buffered(buffered) => buffered.poll_frame(cx, RequestBodyError::Io),
@@ -215,6 +231,7 @@ impl Body for RequestBody {
             Self::Http3(body) => body.is_end_stream(),
             Self::Limited(limited) => limited.body.is_end_stream(),
             Self::Filtered(filtered) => filtered.body.is_end_stream(),
+            Self::GrpcWeb(web) => web.body.is_end_stream(),
             Self::Copying(copying) => copying.body.is_end_stream(),
             Self::Copied(copied) => copied.is_end_stream(),
             Self::Buffered(buffered) => buffered.is_end_stream(),
@@ -230,6 +247,7 @@ impl Body for RequestBody {
             Self::Http3(body) => body.size_hint(),
             Self::Limited(limited) => limited.body.size_hint(),
             Self::Filtered(filtered) => filtered.body.size_hint(),
+            Self::GrpcWeb(web) => web.size_hint(),
             Self::Copying(copying) => copying.body.size_hint(),
             Self::Copied(copied) => copied.size_hint(),
             Self::Buffered(buffered) => buffered.size_hint(),

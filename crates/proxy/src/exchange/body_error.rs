@@ -18,6 +18,8 @@ pub enum RequestBodyError {
     Http3,
     #[error("the request body has an invalid chunked encoding")]
     Chunk,
+    #[error("the gRPC-Web request body is invalid: {0}")]
+    GrpcWeb(&'static str),
     #[error("timeout while reading the request body (client-body-timeout)")]
     TimedOut,
     #[error("the request body is too large (proxy-body-size)")]

@@ -17,7 +17,7 @@ use portcullis_base::clock;
 use portcullis_net::connections::{BLOCKED_BYTES, Connections, OPEN_BYTES};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::{buffers, windows};
-use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_telemetry::worker_stats::WorkerStats;
@@ -331,6 +331,13 @@ impl Budgets {
             );
             self.stats.overload.set_backend(backend.to_string());
         });
+    }
+
+    /// Publishes the requests at each Service for the metrics. Buffer files also count as requests
+    /// to a backend, but to none of `clusters`.
+    pub fn publish_requests(&self, clusters: &ClusterMap) {
+        let requests = self.backends.requests(|key| clusters.get(key).is_some());
+        self.stats.set_service_requests(requests);
     }
 
     pub fn is_empty(&self) -> bool {

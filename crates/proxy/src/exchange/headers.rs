@@ -18,6 +18,7 @@ use portcullis_base::fields::{AsName, AsValue, FieldValue, Fields, Known, KnownS
 pub use portcullis_snippets::readings::is_spelling_of;
 pub use via::ViaEntry;
 
+pub const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 pub const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 pub const X_ORIGINAL_FORWARDED_FOR: HeaderName =
     HeaderName::from_static("x-original-forwarded-for");

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_base::message::Request;
 use portcullis_base::names::HostName;
 use portcullis_base::work;
@@ -18,7 +19,7 @@ use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_snippets::facts::UpstreamResponse;
 use portcullis_telemetry::access_log::custom::LogDetails;
 use portcullis_telemetry::access_log::{
-    AccessLog, AccessLogEntry, AccessLogFormat, LoggedEndpoint,
+    AccessLog, AccessLogEntry, AccessLogFormat, LoggedEndpoint, RetriedAttempt, causes,
 };
 use portcullis_telemetry::host_events::HostEvents;
 use portcullis_telemetry::route_stats::nginx::Buckets;
@@ -33,6 +34,8 @@ use super::nginx_record::NginxRecord;
 
 /// The most [`LogFields`] that a worker keeps for later requests.
 const SPARE: usize = 256;
+/// The reason in the access log if the client does not read the whole response.
+pub const CLIENT_CLOSED: &str = "client_closed";
 
 /// The destination for a worker's request records: its access log, counters and host events.
 pub struct Journal {
@@ -70,6 +73,9 @@ struct AccessLogOptions {
 pub(super) struct EndedRequest<'a> {
     pub method: &'a Method,
     pub status: StatusCode,
+    pub grpc_status: Option<GrpcStatus>,
+    pub is_broken: bool,
+    pub retried: &'a [RetriedAttempt],
     pub route: &'a Option<Handle<Route>>,
     pub duration: Duration,
     pub upstream: &'a Option<Duration>,
@@ -105,10 +111,8 @@ impl EndedRequest<'_> {
         let is_failed_tunnel =
             self.method == Method::CONNECT && !reason.is_empty() && !self.status.is_success();
         let has_responded = self.upstream.is_some() && !upstreams.is_discarded && !is_failed_tunnel;
-        has_responded.then_some(UpstreamResponse {
-            status: self.status,
-            address,
-            duration: *self.upstream,
+        has_responded.then(|| {
+            RetriedAttempt::followed_by(self.retried, self.status, address, *self.upstream)
         })
     }
 }
@@ -258,6 +262,8 @@ impl Journal {
             protocol: log.protocol,
             tls: log.tls,
             status: request.status,
+            grpc_status: request.grpc_status,
+            retried: request.retried,
             bytes: request.sent,
             duration: request.duration,
             ingress: request.route.as_ref().map(|route| &route.owner),
@@ -280,6 +286,11 @@ impl Journal {
             details: details.as_ref(),
         };
         self.access_log.write(&entry, &options.lines);
+
+        if let AccessLogFormat::Custom(format, _) = &options.lines {
+            let is_aborted = request.is_broken && reason != CLIENT_CLOSED;
+            causes::log_omitted(format, &entry, is_aborted);
+        }
     }
 
     /// Returns the event buffer. The next tick hands over what the caller adds.

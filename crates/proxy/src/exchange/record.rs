@@ -1,5 +1,7 @@
 //! Per-request record: counted and logged when the response ends, however it ends.
 
+mod grpc;
+
 use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -12,12 +14,14 @@ use portcullis_base::message::Request;
 use portcullis_snapshot::backends::endpoint_load::OpenRequest;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::facts::UpstreamResponse;
-use portcullis_telemetry::access_log::LoggedProtocol;
+use portcullis_telemetry::access_log::{LoggedProtocol, RetriedAttempt};
 use portcullis_telemetry::host_events::HostErrorEvent;
 use portcullis_telemetry::route_stats::Observation;
 use portcullis_tls::accept::ServedIdentity;
 use portcullis_tls::spiffe::SpiffeId;
 
+use self::grpc::CallState;
+use super::attempts::AttemptNotes;
 use super::guards::ExchangeGuard;
 use super::handles::Handle;
 use super::journal::{EndedRequest, Journal};
@@ -45,7 +49,10 @@ pub struct RequestRecord {
     duration: Option<Duration>,
     is_broken: bool,
     /// Whether the attempt was dropped while its response was overdue.
-    is_abandoned: Cell<bool>,
+    is_abandoned: bool,
+    call: CallState,
+    /// The attempts before the last one.
+    retried: Box<[RetriedAttempt]>,
     method: Method,
     transport: ClientTransport,
     pub status: StatusCode,
@@ -89,7 +96,9 @@ impl RequestRecord {
             started: Instant::now(),
             duration: None,
             is_broken: false,
-            is_abandoned: Cell::new(false),
+            is_abandoned: false,
+            call: CallState::None,
+            retried: Box::default(),
             method: request.method().clone(),
             transport,
             // This status remains if the record is dropped before there is a response.
@@ -235,12 +244,34 @@ impl RequestRecord {
         }
     }
 
-    /// Returns a guard that must be held while endpoints are tried.
-    pub fn attempts<'a>(&'a mut self, guard: &'a ExchangeGuard) -> AttemptRecorder<'a> {
+    /// Returns a guard that must be held while endpoints are tried, from the time `sent`.
+    pub fn attempts<'a>(
+        &'a mut self,
+        guard: &'a ExchangeGuard,
+        sent: Instant,
+    ) -> AttemptRecorder<'a> {
         AttemptRecorder {
             record: self,
             guard,
+            notes: AttemptNotes::new(sent),
         }
+    }
+
+    #[cold]
+    fn set_retried(&mut self, attempts: Vec<RetriedAttempt>, retries: u64) {
+        if let Some(route) = &self.route {
+            route.request_stats().observe_retries(retries);
+        }
+        if let Some(logged) = self.logged_upstreams() {
+            logged
+                .earlier
+                .extend(attempts.iter().map(UpstreamResponse::from));
+        }
+        self.retried = attempts.into();
+    }
+
+    pub fn retried(&self) -> &[RetriedAttempt] {
+        &self.retried
     }
 
     /// Records that the request was forwarded and spent `took` at the backend. If the backend
@@ -275,11 +306,7 @@ impl RequestRecord {
             .guard
             .as_ref()
             .and_then(|guard| guard.authorization().endpoint);
-        UpstreamResponse {
-            status,
-            address,
-            duration: self.upstream,
-        }
+        RetriedAttempt::followed_by(&self.retried, status, address, self.upstream)
     }
 
     /// Returns the backends to log, or `None` unless the request is logged in a custom format.
@@ -291,22 +318,17 @@ impl RequestRecord {
     /// the backend is not at fault.
     pub fn discard_upstream(&mut self, status: Option<StatusCode>) {
         let address = self.log.as_ref().and_then(|log| log.authorization.endpoint);
-        let duration = self.upstream;
+        let discarded = status.filter(|_| self.upstream.is_some()).map(|status| {
+            RetriedAttempt::followed_by(&self.retried, status, address, self.upstream)
+        });
         let Some(logged) = self.logged_upstreams() else {
             return;
         };
 
         // The route's backend is listed only once. A later call discards the error page instead.
         let was_discarded = std::mem::replace(&mut logged.is_discarded, true);
-        if !was_discarded
-            && duration.is_some()
-            && let Some(status) = status
-        {
-            logged.earlier.push(UpstreamResponse {
-                status,
-                address,
-                duration,
-            });
+        if !was_discarded {
+            logged.earlier.extend(discarded);
         }
         logged.earlier.extend(logged.page.take());
     }
@@ -360,8 +382,12 @@ impl RequestRecord {
     fn count(&mut self) -> Duration {
         self.journal.stats.end_request();
         let duration = self.started.elapsed();
+        let grpc_status = match self.call {
+            CallState::None => None,
+            _ => self.conclude_call(),
+        };
         if let Some(trace) = &mut self.trace {
-            trace.finish(self.status, duration);
+            trace.finish(self.status, grpc_status, duration);
         }
 
         // A tunnel is logged, but does not count as a request to its route.
@@ -376,7 +402,7 @@ impl RequestRecord {
         // Progressive delivery controllers treat 499 as a success, so a client that gave up on an
         // overdue backend counts as 504. A policy change also drops an attempt, but then the client
         // gets a response.
-        if self.is_abandoned.get() && self.status == CLIENT_LEFT {
+        if self.is_abandoned && self.status == CLIENT_LEFT {
             stats.observe_abandoned();
             self.hidden_failure = Some(StatusCode::GATEWAY_TIMEOUT);
         }
@@ -399,6 +425,9 @@ impl RequestRecord {
             sent: self.sent,
         };
         stats.observe(&observation);
+        if let Some(status) = grpc_status {
+            stats.observe_call(status);
+        }
 
         // These are set only if the ingress-nginx metrics are enabled.
         if let (Some(nginx), Some(buckets)) = (&self.nginx, &self.journal.buckets) {
@@ -430,21 +459,20 @@ impl RequestRecord {
     }
 }
 
-/// Records the last endpoint when dropped, even if the client disconnects before the response.
+/// Records the attempts when dropped, even if the client disconnects before the response.
 pub struct AttemptRecorder<'a> {
     record: &'a mut RequestRecord,
     guard: &'a ExchangeGuard,
-}
-
-impl AttemptRecorder<'_> {
-    pub fn abandonment_flag(&self) -> &Cell<bool> {
-        &self.record.is_abandoned
-    }
+    pub notes: AttemptNotes,
 }
 
 impl Drop for AttemptRecorder<'_> {
     fn drop(&mut self) {
         self.record.set_authorization(self.guard);
+        self.record.is_abandoned = self.notes.is_abandoned.get();
+        if let Some((attempts, retries)) = self.notes.take_retried() {
+            self.record.set_retried(attempts, retries);
+        }
     }
 }
 
@@ -455,6 +483,9 @@ impl Drop for RequestRecord {
             let request = EndedRequest {
                 method: &self.method,
                 status: self.status,
+                grpc_status: self.grpc_status(),
+                is_broken: self.is_broken,
+                retried: &self.retried,
                 route: &self.route,
                 duration,
                 upstream: &self.upstream,

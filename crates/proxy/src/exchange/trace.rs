@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_settings::Settings;
 use portcullis_telemetry::traces::context::TraceContext;
 use portcullis_telemetry::traces::export::SpanQueue;
@@ -47,7 +48,7 @@ impl Trace {
 
     /// Completes the span with the outcome of the request, and queues it for export.
     #[cold]
-    pub fn finish(&mut self, status: StatusCode, duration: Duration) {
+    pub fn finish(&mut self, status: StatusCode, call: Option<GrpcStatus>, duration: Duration) {
         // A request that is not sampled has no span.
         let Some(Recording {
             mut span,
@@ -66,6 +67,12 @@ impl Trace {
             "http.response.status_code",
             status.as_u16().into(),
         ));
+        if let Some(call) = call {
+            span.attributes.push(KeyValue::integer(
+                "rpc.grpc.status_code",
+                call.code().into(),
+            ));
+        }
         if !self.reason.is_empty() {
             span.attributes
                 .push(KeyValue::text("portcullis.reason", self.reason));
@@ -73,6 +80,7 @@ impl Trace {
 
         // In OpenTelemetry, a 4xx is not an error of a server span. A broken response is one that
         // the client did not get in full.
+        let status = call.and_then(GrpcStatus::server_error).unwrap_or(status);
         if status.is_server_error() || self.is_broken {
             // A broken response can have any status, so its reason identifies the error.
             let kind = if self.is_broken {

@@ -267,7 +267,7 @@ async fn optional_claims(
     }
 
     // Boxed, to keep the future of other requests small.
-    match Box::pin(token::check(request, auth, None, &mut accepted.claims)).await {
+    match Box::pin(token::check(request, auth, &mut accepted.claims)).await {
         RuleOutcome::Allow(identity) => identity,
         _ => IdentityFields::default(),
     }
@@ -344,15 +344,7 @@ async fn authenticate(
             // `conceal_credentials` has already checked the API key.
             AuthRule::ApiKey(_) if accepted.api_key.is_some() => RuleOutcome::allow(),
             AuthRule::ApiKey(_) => RuleOutcome::Challenge(take(&mut key_challenge)),
-            AuthRule::Token(auth) => {
-                token::check(
-                    request,
-                    auth,
-                    context.recipient.grpc.as_ref(),
-                    &mut accepted.claims,
-                )
-                .await
-            }
+            AuthRule::Token(auth) => token::check(request, auth, &mut accepted.claims).await,
             AuthRule::Password(auth) => {
                 match Box::pin(password::check(request, auth, namespace)).await {
                     Ok(user) => {

@@ -111,6 +111,9 @@ impl<'a> RequestContext<'a> {
         } else {
             None
         };
+        if grpc.is_some() {
+            record.start_call();
+        }
         let coding = match &settings.compression {
             Some(compression) if is_for_client => compression.choose(request),
             _ => None,

@@ -80,7 +80,7 @@ impl From<Box<Refusal>> for LocalResponse {
         Self {
             status,
             reason,
-            location: refusal.into_response(None).headers_mut().take(LOCATION),
+            location: refusal.into_response().headers_mut().take(LOCATION),
         }
     }
 }

@@ -47,13 +47,13 @@ pub async fn forward(
     }
 
     let forwarded = {
-        let attempts = context.record.attempts(&guard);
+        let attempts = context.record.attempts(&guard, sent);
         // Without `pin!`, the large future is built on the stack and copied.
         pin!(send::send(
             connection,
             &guard,
             SelectedBackend {
-                is_abandoned: Some(attempts.abandonment_flag()),
+                notes: Some(&attempts.notes),
                 ..backend
             },
             about_client,
@@ -82,7 +82,7 @@ pub async fn forward(
         let head = forwarded
             .as_ref()
             .map(|response| (response.status(), response.headers()));
-        rules.keep_upstream(head, &guard, sent);
+        rules.keep_upstream(head, context.record.retried(), &guard, sent);
     }
     context
         .record

@@ -5,6 +5,7 @@ pub mod affinity;
 pub mod balancing;
 mod canary;
 pub mod destination;
+mod grpc_web;
 mod mirror;
 pub mod rewrite;
 
@@ -159,6 +160,10 @@ pub fn prepare<'a>(
 
     if let Some(rewritten) = rewritten {
         rewritten.apply(head);
+    }
+    // A waypoint passes on what two workloads have agreed to speak.
+    if is_grpc && visitor.connection.tunnel.is_none() {
+        context.plan.grpc_web = grpc_web::translate(head, max_body);
     }
     // Gateway API mirrors copy the finished request.
     if let Some(mirrors) = mirrors {

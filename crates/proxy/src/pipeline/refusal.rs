@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use http::{HeaderValue, StatusCode};
+use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::message::Response;
 use portcullis_base::work;
 use portcullis_snapshot::routing::hosts::Route;
@@ -31,8 +31,12 @@ pub enum RefusedBy {
 }
 
 enum RefusalResponse {
-    /// A status and an error message.
-    Error(StatusCode, Cow<'static, str>),
+    /// A status, an error message, and further fields such as `Retry-After`.
+    Error(
+        StatusCode,
+        Cow<'static, str>,
+        Vec<(HeaderName, HeaderValue)>,
+    ),
     /// A complete response, such as a redirect.
     Ready(Response<Bytes>),
     /// The response depends on another server, for which the `route` stage cannot wait.
@@ -50,7 +54,7 @@ impl Refusal {
         message: impl Into<Cow<'static, str>>,
     ) -> Box<Self> {
         Box::new(Self {
-            answer: RefusalResponse::Error(status, message.into()),
+            answer: RefusalResponse::Error(status, message.into(), Vec::new()),
             reason,
             refused_by: RefusedBy::MatchedRoute,
         })
@@ -114,6 +118,14 @@ impl Refusal {
         })
     }
 
+    /// Adds a header field to an error.
+    pub fn with_field(mut self: Box<Self>, name: HeaderName, value: HeaderValue) -> Box<Self> {
+        if let RefusalResponse::Error(_, _, fields) = &mut self.answer {
+            fields.push((name, value));
+        }
+        self
+    }
+
     pub fn by_guard(mut self: Box<Self>, name: &'static str) -> Box<Self> {
         self.refused_by = RefusedBy::Guard(name);
         self
@@ -136,7 +148,7 @@ impl Refusal {
 
     pub fn status(&self) -> StatusCode {
         match &self.answer {
-            RefusalResponse::Error(status, _) => *status,
+            RefusalResponse::Error(status, ..) => *status,
             RefusalResponse::Ready(response) => response.status(),
             RefusalResponse::Deferred(_) => self.reason.status(),
         }
@@ -147,22 +159,37 @@ impl Refusal {
         self.reason == Reason::FixedResponse && self.status().is_success()
     }
 
-    /// Builds the response in the client's error format; see [`responses::failure`]. A 421 is sent
-    /// to gRPC clients unchanged, because it makes them open a new connection (RFC 9110, section
-    /// 15.5.20).
-    pub fn into_response(self, grpc: Option<&HeaderValue>) -> Response<Bytes> {
+    /// Builds the response for a client that does not use gRPC.
+    pub fn into_response(self) -> Response<Bytes> {
         match self.answer {
-            RefusalResponse::Error(status, message) => {
-                let grpc = match status {
-                    StatusCode::MISDIRECTED_REQUEST => None,
-                    _ => grpc,
-                };
-                responses::failure(status, &message, grpc)
+            RefusalResponse::Error(status, message, fields) => {
+                let mut response = responses::plain(status, &message);
+                response.headers_mut().extend(fields);
+                response
             }
             RefusalResponse::Ready(response) => response,
             RefusalResponse::Deferred(_) => {
                 responses::plain(self.reason.status(), self.reason.description())
             }
         }
+    }
+
+    /// Builds the response for a gRPC client, which gets errors as a `grpc-status`.
+    pub fn into_grpc_response(self, content_type: &HeaderValue) -> Response<Bytes> {
+        // A 421 stays, because it makes the client open a new connection (RFC 9110, section
+        // 15.5.20).
+        let status = self.status();
+        if status.as_u16() < 400 || status == StatusCode::MISDIRECTED_REQUEST {
+            return self.into_response();
+        }
+
+        // The client cannot read a page, such as that of a fixed response or a snippet.
+        let (message, fields) = match self.answer {
+            RefusalResponse::Error(_, message, fields) => (message, fields),
+            _ => (self.reason.name().into(), Vec::new()),
+        };
+        let mut response = responses::grpc_error(status, &message, content_type);
+        response.headers_mut().extend(fields);
+        response
     }
 }

@@ -11,6 +11,7 @@ pub mod cors;
 pub mod counts;
 pub mod error_page;
 mod expiry;
+pub mod grpc_web;
 mod logged;
 pub mod plan;
 mod planning;
@@ -69,14 +70,19 @@ pub fn refuse(
         counts::count_refusal(&context.record, context.recipient.address, &refusal);
     }
 
-    count_grpc_failure(refusal.status(), context);
     context.record.set_reason(refusal.reason.name());
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);
     }
-    refusal
-        .into_response(context.recipient.grpc.as_ref())
-        .map(ResponseBody::from)
+
+    let response = match &context.recipient.grpc {
+        Some(content_type) => {
+            context.record.fail_call(refusal.status());
+            refusal.into_grpc_response(content_type)
+        }
+        None => refusal.into_response(),
+    };
+    response.map(ResponseBody::from)
 }
 
 /// Builds a response from the gateway in place of one that the client must not get.
@@ -120,7 +126,7 @@ fn apply_error_rule(response: &mut UnfinishedResponse, context: &mut RequestCont
     if let Some(rules) = rules {
         context.plan.rules = rules;
     }
-    let mut page = reply.into_response(None).map(ResponseBody::from);
+    let mut page = reply.into_response().map(ResponseBody::from);
     if let Some(status) = status
         && !page.status().is_redirection()
     {
@@ -266,18 +272,16 @@ pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinish
     context.record.set_reason(error.name());
     let upstream_status = error.is_backend_fault().then(|| error.status());
     context.record.discard_upstream(upstream_status);
-    count_grpc_failure(error.status(), context);
 
-    let grpc = context.recipient.grpc.as_ref();
-    responses::failure(error.status(), &error.to_client(), grpc).map(ResponseBody::from)
-}
-
-/// Records a 5xx for the metrics. A gRPC client gets the gateway's errors with status 200, which
-/// would count as a success.
-fn count_grpc_failure(status: StatusCode, context: &mut RequestContext<'_>) {
-    if context.recipient.grpc.is_some() && status.is_server_error() {
-        context.record.hidden_failure = Some(status);
-    }
+    let (status, message) = (error.status(), error.to_client());
+    let response = match &context.recipient.grpc {
+        Some(content_type) => {
+            context.record.fail_call(status);
+            responses::grpc_error(status, &message, content_type)
+        }
+        None => responses::plain(status, &message),
+    };
+    response.map(ResponseBody::from)
 }
 
 /// Applies the changes that only a backend's response gets. `session` is the affinity field.
@@ -437,6 +441,18 @@ pub fn finish(
         protect_login(response.headers_mut(), context.plan.login_role);
     }
 
+    // A gRPC-Web body is never compressed, because it is translated after the encoder.
+    let mut web = None;
+    if let Some(content_type) = &context.recipient.grpc {
+        context.record.set_call_head(status, response.headers());
+        if let Some(dialect) = context.plan.grpc_web
+            && grpc_web::translate_head(response.headers_mut(), dialect, content_type)
+        {
+            web = Some(dialect);
+            compression = None;
+        }
+    }
+
     context.record.set_response(status, response.headers());
     let encoder = match compression {
         Some(compression) if !context.record.is_without_body() => start_encoder(
@@ -459,7 +475,11 @@ pub fn finish(
 
     // These come last, so that neither a header rule nor the access log can read a session.
     append_login_cookies(&mut response, &context);
-    response.map(|body| RecordedBody::new(body, encoder, context.record))
+    let mut response = response.map(|body| RecordedBody::new(body, encoder, context.record));
+    if let Some(dialect) = web {
+        response.body_mut().translate_to(dialect);
+    }
+    response
 }
 
 /// Returns an encoder if the response can be compressed and its namespace has the memory for one.

@@ -331,7 +331,7 @@ pub async fn send_to(
         policy,
         preference: None,
         stats: None,
-        is_abandoned: None,
+        notes: None,
     };
 
     let request = &mut outgoing.into_request();

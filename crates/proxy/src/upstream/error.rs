@@ -83,10 +83,9 @@ impl UpstreamError {
 
     /// Returns the response text. It names the setting for an exceeded limit, but not its value.
     pub fn to_client(&self) -> String {
+        use RequestBodyError::{GrpcWeb, TimedOut, TooLarge};
         let setting = match (self.body_error(), self.reason) {
-            (Some(error @ (RequestBodyError::TooLarge | RequestBodyError::TimedOut)), _) => {
-                return error.to_string();
-            }
+            (Some(error @ (TooLarge | TimedOut | GrpcWeb(_))), _) => return error.to_string(),
             (_, FailureReason::ConnectTimeout) => "proxy-connect-timeout",
             (_, FailureReason::SendTimeout) => "proxy-send-timeout",
             (_, FailureReason::ReadTimeout) => "proxy-read-timeout, or timeouts of the HTTPRoute",

@@ -6,11 +6,12 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::NextUpstream;
-use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::retries::{AttemptRules, RetryRules};
 
 use super::choice::{AttemptHistory, NextEndpoint};
 use super::error::{RequestPhase, RetrySafety, UpstreamError};
+use crate::exchange::attempts::AttemptNotes;
 
 /// Upper bound for `proxy-next-upstream-tries`.
 pub const MAX_TRIES: usize = 16;
@@ -47,6 +48,16 @@ pub enum AttemptFailure<'a> {
 }
 
 impl AttemptFailure<'_> {
+    /// Notes the failure for the access log. A graceful handover to a new connection is none.
+    #[cold]
+    pub fn add_to(self, notes: &AttemptNotes, endpoint: &Endpoint) {
+        match self {
+            Self::Status(status) => notes.add_failure(endpoint, status, ""),
+            Self::Error(error) if error.is_handover() => {}
+            Self::Error(error) => notes.add_failure(endpoint, error.status(), error.name()),
+        }
+    }
+
     /// Returns where the next attempt may go.
     fn next_endpoint(self) -> NextEndpoint {
         match self {

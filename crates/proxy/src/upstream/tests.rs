@@ -170,7 +170,7 @@ impl Upstream {
             policy,
             preference: None,
             stats: None,
-            is_abandoned: None,
+            notes: None,
         };
         self.forward(
             backend,

@@ -51,6 +51,7 @@ impl Housekeeping {
             self.swept.set(now);
             upstream.sweep();
             state.budgets.sweep();
+            state.with_snapshot(|snapshot| state.budgets.publish_requests(&snapshot.clusters));
 
             // A grant records the credentials that admitted an open request. A new snapshot may
             // have revoked them, which ends the request.

@@ -3,10 +3,10 @@
 
 use std::borrow::Cow;
 
-use http::header::CONTENT_TYPE;
 use http::{HeaderName, Method};
 use percent_encoding::percent_decode_str;
 use portcullis_base::fields::Fields;
+use portcullis_base::grpc::{GrpcDialect, is_web_preflight};
 use portcullis_base::message::Request;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
@@ -61,18 +61,10 @@ impl<'a, B> From<&'a Request<B>> for RoutingHead<'a> {
 }
 
 impl RoutingHead<'_> {
-    /// Returns whether the content type is gRPC. gRPC-Web does not count, because gRPC servers do
-    /// not understand it.
+    /// Returns whether this is a call in gRPC or gRPC-Web, or the preflight request for one.
     pub fn is_grpc(&self) -> bool {
-        const GRPC: &[u8] = b"application/grpc";
-        let parts = self
-            .headers
-            .get(CONTENT_TYPE)
-            .and_then(|value| value.as_bytes().split_at_checked(GRPC.len()));
-        parts.is_some_and(|(start, rest)| {
-            start.eq_ignore_ascii_case(GRPC)
-                && rest.first().is_none_or(|byte| b"+; \t".contains(byte))
-        })
+        GrpcDialect::of(self.headers).is_some()
+            || (self.method == Method::OPTIONS && is_web_preflight(self.headers))
     }
 }
 

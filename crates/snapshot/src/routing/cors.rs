@@ -8,10 +8,17 @@ use http::header::{
 };
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::{FieldValue, Fields};
+use portcullis_base::grpc::is_web_preflight;
 use portcullis_base::work;
 
 /// RFC 1035, section 2.3.4.
 const MAX_NAME_LENGTH: usize = 253;
+
+/// The fields of the gRPC-Web protocol itself, without which a browser can make no call.
+const GRPC_WEB_REQUEST: HeaderValue =
+    HeaderValue::from_static("Content-Type,X-Grpc-Web,X-User-Agent,Grpc-Timeout");
+const GRPC_WEB_RESPONSE: HeaderValue =
+    HeaderValue::from_static("Grpc-Status,Grpc-Message,Grpc-Status-Details-Bin");
 
 /// The cross-origin requests that a route allows. The defaults match ingress-nginx.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -228,6 +235,14 @@ impl Cors {
         }
     }
 
+    /// Lets a gRPC-Web client read the status of a call that ends without a message. Follows
+    /// [`Self::replace_response_fields`].
+    pub fn expose_grpc_status(headers: &mut Fields) {
+        if headers.contains(ACCESS_CONTROL_ALLOW_ORIGIN) {
+            headers.append(ACCESS_CONTROL_EXPOSE_HEADERS, GRPC_WEB_RESPONSE);
+        }
+    }
+
     /// Adds the allowed methods and fields after [`Self::replace_response_fields`], as
     /// ingress-nginx does for every response.
     pub fn add_preflight_fields(&self, headers: &mut Fields) {
@@ -256,6 +271,9 @@ impl Cors {
         let fields = allowed(&self.headers, ACCESS_CONTROL_REQUEST_HEADERS);
         if !fields.is_empty() {
             headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, fields);
+        }
+        if is_web_preflight(request) {
+            headers.append(ACCESS_CONTROL_ALLOW_HEADERS, GRPC_WEB_REQUEST);
         }
 
         if self.echoes

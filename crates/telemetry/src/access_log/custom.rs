@@ -6,7 +6,7 @@ use portcullis_settings::log_line::{LogLineFormat, LogSegment, Variable};
 use portcullis_snippets::facts::UpstreamResponse;
 
 use super::times::LogTime;
-use super::{AccessLogEntry, Escape, digits};
+use super::{AccessLogEntry, Escape, LoggedEndpoint, digits};
 
 /// The values that a format selects by name. Unknown ones are empty.
 pub trait NamedValues {
@@ -73,7 +73,7 @@ pub(super) fn write(
 
 /// Splits a request target into its path and its query.
 #[inline]
-fn split_target(target: &[u8]) -> (&[u8], &[u8]) {
+pub(super) fn split_target(target: &[u8]) -> (&[u8], &[u8]) {
     let mut parts = target.splitn(2, |byte| *byte == b'?');
     let path = parts.next().unwrap_or_default();
     (path, parts.next().unwrap_or_default())
@@ -127,6 +127,11 @@ impl CustomLine<'_> {
             Variable::Https => self.write_escaped(if entry.tls { b"on" } else { b"" }),
             Variable::Host => self.write_escaped(entry.host),
             Variable::Status => self.write_literal(entry.status.as_str()),
+            Variable::GrpcStatus => match entry.grpc_status {
+                Some(status) => digits::number(self.out, status.code().into()),
+                None => self.write_escaped(b""),
+            },
+            Variable::Reason => self.write_escaped(entry.reason.as_bytes()),
             Variable::SentBody => digits::number(self.out, entry.bytes),
             Variable::Sent => {
                 digits::number(self.out, entry.bytes.saturating_add(details.response_head))
@@ -143,33 +148,21 @@ impl CustomLine<'_> {
                 }
                 digits::address(self.out, entry.client);
             }
-            Variable::Endpoint => match entry.upstream {
-                // A single endpoint is taken from the entry, because `upstreams` lacks it if the
-                // client left before the response.
-                Some(endpoint) if details.earlier_upstreams.is_empty() => {
-                    endpoint.write(self.out, |out, name| self.escape.write(out, name))
-                }
-                _ => self.write_list(
-                    upstreams().filter_map(|upstream| upstream.address),
-                    digits::socket,
-                ),
-            },
-            Variable::EndpointStatus => self.write_list(
-                upstreams().map(|upstream| upstream.status.as_u16().into()),
-                digits::number,
-            ),
+            Variable::Endpoint => self.write_endpoints(entry, details),
+            Variable::EndpointStatus => {
+                let status = |upstream: &UpstreamResponse| Some(upstream.status.as_u16().into());
+                self.write_list(upstreams().map(|it| (it, status(it))), digits::number)
+            }
             Variable::EndpointSent => {
                 // The client got no body from the earlier backends.
-                let earlier = details.earlier_upstreams.iter().map(|_| 0);
-                let last = details
-                    .upstream
-                    .map(|_| details.original_length.unwrap_or(entry.bytes));
+                let earlier = details.earlier_upstreams.iter().map(|it| (it, Some(0)));
+                let sent = Some(details.original_length.unwrap_or(entry.bytes));
+                let last = details.upstream.iter().map(|it| (it, sent));
                 self.write_list(earlier.chain(last), digits::number);
             }
-            Variable::EndpointDuration => self.write_list(
-                upstreams().filter_map(|upstream| upstream.duration),
-                digits::seconds,
-            ),
+            Variable::EndpointDuration => {
+                self.write_list(upstreams().map(|it| (it, it.duration)), digits::seconds)
+            }
             Variable::Backend => match details.service {
                 Some((service, port)) => self.write_backend(namespace(), service, port),
                 None => self.write_escaped(b""),
@@ -191,6 +184,37 @@ impl CustomLine<'_> {
                 Some(name) => self.escape.write(self.out, name.as_bytes()),
                 None => self.write_escaped(b""),
             },
+        }
+    }
+
+    /// Writes the address of each backend and attempt.
+    #[inline]
+    fn write_endpoints(&mut self, entry: &AccessLogEntry<'_>, details: &LogDetails<'_>) {
+        let escape = self.escape;
+        let write = |out: &mut Vec<u8>, endpoint: LoggedEndpoint<'_>| {
+            endpoint.write(out, |out, name| escape.write(out, name));
+        };
+
+        // The last endpoint is taken from the entry if it has a name instead of an address, or if
+        // the client has left before its response.
+        let Some(earlier) = details.earlier_upstreams.last() else {
+            match entry.upstream {
+                Some(endpoint) => write(self.out, endpoint),
+                None => self.write_escaped(b""),
+            }
+            return;
+        };
+        let named = entry
+            .upstream
+            .filter(|endpoint| matches!(endpoint, LoggedEndpoint::Named(_)));
+        let upstreams = details.earlier_upstreams.iter().chain(&details.upstream);
+        let endpoints = upstreams.map(|it| (it, it.address.map(LoggedEndpoint::Address).or(named)));
+        self.write_list(endpoints, write);
+
+        if let (true, None, Some(endpoint)) = (earlier.is_retried, details.upstream, entry.upstream)
+        {
+            self.write_literal(earlier.separator());
+            write(self.out, endpoint);
         }
     }
 
@@ -223,20 +247,22 @@ impl CustomLine<'_> {
         }
     }
 
-    /// Writes one value for each backend.
-    fn write_list<T>(
+    /// Writes the value of each backend and attempt that has one.
+    fn write_list<'u, T>(
         &mut self,
-        mut values: impl Iterator<Item = T>,
+        values: impl Iterator<Item = (&'u UpstreamResponse, Option<T>)>,
         write: impl Fn(&mut Vec<u8>, T),
     ) {
-        let Some(first) = values.next() else {
+        let mut separator = "";
+        for (upstream, value) in values {
+            if let Some(value) = value {
+                self.write_literal(separator);
+                write(self.out, value);
+                separator = upstream.separator();
+            }
+        }
+        if separator.is_empty() {
             self.write_escaped(b"");
-            return;
-        };
-        write(self.out, first);
-        for value in values {
-            self.write_literal(" : ");
-            write(self.out, value);
         }
     }
 
@@ -294,6 +320,7 @@ mod tests {
             named: Some(&Referer),
             received: 5,
             upstream: Some(UpstreamResponse {
+                is_retried: false,
                 status: entry().status,
                 address: None,
                 duration: Some(Duration::from_millis(250)),

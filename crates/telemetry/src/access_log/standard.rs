@@ -1,9 +1,12 @@
 //! The text and JSON formats that the `log-format` setting selects.
 
+use std::io::Write;
+
 use portcullis_base::names::object::ObjectName;
+use serde_json::{Value, json};
 
 use super::times::LogTime;
-use super::{AccessLogEntry, digits, escape};
+use super::{AccessLogEntry, RetriedAttempt, digits, escape};
 
 /// Writes `TIME CLIENT "METHOD URL PROTOCOL" STATUS BYTES DURATION`, then the optional fields.
 pub fn text(out: &mut Vec<u8>, time: &LogTime, entry: &AccessLogEntry<'_>) {
@@ -44,8 +47,12 @@ pub fn text(out: &mut Vec<u8>, time: &LogTime, entry: &AccessLogEntry<'_>) {
         escape: escape::text,
         end: b"",
     };
+    line.write_grpc_status(b" grpc_status=", entry);
     line.write_object(b" ingress=", entry.ingress);
     line.write_endpoint(b" upstream=", entry);
+    if !entry.retried.is_empty() {
+        retried_text(line.out, entry.retried);
+    }
     line.write_value(b" reason=", entry.reason.as_bytes());
     line.write_value(b" source=", entry.source_principal.as_bytes());
     line.write_value(b" destination=", entry.destination_principal.as_bytes());
@@ -89,8 +96,12 @@ pub fn json(out: &mut Vec<u8>, time: &LogTime, entry: &AccessLogEntry<'_>) {
         escape: escape::json,
         end: b"\"",
     };
+    line.write_grpc_status(br#","grpc_status":"#, entry);
     line.write_object(br#","ingress":""#, entry.ingress);
     line.write_endpoint(br#","upstream":""#, entry);
+    if !entry.retried.is_empty() {
+        retried_json(line.out, entry.retried);
+    }
     line.out.extend_from_slice(br#","request_id":""#);
     escape::json(line.out, entry.request_id);
     line.out.push(b'"');
@@ -108,6 +119,37 @@ pub fn json(out: &mut Vec<u8>, time: &LogTime, entry: &AccessLogEntry<'_>) {
     out.extend_from_slice(br#","user_agent":""#);
     escape::json(out, entry.user_agent);
     out.extend_from_slice(b"\"}\n");
+}
+
+/// Writes `retried=ADDRESS(STATUS),ADDRESS(REASON)`.
+#[cold]
+fn retried_text(out: &mut Vec<u8>, attempts: &[RetriedAttempt]) {
+    let mut start = " retried=";
+    for attempt in attempts {
+        out.extend_from_slice(start.as_bytes());
+        if let Some(address) = attempt.address {
+            digits::socket(out, address);
+        }
+        let result = match attempt.reason {
+            "" => attempt.status.as_str(),
+            reason => reason,
+        };
+        _ = write!(out, "({result})");
+        start = ",";
+    }
+}
+
+#[cold]
+fn retried_json(out: &mut Vec<u8>, attempts: &[RetriedAttempt]) {
+    let objects = attempts.iter().map(|attempt| {
+        json!({
+            "upstream": attempt.address,
+            "status": attempt.status.as_u16(),
+            "reason": attempt.reason,
+            "duration": attempt.duration.as_secs_f64(),
+        })
+    });
+    _ = write!(out, r#","retried":{}"#, Value::from_iter(objects));
 }
 
 /// Writes fields that are omitted if they are empty. Inlined, so that each constant is copied
@@ -143,6 +185,14 @@ impl<E: Fn(&mut Vec<u8>, &[u8])> OptionalFields<'_, E> {
         self.out.push(b'/');
         (self.escape)(self.out, name.as_bytes());
         self.out.extend_from_slice(self.end);
+    }
+
+    #[inline(always)]
+    fn write_grpc_status(&mut self, start: &[u8], entry: &AccessLogEntry<'_>) {
+        if let Some(status) = entry.grpc_status {
+            self.out.extend_from_slice(start);
+            digits::number(self.out, status.code().into());
+        }
     }
 
     #[inline(always)]

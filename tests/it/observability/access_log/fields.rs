@@ -59,7 +59,7 @@ fn parse(line: &str) -> Option<Map<String, Value>> {
             "destination" => "destination_principal",
             same => same,
         };
-        fields[name] = value.into();
+        fields[name] = value.parse::<u8>().map_or(value.into(), Value::from);
     }
     fields.as_object().cloned()
 }
@@ -102,6 +102,8 @@ fn check(
         "level": "INFO", "client": "127.0.0.1", "method": "GET", "host": host, "path": "/p?q",
         "protocol": "HTTP/1.1", "tls": false, "status": 200, "bytes": bytes, "user_agent": "agent 1",
         "ingress": format!("default/{}", host.split('.').next().unwrap()),
+        // The tests in `history` check its content.
+        "retried": line.get("retried").filter(|_| host == "retried.example"),
     });
     let fields = all.as_object_mut().unwrap();
     fields.extend(expected.as_object().unwrap().clone());
@@ -244,7 +246,9 @@ fn fields_for_http_backends_and_local_responses() {
             tls.requests().pop().unwrap().field("x-request-id")
         );
 
-        let expected = json!({"tls": true, "upstream": grpcs.address(), "method": "POST", "protocol": "HTTP/2.0"});
+        let expected = json!({
+            "tls": true, "upstream": grpcs.address(), "method": "POST", "protocol": "HTTP/2.0", "grpc_status": 0,
+        });
         check(gateway, "grpc.example", expected, || {
             let call =
                 http::Request::post("https://grpc.example/p?q").header("user-agent", "agent 1");
@@ -428,7 +432,7 @@ fn fields_for_mesh_traffic() {
         assert_eq!(
             line.keys()
                 .map(String::as_str)
-                .chain(["reason"])
+                .chain(["reason", "grpc_status", "retried"])
                 .collect::<BTreeSet<_>>(),
             listed
         );

@@ -25,7 +25,9 @@ use crate::required::program;
 const RULE_FILES: [&str; 2] = ["prometheus-rule.yaml", "ca-prometheus-rule.yaml"];
 
 /// The panels that are empty for the demo, each with the reason.
-const WITHOUT_DATA: [(&str, &str); 2] = [
+const WITHOUT_DATA: [(&str, &str); 4] = [
+    ("gRPC calls by status", "the demo makes no calls"),
+    ("Retries by Ingress", "no attempt of the demo fails"),
     ("Problems by reason", "the demo has no problems"),
     ("Policy decisions", "the demo has no mesh policies"),
 ];

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ahash::AHashMap;
+use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
 /// A namespace may have this many requests for each free slot, and a backend as many as its
@@ -102,6 +103,16 @@ impl Backends {
         for (InFlight(backend), bytes) in requests {
             backend.held.set(backend.held.get() + bytes);
         }
+    }
+
+    /// Returns the number of in-flight requests for each backend that `is_listed`, by its Service.
+    pub fn requests(&self, is_listed: impl Fn(&ClusterKey) -> bool) -> Vec<(ObjectName, u64)> {
+        let backends = self.backends.borrow();
+        backends
+            .iter()
+            .filter(|(key, backend)| backend.requests() > 0 && is_listed(key))
+            .map(|(key, backend)| (key.service.clone(), backend.requests() as u64))
+            .collect()
     }
 
     /// Forgets unused backends. Calls `report` with the number of in-flight requests for each

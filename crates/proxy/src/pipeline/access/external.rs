@@ -92,6 +92,7 @@ pub async fn check(
     // nginx evaluates the variables in the subrequest, so they describe the service's response. If
     // a `return` has replaced the call, there was no upstream.
     let service = snippet_status.is_none().then_some(UpstreamResponse {
+        is_retried: false,
         status: *status,
         address: None,
         duration: None,

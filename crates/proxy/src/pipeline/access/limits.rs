@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 
-use http::HeaderValue;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
 use portcullis_base::work;
@@ -20,7 +19,7 @@ use crate::exchange::record::RequestRecord;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::{responses, scripted};
+use crate::pipeline::scripted;
 
 /// Whether the route itself verifies `credential`. Otherwise its Gateway does.
 fn verifies(policy: &RoutePolicy, credential: &Credential) -> bool {
@@ -143,14 +142,9 @@ fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal
             "too many concurrent requests from your address",
         ),
         ExceededLimit::Global(wait) => {
-            let mut response = responses::failure(status, RATE, context.recipient.grpc.as_ref());
-
             // `Retry-After` is rounded up, so that the client does not retry too early.
             let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-            response
-                .headers_mut()
-                .insert(RETRY_AFTER, HeaderValue::from(seconds));
-            Refusal::ready(response, reason)
+            Refusal::with_status(status, reason, RATE).with_field(RETRY_AFTER, seconds.into())
         }
     }
 }

@@ -46,8 +46,8 @@ pub struct AuthChallenge {
 }
 
 impl AuthChallenge {
-    /// Builds the login redirect or the 401. `grpc` is the same as in [`responses::failure`]; gRPC
-    /// clients cannot follow a redirect.
+    /// Builds the login redirect or the 401. `grpc` is set for gRPC clients, which cannot follow a
+    /// redirect.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
             let mut redirect = responses::redirect(StatusCode::FOUND, page);
@@ -59,13 +59,13 @@ impl AuthChallenge {
 
         let message = self
             .error_message
-            .as_deref()
-            .unwrap_or("authentication required");
-        let mut response = responses::failure(StatusCode::UNAUTHORIZED, message, grpc);
+            .unwrap_or_else(|| "authentication required".into());
+        let reason = self.reason.unwrap_or(Reason::Unauthorized);
+        let mut refusal = Refusal::with_status(StatusCode::UNAUTHORIZED, reason, message);
         for line in self.lines {
-            response.headers_mut().append(WWW_AUTHENTICATE, line);
+            refusal = refusal.with_field(WWW_AUTHENTICATE, line);
         }
-        Refusal::ready(response, self.reason.unwrap_or(Reason::Unauthorized))
+        refusal
     }
 
     /// Offers the client both ways to authenticate. The first rule that rejected credentials gives

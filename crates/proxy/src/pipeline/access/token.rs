@@ -17,18 +17,16 @@ use portcullis_tokens::vendors;
 use super::outcome::{AuthChallenge, IdentityFields, RuleOutcome};
 use super::token_cache::RouteToken;
 use crate::exchange::headers::is_spelling_of;
+use crate::pipeline::cookies;
 use crate::pipeline::providers::{self, VerifiedJwt, VerifyError};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
-use crate::pipeline::{cookies, responses};
 
-/// Checks the request's token, and sets `claims` if it is allowed and `auth` keeps claims. `grpc`
-/// is the same as in [`responses::failure`].
+/// Checks the request's token, and sets `claims` if it is allowed and `auth` keeps claims.
 pub async fn check(
     request: &ClientRequest<'_>,
     auth: &Arc<TokenAuth>,
-    grpc: Option<&HeaderValue>,
     claims: &mut Option<Rc<JwtClaims>>,
 ) -> RuleOutcome {
     let token = match presented(request, auth) {
@@ -44,7 +42,7 @@ pub async fn check(
     {
         Some(known) => allow(known, claims),
         // Boxed, to keep the future of the common case small.
-        None => Box::pin(verify(pipeline, auth, token, grpc, claims)).await,
+        None => Box::pin(verify(pipeline, auth, token, claims)).await,
     }
 }
 
@@ -69,7 +67,6 @@ async fn verify(
     pipeline: &Rc<Pipeline>,
     auth: &Arc<TokenAuth>,
     token: &[u8],
-    grpc: Option<&HeaderValue>,
     claims: &mut Option<Rc<JwtClaims>>,
 ) -> RuleOutcome {
     let Ok(text) = str::from_utf8(token) else {
@@ -90,7 +87,7 @@ async fn verify(
         } else {
             format!("the claim {} of the token does not give access", rule.name)
         };
-        return RuleOutcome::Deny(insufficient_scope(&message, grpc));
+        return RuleOutcome::Deny(insufficient_scope(message));
     }
 
     // A claim that is missing or cannot be a header value gets no field.
@@ -123,11 +120,9 @@ async fn verify(
 }
 
 /// Returns the response for a valid token that does not give access (RFC 6750, section 3.1).
-fn insufficient_scope(message: &str, grpc: Option<&HeaderValue>) -> Box<Refusal> {
-    let mut response = responses::failure(Reason::ClaimMissing.status(), message, grpc);
+fn insufficient_scope(message: String) -> Box<Refusal> {
     let challenge = HeaderValue::from_static("Bearer error=\"insufficient_scope\"");
-    response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
-    Refusal::ready(response, Reason::ClaimMissing)
+    Refusal::new(Reason::ClaimMissing, message).with_field(WWW_AUTHENTICATE, challenge)
 }
 
 /// Verifies the token with the first issuer that its `iss` names.

@@ -78,7 +78,7 @@ impl RequestDestination {
             policy: &self.route.policy,
             preference: self.preference(),
             stats: Some(self.route.request_stats()),
-            is_abandoned: None,
+            notes: None,
         }
     }
 

@@ -1,31 +1,35 @@
 //! The body that the client gets: it is compressed, counted for the log, and ended by policy
 //! changes.
 
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use portcullis_base::grpc::GrpcDialect;
 use portcullis_snapshot::backends::endpoint_load::OpenRequest;
 use portcullis_telemetry::host_events::HostErrorEvent;
 use portcullis_telemetry::reasons::HostErrorCause;
 
 use super::compression::encoder::BodyEncoder;
+use super::grpc_web::{self, Translated};
 use crate::client::body::RequestBody;
 use crate::client::service::DownloadBody;
+use crate::exchange::grpc_web::ResponseEncoder;
 use crate::exchange::guards::ExchangeGuard;
+use crate::exchange::journal::CLIENT_CLOSED;
 use crate::exchange::limiter::InFlightSlot;
 use crate::exchange::record::RequestRecord;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
 use crate::upstream::upgraded::Upgraded;
 
-/// The reason in the access log.
-const CLIENT_CLOSED: &str = "client_closed";
-
 /// Response body that updates the access log record.
 pub enum RecordedBody {
     Response(Box<LoggedBody>),
+    /// A gRPC response that the client gets as gRPC-Web.
+    GrpcWeb(Box<LoggedBody>, Box<ResponseEncoder>),
     /// Replaces the body of a 101 response. `None` after the server has taken it.
     Tunnel(Option<Box<UpgradeTunnel>>),
 }
@@ -80,6 +84,23 @@ impl RecordedBody {
             }
         }
     }
+
+    /// Translates the body of a gRPC response into `dialect`.
+    pub fn translate_to(&mut self, dialect: GrpcDialect) {
+        *self = match mem::replace(self, Self::Tunnel(None)) {
+            Self::Response(body) if !body.is_end_stream() => {
+                Self::GrpcWeb(body, Box::new(ResponseEncoder::new(dialect)))
+            }
+            other => other,
+        };
+    }
+
+    fn logged(&mut self) -> Option<&mut LoggedBody> {
+        match self {
+            Self::Response(body) | Self::GrpcWeb(body, _) => Some(body),
+            Self::Tunnel(_) => None,
+        }
+    }
 }
 
 impl LoggedBody {
@@ -112,7 +133,10 @@ impl LoggedBody {
                 self.record.sent += frame.data_ref().map_or(0, Bytes::len) as u64;
 
                 // Trailers are the last frame, and the server need not poll again after them.
-                self.ended |= frame.is_trailers();
+                if let Some(trailers) = frame.trailers_ref() {
+                    self.ended = true;
+                    self.record.set_call_trailers(trailers);
+                }
                 Poll::Ready(Some(Ok(frame)))
             }
             Some(Err(error)) => Poll::Ready(Some(Err(self.broken(error)))),
@@ -121,6 +145,33 @@ impl LoggedBody {
                 Poll::Ready(None)
             }
         }
+    }
+
+    /// Like [`Self::poll_frame`], for a gRPC-Web client.
+    #[inline(never)]
+    fn poll_grpc_web(
+        &mut self,
+        cx: &mut Context<'_>,
+        encoder: &mut ResponseEncoder,
+    ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
+        // The log has the bytes that the client gets.
+        let sent = self.record.sent;
+        let Some(frame) = ready!(self.poll_frame(cx)) else {
+            return Poll::Ready(None);
+        };
+
+        let data = match grpc_web::translate(encoder, frame) {
+            Ok(Translated::Messages(data)) => data,
+            Ok(Translated::Last(data)) => {
+                self.body = ResponseBody::Empty;
+                self.record.guard = None;
+                data
+            }
+            Err(error) if self.record.is_broken() => return Poll::Ready(Some(Err(error))),
+            Err(error) => return Poll::Ready(Some(Err(self.broken(error)))),
+        };
+        self.record.sent = sent + data.len() as u64;
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -134,6 +185,7 @@ impl LoggedBody {
     fn broken(&mut self, error: UpstreamError) -> UpstreamError {
         self.ended = true;
         self.record.set_broken(error.reason.name());
+        self.record.fail_call(error.status());
 
         if error.reason == FailureReason::UncertainEnd {
             // The client only sees its connection break, so the log must explain it.
@@ -165,19 +217,19 @@ impl DownloadBody for RecordedBody {
 
     fn take_tunnel(&mut self) -> Option<Box<UpgradeTunnel>> {
         match self {
-            Self::Response(_) => None,
+            Self::Response(_) | Self::GrpcWeb(..) => None,
             Self::Tunnel(tunnel) => tunnel.take(),
         }
     }
 
     fn drive_upload(&mut self, cx: &mut Context<'_>) {
-        if let Self::Response(recorded) = self {
+        if let Some(recorded) = self.logged() {
             recorded.body.drive_upload(cx);
         }
     }
 
     fn set_queued(&mut self) {
-        if let Self::Response(recorded) = self {
+        if let Some(recorded) = self.logged() {
             recorded.body = ResponseBody::Empty;
             recorded.encoder = None;
             recorded.ended = true;
@@ -187,7 +239,7 @@ impl DownloadBody for RecordedBody {
 
     fn set_undelivered(&mut self, bytes: u64) {
         // If the backend has failed, the client still gets what is queued.
-        if let Self::Response(recorded) = self
+        if let Some(recorded) = self.logged()
             && !recorded.record.is_broken()
         {
             recorded.record.sent = recorded.record.sent.saturating_sub(bytes);
@@ -206,13 +258,14 @@ impl Body for RecordedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
         match self.get_mut() {
             Self::Response(recorded) => recorded.poll_frame(cx),
+            Self::GrpcWeb(recorded, encoder) => recorded.poll_grpc_web(cx, encoder),
             Self::Tunnel(_) => Poll::Ready(None),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Response(recorded) => recorded.is_end_stream(),
+            Self::Response(recorded) | Self::GrpcWeb(recorded, _) => recorded.is_end_stream(),
             Self::Tunnel(_) => true,
         }
     }
@@ -221,6 +274,7 @@ impl Body for RecordedBody {
         match self {
             Self::Response(recorded) if recorded.encoder.is_some() => SizeHint::default(),
             Self::Response(recorded) => recorded.body.size_hint(),
+            Self::GrpcWeb(..) => SizeHint::default(),
             Self::Tunnel(_) => SizeHint::with_exact(0),
         }
     }

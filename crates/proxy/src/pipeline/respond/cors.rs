@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
 use http::{HeaderValue, Method, StatusCode};
 use portcullis_base::fields::{AsValue, FieldValue, Fields};
+use portcullis_base::grpc::GrpcDialect;
 use portcullis_base::message::Response;
 use portcullis_snapshot::routing::cors::Cors;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
@@ -19,6 +20,7 @@ pub struct CrossOrigin {
     cors: Arc<Cors>,
     origin: Option<HeaderValue>,
     is_nginx: bool,
+    is_grpc: bool,
 }
 
 impl CrossOrigin {
@@ -51,6 +53,7 @@ impl CrossOrigin {
             cors: cors.clone(),
             origin,
             is_nginx: route.policy.is_nginx,
+            is_grpc: GrpcDialect::of(headers).is_some(),
         }))
     }
 
@@ -58,6 +61,9 @@ impl CrossOrigin {
     pub fn replace_response_fields(&self, headers: &mut Fields) {
         self.cors
             .replace_response_fields(headers, self.origin.as_ref().map(AsValue::as_value));
+        if self.is_grpc {
+            Cors::expose_grpc_status(headers);
+        }
         if self.is_nginx {
             self.cors.add_preflight_fields(headers);
         }

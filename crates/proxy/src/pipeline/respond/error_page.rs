@@ -169,7 +169,7 @@ impl ErrorPage {
             policy: &policy,
             preference: None,
             stats: None,
-            is_abandoned: None,
+            notes: None,
         };
         let guard = connection.register_exchange();
         let page = send(

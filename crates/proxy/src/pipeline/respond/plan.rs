@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU16;
 
 use http::{HeaderValue, Version};
+use portcullis_base::grpc::GrpcDialect;
 use portcullis_base::work::Allowance;
 
 use super::compression::CodingChoice;
@@ -52,6 +53,8 @@ pub struct ResponsePlan {
     pub is_for_solver: bool,
     /// Whether the route sends the RFC 9440 fields.
     pub may_vary_by_certificate: bool,
+    /// Set if a gRPC-Web call was translated for its backend: the dialect that the client expects.
+    pub grpc_web: Option<GrpcDialect>,
     /// Set if the default backend can replace error responses.
     pub(super) error_page: Option<Box<ErrorPage>>,
     #[expect(clippy::box_collection, reason = "every request moves this field")]

@@ -16,6 +16,7 @@ use portcullis_snippets::replacements::{ResponsePart, ResponseReplacement};
 use portcullis_snippets::request_text::{RequestText, RequestValues};
 use portcullis_snippets::variables::OwnerVariables;
 use portcullis_snippets::{cookie_flags, replacements};
+use portcullis_telemetry::access_log::RetriedAttempt;
 
 use super::compression::Compression;
 use super::expiry;
@@ -165,23 +166,25 @@ impl ResponseRules {
     pub fn keep_upstream(
         &mut self,
         head: Result<(StatusCode, &Fields), &UpstreamError>,
+        retried: &[RetriedAttempt],
         guard: &ExchangeGuard,
         sent: Instant,
     ) {
         if !self.reads_response {
             return;
         }
+        for attempt in retried {
+            self.upstreams.push(attempt.into(), Fields::new());
+        }
+
         let (status, fields) = match head {
             Ok((status, fields)) => (status, fields.clone()),
             Err(error) if error.is_backend_fault() => (error.status(), Fields::new()),
             Err(_) => return,
         };
 
-        let upstream = UpstreamResponse {
-            status,
-            address: guard.authorization().endpoint,
-            duration: Some(sent.elapsed()),
-        };
+        let address = guard.authorization().endpoint;
+        let upstream = RetriedAttempt::followed_by(retried, status, address, Some(sent.elapsed()));
         self.upstreams.push(upstream, fields);
     }
 

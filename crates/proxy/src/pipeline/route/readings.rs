@@ -539,7 +539,7 @@ impl<'a> ServedRequest<'a> {
     }
 
     fn answered(&self, answer: Refusal) -> SimulatedRouting<'a> {
-        let location = answer.into_response(None).headers_mut().take(LOCATION);
+        let location = answer.into_response().headers_mut().take(LOCATION);
         let location = location.and_then(|location| Uri::try_from(location.as_bytes()).ok());
         let own = location.filter(|url| url.host() == self.request.origin().0.as_deref());
         SimulatedRouting::Answered(own.map(|url| url.path().to_owned()))

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use http::StatusCode;
+use portcullis_base::grpc::GrpcStatus;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::subscriber::network_of;
@@ -18,9 +19,6 @@ use crate::exchange::headers::client_fields::ClientFields;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{RequestPhase, UpstreamError};
 use crate::upstream::pool::PoolProtocol;
-
-/// The `grpc-status` that corresponds to 503.
-const GRPC_UNAVAILABLE: &str = "14";
 
 impl EndpointChoice<'_> {
     /// Records a response head.
@@ -88,10 +86,9 @@ fn classify_response<B>(
 ) -> EjectionOutcome {
     let is_unavailable = || {
         matches!(response.body(), ResponseBody::Empty)
-            && response
-                .headers()
-                .get(GRPC_STATUS)
-                .is_some_and(|status| status == GRPC_UNAVAILABLE)
+            && response.headers().get(GRPC_STATUS).is_some_and(|status| {
+                GrpcStatus::parse(status.as_bytes()) == GrpcStatus::UNAVAILABLE
+            })
     };
     match response.status() {
         StatusCode::OK if protocol == PoolProtocol::Http2 && is_unavailable() => {

@@ -4,6 +4,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use portcullis_base::grpc::GrpcDialect;
 
 use super::exchange::{Http2Exchange, to_upstream_error};
 use crate::exchange::upload_body::UploadBody;
@@ -11,7 +12,6 @@ use crate::upstream::error::{RetrySafety, UpstreamError};
 use crate::upstream::multiplexed::error::Http2Error;
 use crate::upstream::multiplexed::response::Http2ResponseHead;
 use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
-use portcullis_base::fields::Known;
 
 /// A body that is still arriving. Dropping it before its end resets the stream.
 pub struct Http2ResponseBody<B> {
@@ -25,13 +25,10 @@ pub struct Http2ResponseBody<B> {
 
 impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, head: &Http2ResponseHead) -> Self {
-        let media_type = head.headers.get(Known::ContentType);
-        let is_grpc =
-            media_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         Self {
             exchange,
             left: head.length,
-            is_grpc,
+            is_grpc: GrpcDialect::of(&head.headers).is_some(),
             failure: None,
         }
     }

@@ -244,7 +244,7 @@ async fn a_session_returns_to_its_endpoint() {
             policy: &policy,
             preference: Some(&session),
             stats: None,
-            is_abandoned: None,
+            notes: None,
         };
         let retries = RetryLimits {
             tries: 2,

@@ -259,7 +259,7 @@ async fn forwards_interim_responses() {
             policy: &policy,
             preference: None,
             stats: None,
-            is_abandoned: None,
+            notes: None,
         };
         let retries = RetryLimits {
             tries: 1,

@@ -88,7 +88,7 @@ async fn a_session_retries_its_endpoint_on_a_new_connection() {
             policy: &policy,
             preference: Some(&session),
             stats: None,
-            is_abandoned: None,
+            notes: None,
         };
         let (admit, client_fields) = (
             |_: &Endpoint| Ok(MeshTransport::default()),

@@ -62,8 +62,8 @@ pub fn resembles_success(status: StatusCode) -> bool {
 }
 
 impl FilterDenial {
-    /// Builds the response for the client, which never looks like a success. `grpc` is the same as
-    /// in [`responses::failure`].
+    /// Builds the response for the client, which never looks like a success. `grpc` is set for gRPC
+    /// clients.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         const MESSAGE: &str = "access denied by the authentication service";
         let Self {

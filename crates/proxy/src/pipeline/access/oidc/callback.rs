@@ -362,7 +362,7 @@ fn to_page(flow: &Flow, origin: &str, cookies: SetCookies, reason: Reason) -> Bo
 /// favicon request would repeat in `Referer`.
 fn without_referrer(refusal: Refusal) -> Box<Refusal> {
     let reason = refusal.reason;
-    let mut response = refusal.into_response(None);
+    let mut response = refusal.into_response();
     if !response.status().is_redirection() {
         response
             .headers_mut()

@@ -1,0 +1,73 @@
+//! What the attempts of a request leave for its record.
+
+use std::cell::{Cell, RefCell};
+use std::time::Instant;
+
+use http::StatusCode;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_telemetry::access_log::RetriedAttempt;
+
+/// A request that waits for its backend can make hundreds of attempts. The log has the first ones.
+const MAX_LOGGED: usize = 16;
+
+/// Written by `upstream` while it tries endpoints.
+pub struct AttemptNotes {
+    /// Set if the request is dropped while its response is overdue.
+    pub is_abandoned: Cell<bool>,
+    sent: Instant,
+    failures: RefCell<Option<Box<Failures>>>,
+}
+
+#[derive(Default)]
+struct Failures {
+    /// The last failure, until another attempt follows. Otherwise it is the request's result.
+    last: Option<RetriedAttempt>,
+    retried: Vec<RetriedAttempt>,
+    retries: u64,
+}
+
+impl AttemptNotes {
+    /// `sent` is the start of the first attempt.
+    #[inline]
+    pub fn new(sent: Instant) -> Self {
+        Self {
+            is_abandoned: Cell::new(false),
+            sent,
+            failures: RefCell::new(None),
+        }
+    }
+
+    /// Notes a failed attempt. `reason` is empty if the endpoint has responded with `status`.
+    #[cold]
+    pub fn add_failure(&self, endpoint: &Endpoint, status: StatusCode, reason: &'static str) {
+        let mut failures = self.failures.borrow_mut();
+        let failures = failures.get_or_insert_default();
+        let earlier = RetriedAttempt::total_duration(&failures.retried);
+        failures.last = Some(RetriedAttempt {
+            address: endpoint.addresses().next(),
+            status,
+            reason,
+            duration: self.sent.elapsed().saturating_sub(earlier),
+        });
+    }
+
+    /// Notes that another attempt follows the last failure.
+    #[cold]
+    pub fn add_retry(&self) {
+        if let Some(failures) = &mut *self.failures.borrow_mut()
+            && let Some(failed) = failures.last.take()
+        {
+            failures.retries += 1;
+            if failures.retried.len() < MAX_LOGGED {
+                failures.retried.push(failed);
+            }
+        }
+    }
+
+    /// Returns the attempts to log and the number of retries, if any attempt has failed.
+    #[inline]
+    pub(super) fn take_retried(&mut self) -> Option<(Vec<RetriedAttempt>, u64)> {
+        let failures = self.failures.get_mut().take()?;
+        Some((failures.retried, failures.retries))
+    }
+}

@@ -1,0 +1,77 @@
+//! The gauge by which an autoscaler wakes a Service, and the manual's query for it.
+
+use std::fs;
+
+use portcullis_testing::backend::Backend;
+use portcullis_testing::client::Client;
+use portcullis_testing::eventually;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::prometheus::Prometheus;
+use crate::fixtures::gateway::{Gateway, Setup};
+use crate::fixtures::manifests::{Ingress, service};
+use crate::repository::manual::markdown::code_blocks;
+
+const GAUGE: &str = "portcullis_service_requests_in_flight";
+
+fn scaled_to_zero() -> Gateway {
+    let ingress = Ingress::new("shop", "shop.example")
+        .path("Prefix", "/", "shop")
+        .own_annotation("wait-for-backend", "600");
+    let setup = Setup::new().workers(2).ingress(&ingress);
+    setup.named("shop.yaml", &service("shop", &[])).start()
+}
+
+fn waiting_request(gateway: &Gateway) -> Client {
+    let mut client = gateway.client();
+    client.send("GET / HTTP/1.1\r\nHost: shop.example\r\n\r\n");
+    client
+}
+
+#[test]
+fn waiting_requests_count_until_they_end() {
+    let (gateway, pod) = (scaled_to_zero(), Backend::echo());
+    let idle = format!("{GAUGE}{{namespace=\"default\",service=\"shop\"}} 0\n");
+    assert!(gateway.admin("/metrics").contains(&idle));
+
+    let mut clients: Vec<_> = (0..4).map(|_| waiting_request(&gateway)).collect();
+    eventually("four requests", || gateway.metric(GAUGE) == 4.0);
+    clients.pop();
+    eventually("three requests", || gateway.metric(GAUGE) == 3.0);
+
+    gateway.write("shop.yaml", &service("shop", &[pod.address()]));
+    for client in &mut clients {
+        assert_eq!(client.response().status, 200);
+    }
+    eventually("no request", || gateway.admin("/metrics").contains(&idle));
+}
+
+#[test]
+#[ignore = "requires Prometheus: cargo xtask test it"]
+fn the_documented_query_wakes_a_service_and_keeps_it_awake() {
+    let page = fs::read_to_string("docs/scale-to-zero.md").unwrap();
+    let mut blocks = code_blocks(&page).into_iter();
+    let (_, object) = blocks.find(|(_, text)| text.contains(GAUGE)).unwrap();
+    let object: Value = serde_saphyr::from_str(&object).unwrap();
+    let query = object["spec"]["triggers"][0]["metadata"]["query"]
+        .as_str()
+        .unwrap();
+
+    let (gateway, pod, folder) = (scaled_to_zero(), Backend::echo(), TempDir::new().unwrap());
+    let prometheus = Prometheus::scraping_every("1s", folder.path(), gateway.admin);
+    eventually("an idle Service", || prometheus.number(query) == Some(0.0));
+
+    let mut clients = [waiting_request(&gateway), waiting_request(&gateway)];
+    eventually("two requests", || prometheus.number(query) == Some(2.0));
+
+    gateway.write("shop.yaml", &service("shop", &[pod.address()]));
+    for client in &mut clients {
+        assert_eq!(client.response().status, 200);
+    }
+    // These requests end between two samples of the gauge.
+    eventually("recent requests", || {
+        gateway.client().get("shop.example", "/");
+        prometheus.number(query) == Some(1.0)
+    });
+}
