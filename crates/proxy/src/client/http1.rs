@@ -31,7 +31,7 @@ use super::service::{ClientLimits, DownloadBody, RequestService};
 use super::stream::ClientStream;
 use crate::exchange::in_place::pin_in_place;
 
-/// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
+/// Maximum known size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
 /// How long a client may continue to send after the last response on a connection, and how long it
 /// may pause.
@@ -294,7 +294,7 @@ async fn exchange<S: RequestService>(
     }
 
     // The next request starts after this one's body, so any rest must be discarded first.
-    if can_reuse && (connection.is_body_read() || discard(connection).await) {
+    if can_reuse && (connection.is_body_read() || Box::pin(discard(connection, deadlines)).await) {
         return AfterResponse::Request;
     }
 
@@ -354,20 +354,22 @@ fn can_discard_body(connection: &Rc<Http1Connection>) -> bool {
         && left.is_none_or(|left| left <= DISCARD as u64)
 }
 
-/// Discards the rest of the request body. Returns `false` if it is too large or invalid.
-async fn discard(connection: &Rc<Http1Connection>) -> bool {
-    let mut dropped = 0;
-    while !connection.is_body_read() {
-        match poll_fn(|cx| connection.poll_body(cx)).await {
-            Some(Ok(frame)) => dropped += frame.data_ref().map_or(0, |data| data.len()),
-            Some(Err(_)) => return false,
-            None => return true,
+/// Discards the rest of the request body. Returns `false` if it is invalid or takes too long.
+///
+/// Its size does not count here: the response has promised to keep the connection open, so the
+/// client's next request would fail.
+async fn discard(connection: &Rc<Http1Connection>, deadlines: &Deadlines) -> bool {
+    let to_end = async {
+        while !connection.is_body_read() {
+            match poll_fn(|cx| connection.poll_body(cx)).await {
+                Some(Ok(_)) => {}
+                Some(Err(_)) => return false,
+                None => return true,
+            }
         }
-        if dropped > DISCARD {
-            return false;
-        }
-    }
-    true
+        true
+    };
+    deadlines.timeout(LINGER, to_end).await.unwrap_or(false)
 }
 
 /// Sends the response to an invalid head.

@@ -53,7 +53,7 @@ fn the_documented_query_wakes_a_service_and_keeps_it_awake() {
     let page = fs::read_to_string("docs/scale-to-zero.md").unwrap();
     let mut blocks = code_blocks(&page).into_iter();
     let (_, object) = blocks.find(|(_, text)| text.contains(GAUGE)).unwrap();
-    let object: Value = serde_saphyr::from_str(&object).unwrap();
+    let object: Value = serde_saphyr::from_str(object).unwrap();
     let query = object["spec"]["triggers"][0]["metadata"]["query"]
         .as_str()
         .unwrap();

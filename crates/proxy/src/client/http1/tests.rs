@@ -185,6 +185,19 @@ async fn skips_unread_bodies() {
 }
 
 #[tokio::test]
+async fn a_long_chunked_body_does_not_cost_the_next_request() {
+    let echo = Rc::new(Echo {
+        early: true,
+        ..Echo::default()
+    });
+    let head = "POST /1 HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let body = format!("80000\r\n{}\r\n0\r\n\r\n", "a".repeat(0x80000));
+    let next = "GET /2 HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+    let answer = talk(echo, &[head, &body, next]).await;
+    assert_eq!(statuses(&answer), ["200", "200"], "{answer}");
+}
+
+#[tokio::test]
 async fn a_kept_body_cannot_read_the_next_request() {
     let echo = Rc::new(Echo {
         early: true,
