@@ -193,6 +193,7 @@ fn service(number: usize) -> Object {
     Object::Service(Service {
         external: Vec::new(),
         is_node_local: false,
+        selects_pods: true,
         metadata: metadata(number),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

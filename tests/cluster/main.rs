@@ -27,6 +27,7 @@ mod gateway_api;
 mod gateway_status;
 mod grants;
 mod hbone;
+mod health_checks;
 mod histories;
 mod holds;
 mod ingress_nginx;

@@ -14,5 +14,6 @@ pub mod request_buffering;
 pub mod response_buffering;
 pub mod responses;
 pub mod retries;
+pub mod standby;
 pub mod unix_sockets;
 pub mod waiting;

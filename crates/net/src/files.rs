@@ -6,6 +6,8 @@ use rustix::process::{Resource, getrlimit};
 const CONTROL_PORTS: usize = 128;
 /// Descriptors that a worker has without traffic: its runtime, its pipe and the usual listeners.
 const PER_IDLE_WORKER: usize = 8;
+/// The fewest descriptors with which a worker can serve requests.
+const MIN_FOR_TRAFFIC: usize = 8;
 
 /// The number of files that the process may open.
 #[derive(Clone, Copy, Debug)]
@@ -31,12 +33,17 @@ impl FileLimit {
         )
     }
 
+    /// Returns the most workers that this limit leaves enough descriptors for.
+    pub fn max_workers(self) -> usize {
+        (self.0 / (PER_IDLE_WORKER + MIN_FOR_TRAFFIC)).max(1)
+    }
+
     /// Returns one worker's share, after a reserve for listeners, watches, files and the CA's
     /// connections.
     pub fn of_worker(self, workers: usize) -> WorkerFiles {
         let for_extra_workers = workers.saturating_sub(1) * PER_IDLE_WORKER;
         let reserve = (self.0 / 8 + CONTROL_PORTS + for_extra_workers).min(self.0 / 2);
-        let all = ((self.0 - reserve) / workers.max(1)).max(8);
+        let all = ((self.0 - reserve) / workers.max(1)).max(MIN_FOR_TRAFFIC);
         WorkerFiles {
             active: all - all / 8,
             idle: all / 8,

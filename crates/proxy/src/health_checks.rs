@@ -1,10 +1,13 @@
-//! Active health checks, for sources that do not report endpoint readiness.
+//! Active health checks, for servers whose readiness no kubelet reports.
 //!
 //! [`run`] follows the snapshots. Each endpoint of a cluster with a [`HealthCheck`] has a task that
 //! sends requests and updates the [`EndpointHealth`] that workers read. A cluster with a DNS name
 //! has a task that resolves the name and does the same for its addresses.
+//!
+//! A tenant chooses the path and the server, so a check must reach no more than a request can. The
+//! resolver has the workers' address rule, and workers also use the answers that it stores.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
@@ -28,13 +31,14 @@ use portcullis_snapshot::shared::SharedSnapshot;
 use portcullis_tls::client::{Alpn, ClientTls, ClientTlsError};
 use portcullis_tls::hbone_client::TunnelTls;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
+use crate::exchange::last_addresses::LastAddresses;
 use crate::upstream::admission;
 use crate::upstream::error::UpstreamError;
-use crate::upstream::resolver::NameResolver;
+use crate::upstream::resolver::{ApiServerAddresses, NameResolver, protected_by_mesh};
 use crate::upstream::tcp::with_fallback;
 use crate::upstream::tunnel::Tunnels;
 
@@ -79,6 +83,9 @@ struct CheckTarget {
 /// The state that all checks share.
 struct HealthChecker {
     permits: Semaphore,
+    /// Only one check per namespace waits for a permit, so that a namespace with many silent
+    /// endpoints cannot starve the others.
+    queues: RefCell<HashMap<Arc<str>, Rc<Mutex<()>>>>,
     resolver: NameResolver,
     shared: SharedSnapshot,
     /// Created on first use, so that a gateway without a mesh runs no timer for tunnels.
@@ -86,6 +93,25 @@ struct HealthChecker {
 }
 
 impl HealthChecker {
+    fn queue_of(&self, namespace: &Arc<str>) -> Rc<Mutex<()>> {
+        let mut queues = self.queues.borrow_mut();
+        queues.entry(namespace.clone()).or_default().clone()
+    }
+
+    /// Returns whether the endpoint may be checked. Mesh policies admit clients one by one, and a
+    /// check has no client. In a folder, the operator has listed the addresses.
+    fn may_check(&self, endpoint: &Endpoint) -> bool {
+        let is_in_cluster = self.resolver.api_server.is_some();
+        if !is_in_cluster && matches!(endpoint, Endpoint::Address(_)) {
+            return true;
+        }
+
+        let snapshot = self.shared.load();
+        !endpoint.addresses().any(|address| {
+            (self.resolver.is_protected)(address.ip()) || snapshot.workloads.is_node_proxy(address)
+        })
+    }
+
     fn tunnels(&self) -> &Tunnels {
         self.tunnels.get_or_init(|| {
             let deadlines = Deadlines::new();
@@ -126,18 +152,33 @@ impl Drop for RunningCheck {
     }
 }
 
-/// Checks the endpoints in the current snapshot until `shared` is dropped.
-pub async fn run(shared: SharedSnapshot) {
+/// Checks the endpoints in the current snapshot until `shared` is dropped. `api_server` is set in a
+/// cluster.
+pub async fn run(
+    shared: SharedSnapshot,
+    api_server: Option<Arc<ApiServerAddresses>>,
+    last_addresses: Arc<LastAddresses>,
+) {
+    let mut resolver = NameResolver::default();
+    resolver.api_server = api_server;
+    resolver.last = last_addresses;
+    resolver.is_protected = Rc::new(protected_by_mesh(shared.clone()));
+
     let mut published = shared.published();
     let checker = Rc::new(HealthChecker {
         permits: Semaphore::new(MAX_CHECKS),
-        resolver: NameResolver::default(),
+        queues: RefCell::default(),
+        resolver,
         shared: shared.clone(),
         tunnels: OnceCell::new(),
     });
     let mut running = HashMap::new();
     loop {
         running = update_checks(shared.load().clusters.0.values(), running, &checker);
+        checker
+            .queues
+            .borrow_mut()
+            .retain(|_, queue| Rc::strong_count(queue) > 1);
         if published.changed().await.is_err() {
             return;
         }
@@ -223,11 +264,14 @@ impl CheckTarget {
         // Jitter spreads out the checks of endpoints that start together.
         sleep(self.check.interval.min(DEBOUNCE).mul_f64(fastrand::f64())).await;
 
+        let queue = checker.queue_of(&self.cluster.key.service.namespace);
         let mut failures = 0;
         loop {
             let outcome = {
+                let turn = queue.lock().await;
                 // The semaphore is never closed.
                 let _permit = checker.permits.acquire().await;
+                drop(turn);
                 timeout(TIMEOUT, self.check(&checker))
                     .await
                     .unwrap_or(Err(CheckError::Timeout))
@@ -281,6 +325,11 @@ impl CheckTarget {
 
     /// Sends one check request. A 2xx or 3xx response passes.
     async fn check(&self, checker: &HealthChecker) -> Result<(), CheckError> {
+        // Such an endpoint counts as healthy, as it would without the annotation.
+        if !checker.may_check(&self.endpoint) {
+            return Ok(());
+        }
+
         let status = match &*self.endpoint {
             Endpoint::Unix(_) if self.check.tls => return Err(CheckError::TlsToSocket),
             Endpoint::Unix(path) => {
@@ -307,18 +356,35 @@ impl CheckTarget {
         let connected = with_fallback(&self.endpoint, TcpStream::connect).await;
         let tcp = connected.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into()))?;
 
-        let request = match &*self.endpoint {
-            Endpoint::Resolved(resolved) => self.request(&resolved.name().to_string())?,
-            other => self.request(&other.to_string())?,
+        let peer = tcp.peer_addr()?;
+        let host = self.host(peer);
+        let default_port = if self.check.tls { 443 } else { 80 };
+        let request = match peer.port() {
+            port if port == default_port => self.request(&host)?,
+            port => self.request(&format!("{host}:{port}"))?,
         };
         if !self.check.tls {
             return Ok(http_exchange::status(tcp, request).await?);
         }
-        let address = tcp.peer_addr()?.ip();
+
         let tls = ClientTls::unverified()
-            .connect(tcp, &address.to_string(), address, Alpn::Http1)
+            .connect(tcp, &host, peer.ip(), Alpn::Http1)
             .await?;
         Ok(http_exchange::status(tls, request).await?)
+    }
+
+    /// Returns the server's name for `Host` and SNI. An IPv6 address has brackets.
+    fn host(&self, peer: SocketAddr) -> String {
+        let host = match (&self.check.host, &*self.endpoint) {
+            (Some(stated), _) => stated.clone(),
+            (None, Endpoint::Resolved(resolved)) => resolved.host.to_string(),
+            (None, _) => peer.ip().to_string(),
+        };
+        if host.contains(':') {
+            format!("[{host}]")
+        } else {
+            host
+        }
     }
 
     fn request(&self, authority: &str) -> Result<Request<Full<Bytes>>, ExchangeError> {

@@ -55,7 +55,7 @@ use std::{mem, ptr};
 use http::uri::Scheme;
 use http::{Method, header};
 use http_body::Body;
-use portcullis_base::fields::Known;
+use portcullis_base::fields::{Fields, Known};
 use portcullis_base::message::{Request, RequestParts, Response};
 use portcullis_base::names::canonical_host;
 use portcullis_net::deadlines::{Deadlines, Tick};
@@ -475,7 +475,7 @@ impl Upstream {
     /// Sends one attempt over HTTP/1 or HTTP/2, within the HTTPRoute's backend timeout.
     ///
     /// `started` is the start of the first attempt. The caller of [`Self::forward`] enforces the
-    /// request timeout.
+    /// request timeout until the response head has arrived. The body gets the rest of both.
     async fn send_within<B: UploadBody>(
         &self,
         rule: Option<&AttemptRules>,
@@ -507,12 +507,29 @@ impl Upstream {
             started,
             timeout: rule.request_timeout,
         };
+        let attempt_started = deadlines.now();
         let outcome = match rule.backend_timeout {
             Some(timeout) => deadlines.timeout(timeout, sent).await,
             None => Ok(sent.await),
         };
         overdue.disarm();
-        outcome.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
+        let response = outcome.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))?;
+
+        let now = deadlines.now();
+        let timeouts = [
+            (rule.request_timeout, started),
+            (rule.backend_timeout, attempt_started),
+        ];
+        let remaining = timeouts
+            .into_iter()
+            .filter_map(|(timeout, start)| Some(timeout?.saturating_sub(now.since(start))))
+            .min();
+        Ok(match remaining {
+            Some(remaining) if !is_stream(response.headers()) => {
+                response.map(|body| body.timed(remaining, deadlines))
+            }
+            _ => response,
+        })
     }
 
     /// Sends one attempt on an idle connection. Opens a new one if none is idle or `attempt.check`
@@ -737,6 +754,15 @@ fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
     } else {
         IdleCheck::Thorough
     }
+}
+
+/// Whether a response is an event stream or a gRPC call, which need not ever end. An HTTPRoute's
+/// timeouts limit only its pauses.
+fn is_stream(fields: &Fields) -> bool {
+    fields.get(header::CONTENT_TYPE).is_some_and(|value| {
+        let value = value.as_bytes();
+        value.starts_with(b"text/event-stream") || value.starts_with(b"application/grpc")
+    })
 }
 
 /// Returns the name for SNI and certificate verification: the host of the request.

@@ -55,7 +55,7 @@ use super::exchange::worker_state::WorkerState;
 use super::pipeline::shared::Pipeline;
 use super::upstream::Upstream;
 use super::upstream::pool::PoolLimits;
-pub use super::upstream::resolver::ApiServerAddresses;
+pub use super::upstream::resolver::{ApiServerAddresses, protected_by_mesh};
 
 /// Everything that a worker receives from the thread that starts it.
 pub struct WorkerParts {
@@ -109,14 +109,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
 
     // The callbacks load their own snapshot, because they can run while the worker is reading its
     // copy. Only DNS names and retries need them.
-    let newest = parts.shared.clone();
     let backends = parts.shared.clone();
-    let is_protected = move |address| {
-        let snapshot = newest.load();
-        snapshot
-            .workloads
-            .may_guard(address, &snapshot.settings.mesh_root_namespace)
-    };
+    let is_protected = protected_by_mesh(parts.shared.clone());
     let limits = PoolLimits::new(&snapshot.settings);
     let upstream = Upstream::new(limits, parts.upstream_tls, deadlines.clone())
         .with_max_idle(parts.files.idle)

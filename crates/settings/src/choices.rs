@@ -126,7 +126,7 @@ choice! {
 pub struct Capabilities {
     /// The source has an API server, with status, Events, ConfigMaps and webhooks.
     pub api_server: bool,
-    /// The source reports which endpoints are ready. Otherwise the gateway checks their health.
+    /// The source reports which pods are ready, so the gateway does not check their health.
     pub readiness: bool,
     /// The source also has objects for other controllers.
     pub shared: bool,

@@ -18,7 +18,7 @@ use portcullis_base::document::Element;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::site_name;
 use portcullis_snapshot::backends::clusters::hash;
-use portcullis_store::annotations::OWN_PREFIX;
+use portcullis_store::annotations::{OWN_PREFIX, is_for_services};
 
 pub use self::location::SiteLocation;
 pub use self::target::{SiteTarget, TargetTls};
@@ -32,6 +32,9 @@ const TIMEOUTS: [(&str, &str); 2] = [
     ("proxy-read-timeout", "PORTCULLIS_PROXY_READ_TIMEOUT"),
     ("proxy-send-timeout", "PORTCULLIS_PROXY_SEND_TIMEOUT"),
 ];
+
+/// The option that names a standby, as a Service or as a target.
+const STANDBY: &str = "default-backend";
 
 /// A location with its targets and all options that apply to it.
 pub struct SiteSpec {
@@ -68,10 +71,16 @@ impl SiteNaming<'_> {
         let digest = hash(&[&location.to_string()]) as u32;
         format!("site-{label:.41}-{digest:08x}{suffix}")
     }
+
+    fn of_standby(self, location: &SiteLocation, target: &SiteTarget) -> String {
+        let digest = hash(&[&self.of(location), &target.url()]);
+        format!("standby-{digest:016x}")
+    }
 }
 
 impl SiteSpec {
-    /// Returns an Ingress, and a Service for the targets unless another site provides it.
+    /// Returns an Ingress, a Service for the targets unless another site provides it, and one for
+    /// a standby.
     pub fn objects(&self, names: SiteNaming<'_>) -> Vec<Element<'static>> {
         let name = names.of(&self.location);
         let mut service = match &self.shares_service_of {
@@ -90,7 +99,18 @@ impl SiteSpec {
         });
 
         let SiteLocation { host, prefix } = &self.location;
-        let annotations = self.all_annotations();
+        let mut annotations = self.all_annotations();
+        let of_service = annotations
+            .extract_if(.., |name, _| is_for_services(name))
+            .collect();
+
+        let mut standby = None;
+        if let Some(target) = self.standby() {
+            let name = names.of_standby(&self.location, &target);
+            standby = Some(target::standby_service(&target, &name));
+            annotations.insert(STANDBY.into(), name);
+        }
+
         let mut objects = vec![ingress(
             &name,
             &host.to_string(),
@@ -99,9 +119,15 @@ impl SiteSpec {
             backend,
         )];
         if self.shares_service_of.is_none() {
-            objects.extend(target::objects(&self.targets, &service));
+            objects.extend(target::objects(&self.targets, &service, of_service));
         }
+        objects.extend(standby);
         objects
+    }
+
+    /// Returns the target in `default-backend`. The name of a Service has no port, so it is none.
+    fn standby(&self) -> Option<SiteTarget> {
+        SiteTarget::parse(self.annotations.get(STANDBY)?).ok()
     }
 
     fn target_urls(&self) -> String {
@@ -176,14 +202,6 @@ fn ingress(
     let http = Element::map([("paths", Element::List(vec![Element::Map(path)]))]);
     let rule = Element::map([("host", Element::text(host.to_owned())), ("http", http)]);
 
-    let annotations = annotations.into_iter().map(|(name, value)| {
-        let key = [OWN_PREFIX, &name].join("/");
-        (key.into(), Element::text(value))
-    });
-    let metadata = Element::map([
-        ("name", Element::text(name.to_owned())),
-        ("annotations", Element::Map(annotations.collect())),
-    ]);
     let spec = Element::map([
         ("tls", Element::List(vec![tls])),
         ("rules", Element::List(vec![rule])),
@@ -191,7 +209,19 @@ fn ingress(
     Element::map([
         ("apiVersion", Element::text("networking.k8s.io/v1")),
         ("kind", Element::text("Ingress")),
-        ("metadata", metadata),
+        ("metadata", metadata(name, annotations)),
         ("spec", spec),
     ])
+}
+
+fn metadata(name: &str, annotations: BTreeMap<String, String>) -> Element<'static> {
+    let mut members = vec![("name".into(), Element::text(name.to_owned()))];
+    if !annotations.is_empty() {
+        let annotations = annotations.into_iter().map(|(name, value)| {
+            let key = [OWN_PREFIX, &name].join("/");
+            (key.into(), Element::text(value))
+        });
+        members.push(("annotations".into(), Element::Map(annotations.collect())));
+    }
+    Element::Map(members)
 }

@@ -126,6 +126,11 @@ fn service_rows() -> impl Iterator<Item = &'static ServiceAnnotation> {
     health_check::ROWS.iter().chain(&balancing::ROWS)
 }
 
+/// Returns whether `name`, without a prefix, is an annotation for Services.
+pub fn is_for_services(name: &str) -> bool {
+    service_rows().any(|row| row.name == name)
+}
+
 #[derive(Clone, Copy)]
 enum KnownAnnotation {
     /// An annotation with an effect, and its position among all rows.

@@ -249,6 +249,8 @@ impl GatewayObjects {
             .collect();
         for name in services {
             self.touch((Kind::Service, name.clone()), changes);
+            // The policy also applies to the Service's health checks.
+            changes.clusters.extend(self.clusters_of(name).cloned());
         }
     }
 

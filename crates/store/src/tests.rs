@@ -129,6 +129,7 @@ fn a_changed_service_affects_only_its_backends() {
     store.apply(Event::Apply(Object::Service(Service {
         external: Vec::new(),
         is_node_local: false,
+        selects_pods: true,
         metadata: metadata("a", "web"),
         kind: crate::objects::ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -136,6 +136,25 @@ fn assert_limits(workers: usize, open_files: u64) {
 }
 
 #[test]
+fn workers_without_enough_open_files_are_refused() {
+    let mut refused = Setup::new().workers(16).open_files(128).spawn();
+    assert!(!refused.wait().success());
+    let log = refused.log();
+    assert!(log.contains("128 open files is enough for only 8"), "{log}");
+
+    let backend = Backend::echo();
+    let gateway = Setup::new()
+        .workers(8)
+        .open_files(128)
+        .service("web", &[backend.address()])
+        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web"))
+        .start();
+    for _ in 0..32 {
+        assert_eq!(gateway.client().get("a.example", "/").status, 200);
+    }
+}
+
+#[test]
 fn limits_with_1_worker() {
     assert_limits(1, 1024);
 }

@@ -29,6 +29,7 @@ use portcullis_store::routes::{RouteSet, RuleField, ServiceBackend};
 use portcullis_store::{Store, annotations};
 
 use crate::routing::classes::Classes;
+use crate::routing::gateways::{backend_tls, backends};
 
 /// Why a backend cannot serve requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,8 +158,8 @@ pub(crate) fn compile_mesh_cluster(
 }
 
 /// Builds the health check from the Service's annotations. `set` is an Ingress that uses the
-/// backend, if any does. Its `backend-protocol` or the Service's port determines whether the check
-/// uses TLS.
+/// backend, if any does. The check uses TLS if that Ingress's requests do, or else those of Gateway
+/// API routes.
 fn health_check(
     store: &Store,
     settings: &Settings,
@@ -170,14 +171,21 @@ fn health_check(
     let Some(service) = store.service(&key.service) else {
         return (None, Vec::new());
     };
-    let (check, mut diagnostics) =
-        annotations::health_check(&key.service, &service.metadata.annotations, settings);
+    let (check, mut diagnostics) = annotations::health_check(service, settings);
 
     let port = find_port(service, &key.port, PortProtocol::Tcp);
     let (Some((path, interval)), Some(port)) = (check, port) else {
         return (None, diagnostics);
     };
-    let tls = match set.map(|set| set.effects.backend.protocol()) {
+
+    let (protocol, tls_policy) = match set {
+        Some(set) => (Some(set.effects.backend.protocol()), None),
+        None => (
+            backends::stated_protocol(store, key),
+            backend_tls::applying(store, &key.service, port.name()),
+        ),
+    };
+    let tls = match protocol {
         // Health checks use HTTP/1.1, which gRPC backends may not support.
         Some(BackendProtocol::H2c | BackendProtocol::Grpcs) => {
             diagnostics.push(annotations::health_check_of_grpc(&key.service));
@@ -186,13 +194,16 @@ fn health_check(
         Some(BackendProtocol::Https) => true,
         // These do not settle the question: HTTP/1.1 is also the default, and a health check has no
         // client whose scheme it could follow.
-        Some(BackendProtocol::Http1 | BackendProtocol::ClientScheme) | None => port.is_https(),
+        Some(BackendProtocol::Http1 | BackendProtocol::ClientScheme) | None => {
+            port.is_https() || tls_policy.is_some()
+        }
     };
 
     let check = HealthCheck {
         path,
         interval,
         tls,
+        host: tls_policy.map(|policy| policy.host.clone()),
     };
     (Some(check), diagnostics)
 }

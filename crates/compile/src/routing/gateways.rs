@@ -13,7 +13,7 @@ pub mod assessments;
 mod attach;
 mod attached;
 mod auth_filters;
-mod backend_tls;
+pub(crate) mod backend_tls;
 pub(crate) mod backends;
 mod certificates;
 mod conditions;

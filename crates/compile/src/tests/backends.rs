@@ -581,6 +581,16 @@ fn annotations_of_a_service_configure_health_checks() {
         (check(&world), world.reasons()),
         (None, vec![("UnsupportedAnnotation", "web".into())])
     );
+
+    let mut outside = checked("/a", None);
+    if let Object::Service(service) = &mut outside {
+        service.selects_pods = false;
+    }
+    let world = World::in_cluster([ingress("HTTP"), outside, slice()]);
+    assert_eq!(
+        (check(&world), world.reasons()),
+        (Some(("/a".into(), false)), vec![])
+    );
 }
 
 #[test]

@@ -573,6 +573,10 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "PeerAuthentication.refused",
         "marks the other fields as unreadable",
     ),
+    (
+        "Service.selects_pods",
+        "only matters to health checks in a cluster; tested with them",
+    ),
     ("Service.is_node_local", "is only sent to ztunnel"),
     ("SliceEndpoint.targets_pod", "is only sent to ztunnel"),
     (
@@ -598,7 +602,7 @@ fn fields() -> BTreeSet<&'static str> {
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
         Secret { metadata, kind, origin, file, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
-        Service { metadata, kind, addresses, external, ports, is_node_local }
+        Service { metadata, kind, addresses, external, ports, is_node_local, selects_pods }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }

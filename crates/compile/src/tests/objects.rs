@@ -126,6 +126,7 @@ pub fn service(name: &str) -> Service {
     Service {
         external: Vec::new(),
         is_node_local: false,
+        selects_pods: true,
         metadata: metadata(name),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

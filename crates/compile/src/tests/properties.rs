@@ -231,6 +231,7 @@ fn service() -> impl Strategy<Value = Service> {
         Service {
             external: Vec::new(),
             is_node_local: false,
+            selects_pods: true,
             metadata: metadata(&name),
             kind,
             addresses: address.into_iter().collect(),

@@ -158,13 +158,16 @@ impl Control {
             .revocation
             .start(&self.settings, sender.clone());
         self.start_mesh_files(sender.clone());
-        match self.settings.source {
-            // Manifests do not say whether endpoints are ready, so the gateway checks them itself.
-            SourceKind::Directory => {
-                spawn_local(health_checks::run(self.workers.shared.clone()));
-            }
-            SourceKind::Kubernetes => self.watch_cluster(sender).await?,
+        if self.settings.source == SourceKind::Kubernetes {
+            self.watch_cluster(sender).await?;
         }
+
+        // This must follow `watch_cluster`, which sets `api_server` and so enables the address rule.
+        spawn_local(health_checks::run(
+            self.workers.shared.clone(),
+            self.workers.api_server.clone(),
+            self.workers.last_addresses.clone(),
+        ));
 
         // These two use the API client, which the source has created.
         let zone = self.start_zone_lookup();

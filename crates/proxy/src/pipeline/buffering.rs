@@ -123,7 +123,7 @@ pub fn buffer_response(
 ) {
     let is_streamed = matches!(
         response.body(),
-        ResponseBody::Http1(_) | ResponseBody::Http2(_)
+        ResponseBody::Http1(_) | ResponseBody::Http2(_) | ResponseBody::Timed(_)
     );
     if is_streamed
         && (route.policy.buffers_response || route.policy.follows_accel)

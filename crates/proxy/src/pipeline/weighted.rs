@@ -33,8 +33,25 @@ pub fn choose<'a>(
     clusters: RouteClusters<'_>,
 ) -> &'a Arc<Route> {
     session_backend(main, split, headers, clusters)
-        .or_else(|| split.choose())
+        .or_else(|| Some(avoid_outage(split.choose()?, split, clusters)))
         .unwrap_or(main)
+}
+
+/// Returns `leg`, or another backend if all of its endpoints are unhealthy. A backend that is
+/// invalid or has no endpoints keeps its share, because the Gateway API specifies an error for it.
+fn avoid_outage<'a>(
+    leg: &'a Arc<Route>,
+    split: &'a Split<Route>,
+    clusters: RouteClusters<'_>,
+) -> &'a Arc<Route> {
+    let is_down = route_cluster(leg, clusters)
+        .is_some_and(|cluster| !cluster.endpoints.is_empty() && !cluster.is_usable());
+    if !is_down {
+        return leg;
+    }
+    split
+        .choose_among(|other| usable_cluster(other, clusters).is_some())
+        .unwrap_or(leg)
 }
 
 /// Returns the backend that the request's session cookie selects, if it is usable.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use portcullis_net::deadlines::Deadlines;
+use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_snapshot::access::limits::DownloadRate;
 
 use super::error::{FailureReason, UpstreamError};
@@ -39,6 +39,8 @@ pub enum ResponseBody<B> {
     Buffered(Box<Buffered<Self, UpstreamError>>),
     /// Limited by `limit-rate`.
     Throttled(Box<(Self, Throttle)>),
+    /// Limited by an HTTPRoute's `timeouts`.
+    Timed(Box<(Self, Deadline)>),
     /// Changed by `sub_filter`.
     Substituted(Box<(Self, Substitution)>),
     /// The backend connection after a 101 response.
@@ -60,6 +62,7 @@ impl<B: UploadBody> ResponseBody<B> {
                 }
             }
             Self::Throttled(throttled) => throttled.0.drive_upload(cx),
+            Self::Timed(timed) => timed.0.drive_upload(cx),
             Self::Substituted(substituted) => substituted.0.drive_upload(cx),
             Self::Empty | Self::Full(_) | Self::Upgraded(_) => {}
         }
@@ -77,6 +80,16 @@ impl<B: UploadBody> ResponseBody<B> {
         match self {
             Self::Empty | Self::Upgraded(_) => self,
             body => Self::Throttled(Box::new((body, Throttle::new(rate, deadlines)))),
+        }
+    }
+
+    /// Fails the body if it has not ended within `timeout`. Tunnels are not limited, because the
+    /// HTTP transaction ends with the 101 response.
+    #[must_use]
+    pub fn timed(self, timeout: Duration, deadlines: &Deadlines) -> Self {
+        match self {
+            Self::Empty | Self::Full(_) | Self::Upgraded(_) => self,
+            body => Self::Timed(Box::new((body, deadlines.deadline(timeout)))),
         }
     }
 
@@ -109,6 +122,10 @@ impl<B: UploadBody> ResponseBody<B> {
             }
             Self::Throttled(throttled) => {
                 mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
+                return;
+            }
+            Self::Timed(timed) => {
+                mem::replace(&mut timed.0, Self::Empty).discard(deadlines);
                 return;
             }
             Self::Substituted(substituted) => {
@@ -172,6 +189,13 @@ impl<B: UploadBody> Body for ResponseBody<B> {
                 UpstreamError::new(FailureReason::BodyTruncated).caused_by(error)
             }),
             Self::Substituted(substituted) => substituted.1.poll_frame(cx, &mut substituted.0),
+            Self::Timed(timed) => {
+                let (body, deadline) = &mut **timed;
+                if !body.is_end_stream() && deadline.poll_passed(cx).is_ready() {
+                    return Poll::Ready(Some(Err(FailureReason::ReadTimeout.into())));
+                }
+                Pin::new(body).poll_frame(cx)
+            }
             Self::Throttled(throttled) => {
                 let (body, throttle) = &mut **throttled;
 
@@ -203,6 +227,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Http1(body) => body.is_end_stream(),
             Self::Http2(body) => body.is_end_stream(),
             Self::Buffered(buffered) => buffered.is_end_stream(),
+            Self::Timed(timed) => timed.0.is_end_stream(),
             Self::Substituted(substituted) => substituted.1.is_end_stream(),
             Self::Throttled(throttled) => {
                 throttled.1.rest.is_empty() && throttled.0.is_end_stream()
@@ -217,6 +242,7 @@ impl<B: UploadBody> Body for ResponseBody<B> {
             Self::Http1(body) => body.size_hint(),
             Self::Http2(body) => body.size_hint(),
             Self::Buffered(buffered) => buffered.size_hint(),
+            Self::Timed(timed) => timed.0.size_hint(),
             Self::Substituted(_) => SizeHint::default(),
             Self::Throttled(throttled) => {
                 let mut hint = throttled.0.size_hint();

@@ -30,6 +30,7 @@ use portcullis_snapshot::backends::clusters::resolution::{
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::{FailureKind, Moment};
 use portcullis_snapshot::backends::endpoint_host::EndpointHost;
+use portcullis_snapshot::shared::SharedSnapshot;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::{sleep, timeout};
@@ -107,6 +108,16 @@ type LookupFn = dyn Fn(
     u16,
     KnownAddresses,
 ) -> LocalBoxFuture<'static, Result<DnsAnswer, LookupError>>;
+
+/// Returns an [`IsProtected`] that follows the newest snapshot.
+pub fn protected_by_mesh(shared: SharedSnapshot) -> impl Fn(IpAddr) -> bool {
+    move |address| {
+        let snapshot = shared.load();
+        snapshot
+            .workloads
+            .may_guard(address, &snapshot.settings.mesh_root_namespace)
+    }
+}
 
 /// Whether a backend's addresses are ejected when they keep failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -84,7 +84,8 @@ super::generate::topic! {
     /// Expects a PROXY protocol header on every connection to the HTTP and HTTPS ports.
     use_proxy_protocol: bool = false,
         Restart("the PROXY protocol is configured when a listener opens"), None, "true";
-    /// Number of worker threads. 0 means one per CPU core.
+    /// Number of worker threads. 0 means one per CPU core, as far as the [open file
+    /// limit](limits.md#open-files) allows.
     workers: usize = 0,
         Restart("worker threads and their sockets are created at startup"), Count("threads"), "4";
     /// Folder for data that must survive a restart: OCSP responses, objects (including private

@@ -24,7 +24,9 @@ use self::balancing::Balancing;
 use self::resolution::{DnsState, ResolvedAddress};
 use self::ring::Ring;
 use self::rotation::{MIN_ENDPOINTS_TO_REPEAT, RoundRobin};
-use super::endpoint_health::{EndpointFailure, EndpointHealth, HealthCheck, Moment, SavedHealth};
+use super::endpoint_health::{
+    EndpointFailure, EndpointHealth, FailureKind, HealthCheck, Moment, SavedHealth,
+};
 use super::endpoint_host::EndpointHost;
 use super::outage::BackendOutage;
 
@@ -432,6 +434,15 @@ impl Cluster {
 
         let now = Moment::now();
         live.health.iter().any(|health| health.is_usable(now))
+    }
+
+    /// Whether every endpoint fails its health check.
+    pub fn fails_checks(&self) -> bool {
+        let live = self.live();
+        let failing = live
+            .failing()
+            .filter(|(_, failure)| failure.kind == FailureKind::Check);
+        failing.count() == live.endpoints.len()
     }
 }
 

@@ -52,6 +52,8 @@ pub struct HealthCheck {
     pub path: PathAndQuery,
     pub interval: Duration,
     pub tls: bool,
+    /// The name for `Host` and SNI, instead of the endpoint's own.
+    pub host: Option<String>,
 }
 
 /// Why and since when an endpoint is unhealthy.

@@ -34,6 +34,23 @@ impl<T> Split<T> {
         self.at(fastrand::u64(0..*total))
     }
 
+    /// Like [`Self::choose`], but only among the routes that satisfy `is_fit`.
+    #[cold]
+    pub fn choose_among(&self, is_fit: impl Fn(&T) -> bool) -> Option<&Arc<T>> {
+        // This is reservoir sampling, which calls `is_fit` only once for each route.
+        let mut total = 0;
+        let mut chosen = None;
+        for (route, weight) in self.routes().zip(self.weights()) {
+            if weight > 0 && is_fit(route) {
+                total += weight;
+                if fastrand::u64(..total) < weight {
+                    chosen = Some(route);
+                }
+            }
+        }
+        chosen
+    }
+
     /// Selects a route by weight, always the same one for a key.
     pub fn for_key(&self, key: u64) -> Option<&Arc<T>> {
         let (total, _) = self.legs.last()?;

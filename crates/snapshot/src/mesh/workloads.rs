@@ -5,7 +5,7 @@
 //! newest snapshot here, even if the request started under an older one.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use portcullis_base::names::object::ObjectName;
@@ -121,6 +121,12 @@ impl WorkloadMap {
     pub fn may_guard(&self, address: IpAddr, root: &str) -> bool {
         let pods = self.by_address.get(&address.to_canonical());
         pods.is_some_and(|pods| has_policies(pods)) || self.is_undecidable(address, root)
+    }
+
+    /// Returns whether `address` is a port of the node proxy in a pod.
+    pub fn is_node_proxy(&self, address: SocketAddr) -> bool {
+        NODE_PROXY_PORTS.contains(&address.port())
+            && self.by_address.contains_key(&address.ip().to_canonical())
     }
 
     /// Returns whether `address` is a ClusterIP whose workloads may have policies. The gateway

@@ -5,6 +5,7 @@ pub mod guards;
 use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::message::Request;
@@ -30,7 +31,8 @@ use super::redirects::Redirect;
 use super::rewrites::Rewrite;
 pub use super::route_policy::{BackendProtocol, HttpsRedirect, Persistence, RoutePolicy};
 pub use crate::backends::backend_tls::BackendTls;
-use crate::backends::clusters::ClusterKey;
+use crate::backends::clusters::{Cluster, ClusterKey};
+use crate::backends::moment::Moment;
 use crate::backends::split::Split;
 use crate::tls::client_auth::ClientAuth;
 
@@ -381,7 +383,8 @@ pub struct Route {
     pub action: RouteAction,
     /// The Services that the rule names, if the route does not forward to them.
     pub withheld: Box<[ObjectName]>,
-    /// Used while the main backend has no endpoints.
+    /// The `default-backend`, which is used while the main backend has no endpoints or
+    /// [is down](Self::prefers_standby).
     pub fallback: Option<Arc<ClusterKey>>,
     /// Changes to the forwarded request.
     pub rewrite: Option<Box<Rewrite>>,
@@ -477,6 +480,26 @@ impl Route {
         self.backends().iter().any(|key| key.service == *service)
             || self.withheld.contains(service)
             || is_unknown && self.owner.namespace == service.namespace
+    }
+
+    /// Returns whether `standby` gets the requests for `own`, a backend that has endpoints.
+    pub fn prefers_standby(&self, own: &Cluster, standby: &Cluster) -> bool {
+        if own.is_usable() || !standby.is_usable() {
+            return false;
+        }
+
+        // A failed health check counts like a failed readiness probe.
+        if own.fails_checks() {
+            return true;
+        }
+
+        // Connections fail, for which the route may have an answer already: it waits for a restart,
+        // or the default backend is to render the error.
+        let policy = &self.policy;
+        let wait = policy
+            .backend_wait
+            .remaining(Duration::ZERO, &own.outage, Moment::now());
+        wait.is_zero() && policy.error_pages.is_none() && !policy.is_nginx
     }
 
     /// Returns all backends that can receive the route's requests, except the fallback.

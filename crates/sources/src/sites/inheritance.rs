@@ -9,11 +9,11 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::{PASSWORD_FILE, is_subdomain};
 use portcullis_snippets::syntax::directives;
 use portcullis_snippets::{BlockContext, Snippet, SnippetOrigin};
-use portcullis_store::annotations::{Annotation, rows};
+use portcullis_store::annotations::{Annotation, is_for_services, rows};
 use portcullis_store::batch::SiteLines;
 
 use super::entries::{SiteEntry, SiteMistake, SiteOptions, TARGET_OPTIONS};
-use super::{SiteLocation, SiteSpec, SiteTarget, TargetTls};
+use super::{STANDBY, SiteLocation, SiteSpec, SiteTarget, TargetTls};
 
 /// The bytes that each path may inherit without counting towards [`MAX_INHERITED`].
 const FREELY_INHERITED: usize = 1 << 10;
@@ -118,6 +118,11 @@ pub fn resolve(
                     let first = *services
                         .entry(site.target_urls())
                         .or_insert(&entry.location);
+                    if let Some(owner) = resolved.get(first)
+                        && let Err(mistake) = check_shared_options(entry, owner)
+                    {
+                        visit(file, Err(mistake));
+                    }
                     site.shares_service_of = (*first != entry.location).then(|| first.clone());
                     let lines = lines(&whole, entry, is_one_file);
                     visit(file, Ok(ResolvedSite { site, lines }));
@@ -131,6 +136,20 @@ pub fn resolve(
             resolved.insert(entry.location.clone(), whole);
         }
     }
+}
+
+/// Fails if `entry` contradicts the options of `owner`, the earlier site whose Service it shares.
+fn check_shared_options(entry: &SiteEntry, owner: &SiteEntry) -> Result<(), SiteMistake> {
+    for (name, _) in entry.texts() {
+        if is_for_services(name) && entry.text(name) != owner.text(name) {
+            let message = format!(
+                "{} has the same target: set the option there",
+                owner.location
+            );
+            return Err(entry.mistake(name, Reason::InvalidValue, message));
+        }
+    }
+    Ok(())
 }
 
 fn size_of_options(entry: &SiteEntry) -> usize {
@@ -238,10 +257,11 @@ fn passed_on(parent: &SiteEntry, entry: &SiteEntry) -> SiteOptions {
     let denies = status.starts_with('4') && is_covered && !has_own_response;
 
     let mut options = parent.options.clone();
-    options.retain(|name, _| match &**name {
+    options.retain(|name, value| match &**name {
         name if name.starts_with("fixed-response-") => denies,
         // Options for a target, such as its CA, do not apply to a different target.
-        name if TARGET_OPTIONS.contains(&name) => !entry.has("to"),
+        name if TARGET_OPTIONS.contains(&name) || is_for_services(name) => !entry.has("to"),
+        STANDBY if SiteTarget::parse(&value.text).is_ok() => !entry.has("to"),
         name => !NOT_INHERITED.contains(&name) && !RESPONSES.contains(&name),
     });
     options
@@ -305,6 +325,14 @@ fn site(entry: &SiteEntry) -> Result<SiteSpec, SiteMistake> {
             let message = "the option requires a target with https://";
             return Err(entry.mistake(name, Reason::InvalidValue, message));
         }
+    }
+
+    // A standby gets the requests that were prepared for the target.
+    if let Some(Ok(standby)) = entry.text(STANDBY).map(SiteTarget::parse)
+        && targets.iter().any(|target| target.https != standby.https)
+    {
+        let message = "the standby must have the same scheme as the target";
+        return Err(entry.mistake(STANDBY, Reason::InvalidValue, message));
     }
 
     // A password file becomes a Secret with the file's name, so that must be a valid object name.

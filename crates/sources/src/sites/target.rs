@@ -1,5 +1,6 @@
 //! The servers behind a site.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
@@ -8,6 +9,8 @@ use portcullis_base::document::Element;
 use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::names::socket::socket_path;
+
+use super::metadata;
 
 /// The verification depth for a target's chain. The default of 1 is too low for some company CAs.
 const MAX_INTERMEDIATES: &str = "4";
@@ -211,7 +214,11 @@ impl SiteTarget {
 
 /// Returns the objects for `targets`: an ExternalName Service for a single one, or else a Service
 /// with the first target's port and one EndpointSlice per target.
-pub(super) fn objects(targets: &[SiteTarget], name: &str) -> Vec<Element<'static>> {
+pub(super) fn objects(
+    targets: &[SiteTarget],
+    name: &str,
+    annotations: BTreeMap<String, String>,
+) -> Vec<Element<'static>> {
     let first = match targets {
         [] => return Vec::new(),
         [only] => {
@@ -219,13 +226,16 @@ pub(super) fn objects(targets: &[SiteTarget], name: &str) -> Vec<Element<'static
                 ("type", Element::text("ExternalName")),
                 ("externalName", Element::text(only.external_name())),
             ]);
-            return vec![service(name, spec)];
+            return vec![service(metadata(name, annotations), spec)];
         }
         [first, ..] => first,
     };
 
     // Each target gets its own slice, because the ports can differ and a slice has only one.
-    let mut objects = vec![service(name, Element::map([("ports", ports(first))]))];
+    let mut objects = vec![service(
+        metadata(name, annotations),
+        Element::map([("ports", ports(first))]),
+    )];
     for (target, number) in targets.iter().zip(1..) {
         // Only a name or a socket lacks an address, and validation rejects those in a list.
         let Some(address) = target.address() else {
@@ -251,8 +261,17 @@ pub(super) fn objects(targets: &[SiteTarget], name: &str) -> Vec<Element<'static
     objects
 }
 
-fn service(name: &str, spec: Element<'static>) -> Element<'static> {
-    let metadata = Element::map([("name", Element::text(name.to_owned()))]);
+/// Returns the Service for a standby. It lists its port, because `default-backend` names none.
+pub(super) fn standby_service(target: &SiteTarget, name: &str) -> Element<'static> {
+    let spec = Element::map([
+        ("type", Element::text("ExternalName")),
+        ("externalName", Element::text(target.external_name())),
+        ("ports", ports(target)),
+    ]);
+    service(metadata(name, BTreeMap::new()), spec)
+}
+
+fn service(metadata: Element<'static>, spec: Element<'static>) -> Element<'static> {
     Element::map([
         ("apiVersion", Element::text("v1")),
         ("kind", Element::text("Service")),

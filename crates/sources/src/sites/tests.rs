@@ -154,6 +154,44 @@ fn path_overrides_inherited_option_by_its_synonym() {
 }
 
 #[test]
+fn health_check_and_standby_belong_to_the_target() {
+    let sites = sites(
+        "  a.test: {to: [1, 2], health-check-path: /up, default-backend: 3}
+  a.test/same: {limit-rps: 5}
+  a.test/other: {to: 4}
+  b.test: {to: 1, default-backend: pages}",
+    );
+    let objects = |key: &str| json!(sites[key].objects(SiteNaming::OfSites));
+    let standby = |objects: &serde_json::Value| {
+        objects[0]["metadata"]["annotations"]["portcullis.dev/default-backend"].clone()
+    };
+
+    let host = objects("a.test");
+    let checks = json!({"portcullis.dev/health-check-path": "/up"});
+    assert_eq!(host[1]["metadata"]["annotations"], checks);
+    assert_eq!(host[4]["metadata"]["name"], standby(&host));
+    assert_eq!(host[4]["spec"]["ports"], json!([{"port": 3}]));
+
+    let same = objects("a.test/same");
+    assert_eq!(same[1]["metadata"]["name"], standby(&same));
+    assert!(sites["a.test/other"].annotations.is_empty());
+    assert_eq!(standby(&objects("b.test")), "pages");
+
+    for (entries, expected) in [
+        (
+            "  a.test: 1\n  a.test/api: {health-check-path: /up}",
+            "a.test has the same target: set the option there",
+        ),
+        (
+            "  a.test: {to: 'https://nas.lan', default-backend: 2}",
+            "the standby must have the same scheme as the target",
+        ),
+    ] {
+        assert_eq!(resolved(&[entries]).1, [expected]);
+    }
+}
+
+#[test]
 fn a_mistake_names_its_site_option_and_line() {
     let cases = [
         (

@@ -29,9 +29,9 @@ fn is_replaceable(status: StatusCode) -> bool {
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Service that receives requests when the path's own Service has no endpoints. It must be in
-    /// the Ingress's namespace, and the gateway uses its first port. It also serves the pages for
-    /// `custom-http-errors`.
+    /// Service that receives requests while the path's own Service has no ready or
+    /// [healthy](rules/backends.md#standby) endpoint. It must be in the Ingress's namespace, and the
+    /// gateway uses its first port. It also serves the pages for `custom-http-errors`.
     "default-backend": SERVICE => |stated, service| stated.route.backend.fallback = Some(service),
         Ignored, "requests get 503, and errors go to the `default-backend-service` setting", "sorry";
     /// Replaces responses that have these status codes with a response from `default-backend`. The

@@ -1,7 +1,6 @@
 //! Active health checks. These annotations belong to Services, because several Ingresses can use
 //! the same endpoints.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
@@ -11,6 +10,7 @@ use portcullis_settings::Settings;
 
 use super::readers;
 use super::service_row::{ServiceAnnotation, problem};
+use crate::objects::Service;
 
 const PATH: &str = "health-check-path";
 const INTERVAL: &str = "health-check-interval";
@@ -23,11 +23,13 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
         doc: "Enables active health checks: the gateway sends `GET` requests for this path to each \
               of the Service's endpoints. A check succeeds with a 2xx or 3xx response within 5 \
               seconds. After three consecutive failures, the endpoint gets no requests until a \
-              check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the Service \
-              port has `appProtocol: https` or the Ingress has `backend-protocol: HTTPS`. gRPC \
-              backends aren't checked. This works only for manifests in a folder. In a cluster, \
-              pod readiness applies instead, and the annotation is reported as \
-              `UnsupportedAnnotation`.",
+              check succeeds. If all endpoints fail, `default-backend` takes over, or else all \
+              are used. Checks use HTTPS if the Service port has `appProtocol: https` or a \
+              BackendTLSPolicy, or the route has `backend-protocol: HTTPS`. gRPC \
+              backends aren't checked. In a cluster, this is for ExternalName Services and \
+              Services without a selector. For a Service with a selector, pod readiness applies \
+              instead, and the annotation is reported as `UnsupportedAnnotation`. See [the \
+              rules](rules/backends.md#health-checks).",
         expects: "a path that starts with `/`, optionally with a query",
         default: "no health checks",
         example: "/healthz",
@@ -44,24 +46,27 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
 /// Reads the path and the interval of a Service's health check, and reports annotations that are
 /// invalid or have no effect.
 pub fn health_check(
-    service: &ObjectName,
-    annotations: &BTreeMap<String, String>,
+    service: &Service,
     settings: &Settings,
 ) -> (Option<(PathAndQuery, Duration)>, Vec<Diagnostic>) {
+    let has_readiness = service.selects_pods && settings.source.capabilities().readiness;
+    let annotations = &service.metadata.annotations;
+    let service = &service.metadata.name;
+
     let [path_row, interval_row] = &ROWS;
     let mut problems = Vec::new();
     let path = path_row.find(annotations);
     let interval = interval_row.find(annotations);
 
-    // If the source reports pod readiness, as a cluster does, that replaces active health checks.
-    if settings.source.capabilities().readiness {
+    // The kubelet already probes pods, and each replica would repeat its work.
+    if has_readiness {
         for (name, _) in [(PATH, path), (INTERVAL, interval)]
             .iter()
             .filter(|(_, value)| value.is_some())
         {
             let message = format!(
-                "{name} has no effect in a cluster: the readiness of the pods applies. Define a \
-                 readinessProbe instead."
+                "{name} has no effect on a Service with a selector: the readiness of the pods \
+                 applies. Define a readinessProbe instead."
             );
             problems.push(without_effect(service, name, message));
         }
@@ -135,6 +140,7 @@ mod tests {
 
     use super::*;
     use crate::annotations::OWN_PREFIX;
+    use crate::objects::{Metadata, ServiceKind};
 
     fn read(
         annotations: &[(&str, &str)],
@@ -142,15 +148,25 @@ mod tests {
     ) -> (Option<(String, u64)>, Vec<&'static str>) {
         let with_prefix =
             |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());
-        let (service, annotations) = (
-            ObjectName::new("shop", "web"),
-            annotations.iter().map(with_prefix).collect(),
-        );
+        let service = Service {
+            metadata: Metadata {
+                name: ObjectName::new("shop", "web"),
+                created: None,
+                labels: Default::default(),
+                annotations: annotations.iter().map(with_prefix).collect(),
+            },
+            kind: ServiceKind::Cluster,
+            addresses: Vec::new(),
+            external: Vec::new(),
+            ports: Vec::new(),
+            is_node_local: false,
+            selects_pods: true,
+        };
         let settings = Settings {
             source,
             ..Settings::default()
         };
-        let (check, problems) = health_check(&service, &annotations, &settings);
+        let (check, problems) = health_check(&service, &settings);
         let check = check.map(|(path, interval)| (path.to_string(), interval.as_secs()));
         (
             check,

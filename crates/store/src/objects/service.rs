@@ -23,6 +23,8 @@ pub struct Service {
     pub ports: Vec<ServicePort>,
     /// `internalTrafficPolicy: Local`: pods reach only the endpoints on their own node.
     pub is_node_local: bool,
+    /// The Service has a selector, so Kubernetes lists its ready pods as endpoints.
+    pub selects_pods: bool,
 }
 
 /// Whether a Service has endpoints or is an alias for an external name.
@@ -65,6 +67,7 @@ impl DecodeObject for Service {
                 external: Vec::new(),
                 ports: Vec::new(),
                 is_node_local: false,
+                selects_pods: false,
             });
         };
 
@@ -82,6 +85,10 @@ impl DecodeObject for Service {
         let ports = spec.list_of("ports", diagnostics, ServicePort::decode);
         let addresses = decode_addresses(&spec, diagnostics);
         let external = decode_external(object);
+
+        // Kubernetes ignores an empty selector, and that of an ExternalName Service.
+        let selects_pods = kind == ServiceKind::Cluster
+            && matches!(spec.element().get("selector"), Some(Element::Map(labels)) if !labels.is_empty());
         Some(Self {
             metadata,
             kind,
@@ -89,6 +96,7 @@ impl DecodeObject for Service {
             external,
             ports,
             is_node_local: spec.element().get_str("internalTrafficPolicy") == Some("Local"),
+            selects_pods,
         })
     }
 }

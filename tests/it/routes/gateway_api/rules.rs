@@ -158,6 +158,52 @@ fn backend_timeout_is_per_attempt_and_request_timeout_total() {
 }
 
 #[test]
+fn timeouts_cover_the_body_except_of_streams_and_upgrades() {
+    // Each response goes on for as long as it is read, without a pause that would time out.
+    let web = Backend::on_request(|request, wire| {
+        let head = match request.target.rsplit('/').next() {
+            Some("upgrade") => "101 X\r\nConnection: Upgrade\r\nUpgrade: websocket",
+            Some("events") => "200 OK\r\nContent-Type: text/event-stream",
+            _ => "200 OK\r\nContent-Length: 1000000",
+        };
+        let _ = wire.send(format!("HTTP/1.1 {head}\r\n\r\n"));
+        while wire.send("~").is_ok() {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        After::Close
+    });
+    let rules = format!(
+        "{{matches: [{{path: {{value: /attempt}}}}], timeouts: {{backendRequest: 2s}}, {TO_WEB}}},
+         {{timeouts: {{request: 2s}}, {TO_WEB}}}"
+    );
+    let gateway = setup(&web).manifest(http_route("web", &rules)).start();
+    let start = |path: &str, fields: &str| {
+        let mut client = gateway.client();
+        client.send(format!(
+            "GET {path} HTTP/1.1\r\nHost: a.example\r\n{fields}\r\n"
+        ));
+        client
+    };
+
+    let events = start("/events", "");
+    let upgraded = start("/upgrade", "Connection: Upgrade\r\nUpgrade: websocket\r\n");
+    for mut download in [start("/file", ""), start("/attempt/file", "")] {
+        eventually("the response to be cut off", || {
+            !download.wire.fill().is_ok_and(|length| length > 0)
+        });
+        assert!(download.wire.take_all().starts_with(b"HTTP/1.1 200"));
+    }
+
+    // The backend needs at least 4 seconds for these bytes.
+    for mut stream in [events, upgraded] {
+        let mut count = 0;
+        while count < 200 {
+            count += usize::from(stream.wire.take(1) == b"~");
+        }
+    }
+}
+
+#[test]
 fn mirrors_get_the_rewritten_request_with_its_body() {
     let [web, first, second, never] = ["web", "first", "second", "never"].map(backend);
     let mirror = |(name, percent)| {

@@ -47,6 +47,16 @@ impl HostChecks<'_> {
             });
         };
 
+        if let Some(standby) = served.route.fallback.as_deref().and_then(usable)
+            && served.route.prefers_standby(cluster, standby)
+        {
+            return self.unhealthy(cluster, None).map(|problem| ServingProblem {
+                state: ServingState::Degraded,
+                symptom: "Default backend",
+                ..problem
+            });
+        }
+
         let is_plain = matches!(
             served.route.policy.protocol,
             BackendProtocol::Http1 | BackendProtocol::H2c

@@ -148,7 +148,14 @@ pub(super) enum BackendPort<'a> {
     Bare(u16),
 }
 
-impl BackendPort<'_> {
+impl<'a> BackendPort<'a> {
+    pub fn name(self) -> Option<&'a str> {
+        match self {
+            Self::Listed(port) => port.name.as_deref(),
+            Self::Bare(_) => None,
+        }
+    }
+
     pub fn is_https(self) -> bool {
         let Self::Listed(port) = self else {
             return false;

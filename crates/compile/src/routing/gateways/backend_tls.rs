@@ -56,7 +56,7 @@ impl TlsPolicies {
 }
 
 /// Returns the policy for a port, or else the policy for the whole Service.
-pub(super) fn applying<'a>(
+pub(crate) fn applying<'a>(
     store: &'a Store,
     service: &ObjectName,
     port: Option<&str>,

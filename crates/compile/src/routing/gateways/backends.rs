@@ -53,6 +53,28 @@ pub(crate) fn resolved_cluster(
     resolve(store, route, backend).ok().map(|(key, _)| key)
 }
 
+/// Returns the protocol that a route to the backend states, by its kind or with `backend-protocol`.
+/// Only routes in the Service's namespace count, so that no other tenant can change its checks.
+pub(crate) fn stated_protocol(store: &Store, key: &ClusterKey) -> Option<BackendProtocol> {
+    let objects = store.gateways();
+    let users = objects.routes_using(&(Kind::Service, key.service.clone()));
+    let route = users
+        .iter()
+        .filter(|(_, name)| name.namespace == key.service.namespace)
+        .filter_map(|user| objects.route(user))
+        .find(|route| {
+            let mut clusters = route
+                .backends()
+                .filter_map(|backend| route.cluster(backend));
+            route.is_http() && clusters.any(|cluster| cluster == *key)
+        })?;
+
+    Some(match route.owner.kind {
+        Kind::GrpcRoute => BackendProtocol::H2c,
+        _ => route.effects().backend.protocol(),
+    })
+}
+
 /// Checks that `from` may refer to the Service, and that the Service has the port. A Service that
 /// lists no ports, such as an ExternalName Service, accepts any number and returns `None`.
 pub(super) fn port<'a>(

@@ -3,9 +3,10 @@
 use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use portcullis_base::pod::PodIdentity;
 use portcullis_ca::instance::CaListeners;
+use portcullis_net::files::FileLimit;
 use portcullis_net::listen;
 use portcullis_proxy::worker::{ListenerKind, WorkerListener};
 use portcullis_settings::Settings;
@@ -29,9 +30,9 @@ impl GenerationSockets {
     /// Requests the sockets for `settings` from the supervisor.
     ///
     /// # Errors
-    /// A port is in use or requires more privileges.
+    /// A port is in use or requires more privileges, or the workers lack open files.
     pub fn from_supervisor(settings: &Settings, link: &SupervisorLink) -> anyhow::Result<Self> {
-        let count = worker_count(settings);
+        let count = worker_count(settings.workers, FileLimit::of_process())?;
         let listeners = listeners(settings, count);
 
         let mut workers: Vec<Vec<WorkerListener>> = (0..count).map(|_| Vec::new()).collect();
@@ -196,16 +197,32 @@ pub(crate) fn distribute(
     Ok(distributed)
 }
 
-fn worker_count(settings: &Settings) -> usize {
-    match settings.workers {
-        0 => thread::available_parallelism().map_or(1, usize::from),
-        workers => workers,
+/// Returns the number of workers for the `workers` setting. With too few open files, they would
+/// become ready and then fail every request.
+fn worker_count(workers: usize, files: FileLimit) -> anyhow::Result<usize> {
+    let max = files.max_workers();
+    match workers {
+        0 => Ok(thread::available_parallelism()
+            .map_or(1, usize::from)
+            .min(max)),
+        workers if workers <= max => Ok(workers),
+        workers => bail!(
+            "workers is {workers}, but the limit of {} open files is enough for only {max}: raise \
+             the hard limit (ulimit -Hn, or LimitNOFILE in systemd), or lower workers",
+            files.0
+        ),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn automatic_workers_fit_the_open_files() {
+        assert_eq!(worker_count(0, FileLimit(16)).unwrap(), 1);
+        assert_eq!(worker_count(64, FileLimit(1024)).unwrap(), 64);
+    }
 
     fn distributed(sockets: usize, workers: usize) -> Vec<usize> {
         let sockets = (0..sockets)

@@ -82,7 +82,7 @@ impl RequestDestination {
         }
     }
 
-    /// Whether the default backend stands in for a Service without endpoints.
+    /// Whether the default backend stands in for a Service without healthy endpoints.
     #[inline]
     pub fn is_fallback(&self) -> bool {
         self.route
@@ -306,7 +306,8 @@ fn split_traffic(
     }
 }
 
-/// Returns the cluster of `route`, or the default backend if that cluster has no endpoints.
+/// Returns the cluster of `route`, or the default backend if that cluster has no healthy
+/// endpoints.
 fn find_cluster<'s>(
     clusters: RouteClusters<'s>,
     route: &Route,
@@ -331,11 +332,11 @@ fn find_cluster<'s>(
 
     // `fallback` is the default backend, which only helps if it has endpoints itself. A subrequest
     // never gets it, because its 200 could be mistaken for an approval.
-    if own.is_none_or(|own| own.endpoints.is_empty())
+    if let Some(key) = &route.fallback
         && sender.accepts_local_response()
-        && let Some(key) = &route.fallback
         && let Some(fallback) = clusters.get(key)
         && !fallback.endpoints.is_empty()
+        && own.is_none_or(|own| own.endpoints.is_empty() || route.prefers_standby(own, fallback))
     {
         // Only a Gateway API backend has `service_stats`. Unlike an Ingress canary, it keeps its
         // share without endpoints. The default backend's page must not count as a success for that
