@@ -81,7 +81,7 @@ fn external_name_keeps_socket_and_trailing_dot() {
         ("unix:/run/a\"b.sock", "unix:/run/a\"b.sock"),
         ("nas.lan.:80", "nas.lan."),
     ] {
-        let objects = target::objects(&[SiteTarget::parse(target).unwrap()], "a");
+        let objects = target::objects(&[SiteTarget::parse(target).unwrap()], "a", BTreeMap::new());
         assert_eq!(json!(objects[0])["spec"]["externalName"], expected);
     }
     let error = SiteTarget::parse("unix:a.sock").err().unwrap();
