@@ -72,6 +72,7 @@ pub use stated::Stated;
 pub use tls::declines_spare;
 pub use without_effect::{NoEffectReason, WITHOUT_EFFECT};
 
+use crate::near_misses::words::nearest;
 use crate::routes::{Reference, RouteSet};
 
 /// Portcullis's own prefix. The ingress-nginx annotations are supported under it too.
@@ -129,6 +130,10 @@ fn service_rows() -> impl Iterator<Item = &'static ServiceAnnotation> {
 /// Returns whether `name`, without a prefix, is an annotation for Services.
 pub fn is_for_services(name: &str) -> bool {
     service_rows().any(|row| row.name == name)
+}
+
+fn nearest_for_services(name: &str) -> Option<&'static str> {
+    nearest(name, service_rows().map(|row| row.name))
 }
 
 #[derive(Clone, Copy)]
@@ -458,7 +463,7 @@ impl<'a> WrittenAnnotation<'a> {
     /// [`OWN_PREFIX`] may be a guard of a later version.
     fn is_meant_as_option(&self) -> bool {
         let name = self.name;
-        let is_elsewhere = service_rows().any(|row| row.name == name)
+        let is_elsewhere = nearest_for_services(name).is_some()
             || FOR_SECRETS.contains(&name)
             || portcullis_settings::schema::field(name).is_some();
         let meant = self.gets_suggestion.then(|| nearest_known(name)).flatten();
@@ -505,7 +510,7 @@ impl<'a> WrittenAnnotation<'a> {
         // The search compares all known names, so only an object's first few unknown ones get it
         // (`gets_suggestion`).
         if self.gets_suggestion
-            && let Some(known) = nearest_known(name)
+            && let Some(known) = nearest_known(name).or_else(|| nearest_for_services(name))
         {
             return format!("unknown annotation {}: did you mean {known}?", quoted(name));
         }

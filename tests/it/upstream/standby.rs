@@ -217,3 +217,19 @@ fn checks_name_the_server_in_host_and_sni() {
     gateway.write("policy.yaml", &object("BackendTLSPolicy", "main", policy));
     until_checked_as("api.example");
 }
+
+#[test]
+fn misspelled_check_does_not_close_a_site() {
+    let main = Server::start("main");
+    let site = format!(
+        "kind: Sites\nsites:\n  site.example: {{to: {}, ssl-redirect: false, health-check-pth: /up}}\n",
+        main.address().port()
+    );
+    let gateway = Setup::new().named("sites.yaml", &site).start();
+    assert_eq!(served_by(&gateway, "site"), "main");
+    let diagnostics = gateway.admin("/api/v1/diagnostics");
+    assert!(
+        diagnostics.contains("did you mean health-check-path"),
+        "{diagnostics}"
+    );
+}

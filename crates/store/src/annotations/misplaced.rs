@@ -12,8 +12,9 @@ use super::crl_urls;
 use super::mistakes::ObjectAnnotations;
 use super::on_gateway::{self, APPLY_TO_ROUTES, OnGateway};
 use super::other_guards::{self, KONG_PLUGINS};
-use super::{NGINX_PREFIX, OWN_PREFIX, REPLACED, field_of_key, row_named, service_rows, spelling};
-use crate::near_misses::words::nearest;
+use super::{
+    NGINX_PREFIX, OWN_PREFIX, REPLACED, field_of_key, nearest_for_services, row_named, spelling,
+};
 
 type StringMap = BTreeMap<String, String>;
 
@@ -236,7 +237,7 @@ fn other_on_service(key: &str) -> Option<(Reason, String)> {
             "the annotation has no effect on a Service: move it to the Ingress or HTTPRoute";
         return Some((Reason::MisplacedAnnotation, message.to_owned()));
     }
-    let meant = nearest(name, service_rows().map(|row| row.name))?;
+    let meant = nearest_for_services(name)?;
     let is_wrong =
         (prefix, name) != (OWN_PREFIX, meant) && spelling::is_meant_as_prefix(prefix, OWN_PREFIX);
     is_wrong.then(|| {
