@@ -194,6 +194,7 @@ fn service(number: usize) -> Object {
         external: Vec::new(),
         is_node_local: false,
         selects_pods: true,
+        has_client_affinity: false,
         metadata: metadata(number),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -22,6 +22,7 @@ mod classes;
 mod client_certificates;
 mod conformance;
 mod differential;
+mod draining;
 mod export;
 mod gateway_api;
 mod gateway_status;

@@ -14,6 +14,7 @@ pub mod request_buffering;
 pub mod response_buffering;
 pub mod responses;
 pub mod retries;
+mod rollouts;
 pub mod standby;
 pub mod unix_sockets;
 pub mod waiting;

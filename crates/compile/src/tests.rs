@@ -262,6 +262,12 @@ impl World {
                 "cluster {} {endpoints:?} {:?}",
                 cluster.key, cluster.unavailable
             ));
+            if let Some(all) = &cluster.with_terminating {
+                lines.push(format!("sessions of {} {:?}", cluster.key, all.endpoints));
+            }
+            if cluster.balancing.by_client_address {
+                lines.push(format!("{} by client address", cluster.key));
+            }
         }
         for pattern in snapshot.certificates.patterns() {
             let bindings = snapshot.certificates.get(&pattern).unwrap().iter();

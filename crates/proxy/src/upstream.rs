@@ -392,13 +392,19 @@ impl Upstream {
 
                 // If the endpoints have changed meanwhile, a retry chooses among the new ones.
                 let elapsed = self.deadlines.now().since(started);
-                let newer = self.follow_endpoints(configured, cluster, &mut tried);
+                // Only a stale connection leaves a session at its terminating endpoint.
+                let is_stale = outcome.as_ref().is_err_and(|error| error.is_stale);
+                let newer = if is_stale && self.serves_terminating(cluster) {
+                    None
+                } else {
+                    self.follow_endpoints(configured, cluster, &mut tried)
+                };
                 let next = newer.as_deref().unwrap_or(cluster);
                 let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed)
                 else {
                     match outcome {
                         Ok(response) => return Ok(response),
-                        Err(error) => break 'attempt Err(error),
+                        Err(error) => break 'attempt Err(retries.for_waiting(error, &parts.method)),
                     }
                 };
                 if !body.is_possible() {
@@ -420,8 +426,8 @@ impl Upstream {
                 Ok(delay)
             };
 
-            // With no retry left, a request that was never sent may wait for its backend. Mapping
-            // the error keeps it from being stored in the future.
+            // With no retry left, a request that is safe to send again may wait for its backend.
+            // Mapping the error keeps it from being stored in the future.
             let wait = |error| {
                 Box::pin(self.wait(configured, policy, stats, admit, started, &body, error))
             };

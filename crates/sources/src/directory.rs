@@ -33,6 +33,7 @@ use std::time::{Duration, Instant};
 use portcullis_base::document::Element;
 use portcullis_store::manifest::documents_if;
 use tokio::sync::mpsc::Sender;
+use tokio::sync::watch::Receiver;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until};
 
@@ -123,11 +124,12 @@ impl DirectorySource {
 
     /// Sends all objects, then their changes, until the receiver is dropped. `outdated` has the
     /// accepted texts from the previous generation, and `cache` is the folder that keeps the accepted
-    /// configuration across stops.
+    /// configuration across stops. Changes after a signal on `stop_caching` are not stored there.
     pub async fn run(
         self,
         outdated: Vec<LastGood>,
         cache: Option<PathBuf>,
+        stop_caching: Receiver<()>,
         batches: Sender<Batch>,
     ) {
         // Events carry absolute paths.
@@ -164,12 +166,17 @@ impl DirectorySource {
         // compete with that compile for a core. The second scan reads only the files that changed
         // before the watches started.
         tree = blocking(tree, |tree| tree.scan(Instant::now())).await;
-        follow_changes(tree, &inbox, &batches).await;
+        follow_changes(tree, &inbox, stop_caching, &batches).await;
     }
 }
 
 /// Sends a batch after each change, until the receiver is dropped.
-async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Batch>) {
+async fn follow_changes(
+    mut tree: Tree,
+    inbox: &Arc<Inbox>,
+    mut stop_caching: Receiver<()>,
+    batches: &Sender<Batch>,
+) {
     let mut rescan = Instant::now() + RESCAN;
     let mut pause = MIN_PAUSE;
     let mut gather_until = Instant::now();
@@ -182,10 +189,12 @@ async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Bat
         }
 
         tokio::select! {
+            biased;
+            Ok(()) = stop_caching.changed() => tree.close_cache(),
+            () = batches.closed() => return,
             () = inbox.changed() => {}
             () = due(tree.next_due()) => {}
             () = due(Some(rescan)) => {}
-            () = batches.closed() => return,
         }
 
         // The pause is only applied once another event arrives, so that a single change needs no

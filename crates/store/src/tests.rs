@@ -130,6 +130,7 @@ fn a_changed_service_affects_only_its_backends() {
         external: Vec::new(),
         is_node_local: false,
         selects_pods: true,
+        has_client_affinity: false,
         metadata: metadata("a", "web"),
         kind: crate::objects::ServiceKind::Cluster,
         addresses: Vec::new(),

@@ -15,12 +15,13 @@ mod subject_pattern;
 #[cfg(test)]
 mod tests;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use data_encoding::BASE64;
 use http::HeaderValue;
-use portcullis_base::clock::Timestamp;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::work;
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -76,6 +77,7 @@ pub struct PresentedCertificate {
     chain_fields: ResultCache<ClientAuthorities, Option<HeaderValue>>,
     matching_subject: ResultCache<SubjectPattern, bool>,
     matching_names: ResultCache<AllowedNames, bool>,
+    is_refusal_logged: Cell<bool>,
 }
 
 /// Cached results for the latest rules, so that the next request need not compute them again.
@@ -128,6 +130,7 @@ impl PresentedCertificate {
             chain_fields: ResultCache::new(),
             matching_subject: ResultCache::new(),
             matching_names: ResultCache::new(),
+            is_refusal_logged: Cell::new(false),
         })
     }
 
@@ -149,10 +152,24 @@ impl PresentedCertificate {
         verification.trust
     }
 
-    /// Logs a rejection that was not caused by chain verification.
-    pub fn log_refusal(&self, error: ChainError) {
-        if let Some(leaf) = self.chain.first() {
-            authorities::log(&ChainRefusal::about(error, leaf), leaf);
+    /// Logs the first rejection on this connection, for a request from `address` to `host`.
+    #[cold]
+    pub fn log_refusal(
+        &self,
+        error: ChainError,
+        authorities: &ClientAuthorities,
+        host: Option<&str>,
+        address: IpAddr,
+    ) {
+        if let Some(leaf) = self.chain.first()
+            && !self.is_refusal_logged.replace(true)
+        {
+            // The cached result does not say which certificate of the chain is at fault.
+            let validated = authorities.validate(&self.chain, clock::for_credentials());
+            let refusal = validated
+                .err()
+                .unwrap_or_else(|| ChainRefusal::about(error, leaf));
+            authorities::log(&refusal, leaf, host, Some(address));
         }
     }
 

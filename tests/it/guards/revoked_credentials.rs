@@ -132,6 +132,27 @@ fn a_removed_key_ends_only_its_own_requests() {
 }
 
 #[test]
+fn a_draining_generation_ends_the_requests_of_a_removed_key() {
+    for drain in [Gateway::hand_over, Gateway::terminate] {
+        let web = endless();
+        let gateway = Setup::new()
+            .service("web", &[web.address()])
+            .named("a.yaml", &keys("keys", &["ann", "bob"]))
+            .start();
+        let [mut ann, _bob] = ["ann", "bob"].map(|name| Open::with_key(&gateway, name, true));
+        let _stream = Open::with_key(&gateway, "bob", false);
+        drain(&gateway);
+        eventually("the drain", || {
+            gateway.log().contains("draining connections")
+        });
+
+        gateway.write("a.yaml", &keys("keys", &["ann"]));
+        wait_for(&gateway, &web, 2, 1);
+        ann.assert_works();
+    }
+}
+
+#[test]
 fn removed_key_ends_a_request_guarded_by_another_reading() {
     let web = endless();
     let site = Ingress::new("site", "a.example").path("Prefix", "/", "web");

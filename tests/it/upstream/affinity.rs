@@ -388,3 +388,26 @@ fn hashes_requests_to_endpoints() {
         "tenants are spread: {lines:?}"
     );
 }
+
+#[test]
+fn client_ip_affinity_of_a_service_keeps_an_address_at_one_endpoint() {
+    let backends = ["one", "two", "three"].map(named);
+    let web = service("web", &backends.each_ref().map(Backend::address))
+        .replace("spec:\n", "spec:\n  sessionAffinity: ClientIP\n");
+    let gateway = Setup::new()
+        .setting("use-forwarded-headers: true\nproxy-real-ip-cidr: 127.0.0.1/32")
+        .manifest(web)
+        .ingress(&Ingress::new("a", "a.example").path("Prefix", "/", "web"))
+        .start();
+
+    let mut client = gateway.client();
+    let mut served = BTreeSet::new();
+    for host in 1..=40 {
+        let request =
+            format!("GET / HTTP/1.1\r\nHost: a.example\r\nX-Forwarded-For: 192.0.2.{host}\r\n\r\n");
+        let first = client.ask(&request).text();
+        assert_eq!(client.ask(&request).text(), first);
+        served.insert(first);
+    }
+    assert!(served.len() > 1, "{served:?}");
+}

@@ -31,13 +31,13 @@ const STREAMS: u32 = 100;
 
 /// One run of a server, which relays the connections at an address to a test backend. Dropping it
 /// closes the listener and all connections, as a process exit does.
-struct Server {
+pub struct Server {
     listener: Arc<Socket>,
     accepting: Option<JoinHandle<()>>,
 }
 
 impl Server {
-    fn start(address: impl Into<SockAddr>, backend: SocketAddr) -> Self {
+    pub fn start(address: impl Into<SockAddr>, backend: SocketAddr) -> Self {
         let address = address.into();
         let listener = Arc::new(Socket::new(address.domain(), Type::STREAM, None).unwrap());
         listener.set_reuse_address(true).unwrap();
@@ -380,12 +380,156 @@ fn a_request_waits_for_a_name_that_returns() {
 }
 
 #[test]
-fn a_request_that_was_sent_does_not_wait() {
+fn a_request_that_must_not_be_repeated_does_not_wait() {
     let crashing = Backend::answering("", After::Close);
-    let gateway = gateway(&[crashing.address()], &[LONG], &Backend::echo());
-    assert_eq!(gateway.client().ask(upload("/", "order")).status, 502);
-    assert_eq!(gateway.client().ask(GET).status, 502);
-    assert_eq!(crashing.lines(), ["POST /", "GET /", "GET /", "GET /"]);
+    let usual = gateway(&[crashing.address()], &[LONG], &Backend::echo());
+    assert_eq!(usual.client().ask(upload("/", "order")).status, 502);
+
+    let annotations = [LONG, ("proxy-next-upstream", "off")];
+    let without_retries = gateway(&[crashing.address()], &annotations, &Backend::echo());
+    assert_eq!(without_retries.client().ask(GET).status, 502);
+    assert_eq!(crashing.lines(), ["POST /", "GET /"]);
+}
+
+/// Returns a backend that acts like a published container port: it takes each request, and closes
+/// the connection unless the server `is_up`.
+fn forwarder(is_up: &Arc<AtomicBool>) -> Backend {
+    let is_up = is_up.clone();
+    Backend::on_request(move |_, wire| {
+        if is_up.load(Ordering::SeqCst) {
+            _ = wire.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+        }
+        After::Close
+    })
+}
+
+#[test]
+fn idempotent_requests_wait_behind_a_port_forwarder() {
+    let is_up = Arc::default();
+    let port = forwarder(&is_up);
+    let gateway = gateway(&[port.address()], &[LONG], &Backend::echo());
+
+    for request in [GET.to_owned(), upload("/", "order").replace("POST", "PUT")] {
+        is_up.store(false, Ordering::SeqCst);
+        let before = port.requests().len();
+        let mut client = waiting(&gateway, &request);
+        eventually("attempts after the retries", || {
+            port.requests().len() > before + 4
+        });
+        is_up.store(true, Ordering::SeqCst);
+        assert_eq!(client.response().status, 200);
+    }
+    assert_eq!(port.requests().last().unwrap().body, b"order");
+}
+
+/// The forwarder closes before the server's SETTINGS, so the call has not been sent.
+#[tokio::test]
+async fn a_grpc_call_waits_behind_a_port_forwarder() {
+    let (grpc, other) = (Grpc::plain(), Backend::echo());
+    let port = TcpListener::bind("127.0.0.1:0").unwrap();
+    let gateway = gateway(&[port.local_addr().unwrap()], &[LONG, GRPC], &other);
+    let server = grpc.address();
+    thread::spawn(move || {
+        let front = port.incoming().nth(6).unwrap().unwrap();
+        let [front, back] =
+            [front, TcpStream::connect(server).unwrap()].map(|tcp| Arc::new(Socket::from(tcp)));
+        relay(front.clone(), back.clone());
+        relay(back, front);
+    });
+
+    let mut client = gateway.http2("a.example").await;
+    let response = client
+        .ask(post("a.example", "/a.A/B"), message_of(b"hi"), None)
+        .await;
+    assert_eq!(response.unwrap().body, message_of(b"hi"));
+    assert_eq!(grpc.requests().len(), 1);
+}
+
+#[test]
+fn a_site_behind_a_forwarder_waits_once_it_has_worked_even_after_a_restart() {
+    let is_up = Arc::default();
+    let port = forwarder(&is_up);
+    let sites = format!(
+        "kind: Sites\nsites:\n  a.example: {}\n",
+        port.address().port()
+    );
+    let gateway = Setup::new()
+        .setting("state-dir: state")
+        .named("sites.yaml", &sites)
+        .start();
+    let ask = || gateway.tls_client("a.example").ask(GET).status;
+    assert_eq!((ask(), port.requests().len()), (502, 3));
+
+    is_up.store(true, Ordering::SeqCst);
+    assert_eq!(ask(), 200);
+    gateway.restart();
+
+    is_up.store(false, Ordering::SeqCst);
+    let mut client = gateway.tls_client("a.example");
+    client.send(GET);
+    eventually("an attempt after the retries", || {
+        port.requests().len() > 4 + 3
+    });
+    is_up.store(true, Ordering::SeqCst);
+    assert_eq!(client.response().status, 200);
+}
+
+#[test]
+fn a_draining_generation_gives_a_waiting_request_the_new_endpoint() {
+    let (app, other) = (app(), Backend::echo());
+    for drain in [Gateway::hand_over, Gateway::terminate] {
+        let gateway = gateway(&[], &[LONG], &other);
+        let mut client = waiting(&gateway, &upload("/", "order"));
+        drain(&gateway);
+        eventually("the drain", || {
+            gateway.log().contains("draining connections")
+        });
+
+        gateway.write("web.yaml", &service("web", &[app.address()]));
+        assert_eq!(client.response().text(), "order");
+    }
+    assert_eq!(app.lines(), ["POST /"; 2]);
+}
+
+#[test]
+fn a_draining_generation_stores_nothing_and_opens_no_port() {
+    let (app, other, tcp) = (app(), Backend::echo(), refusing_address());
+    let mut gateway = setup(&service("web", &[]), &[LONG], &other)
+        .setting("state-dir: state\ntcp-services-configmap: default/tcp")
+        .start();
+    let folder = gateway.path("state/last-good-manifests");
+    let is_stored = |text: &str| {
+        let folders = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        let files = folders.flat_map(|entry| {
+            std::fs::read_dir(entry.path())
+                .into_iter()
+                .flatten()
+                .flatten()
+        });
+        let mut contents = files.filter_map(|file| std::fs::read(file.path()).ok());
+        contents.any(|content| String::from_utf8_lossy(&content).contains(text))
+    };
+    eventually("the stored manifests", || is_stored("other.example"));
+
+    let mut clients = [waiting(&gateway, GET), gateway.client()];
+    clients[1].send("POST / HTTP/1.1\r\nHost: other.example\r\nContent-Length: 1\r\n\r\n");
+    until_in_flight(&gateway, 2);
+    gateway.terminate();
+    eventually("the drain", || {
+        gateway.log().contains("draining connections")
+    });
+
+    let ports = format!(
+        "---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: tcp}}, data: {{'{}': 'default/web:80'}}}}\n",
+        tcp.port()
+    );
+    gateway.write("web.yaml", &(service("web", &[app.address()]) + &ports));
+    assert_eq!(clients[0].response().status, 200);
+    assert!(TcpStream::connect(tcp).is_err());
+
+    drop(clients);
+    assert_eq!(gateway.wait().code(), Some(0));
+    assert!(!is_stored("ConfigMap"));
 }
 
 #[test]

@@ -16,11 +16,11 @@ mod zones;
 use std::sync::Arc;
 
 pub(crate) use endpoints::tcp_service_port;
-use endpoints::{find_endpoints, find_port};
+use endpoints::{BackendEndpoints, find_endpoints, find_port};
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::{Balancing, SharedByIngresses};
-use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::HealthCheck;
 use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::objects::{PortProtocol, ServicePortRef};
@@ -225,10 +225,11 @@ fn build(
     HttpOptions { check, shared }: HttpOptions,
     previous: Option<&Arc<Cluster>>,
 ) -> (Arc<Cluster>, Option<BackendProblem>) {
-    let (endpoints, problem) = match find_endpoints(store, settings, key, protocol) {
-        Ok(endpoints) => (endpoints, None),
-        Err(problem) => (Vec::new(), Some(problem)),
+    let (found, problem) = match find_endpoints(store, settings, key, protocol) {
+        Ok(found) => (found, None),
+        Err(problem) => (BackendEndpoints::default(), Some(problem)),
     };
+    let endpoints = found.active;
     let unavailable = problem.as_ref().map(|problem| problem.unavailable);
 
     let mut balancing = Balancing::default();
@@ -257,16 +258,15 @@ fn build(
             hints,
             dual_stack,
             shared,
+            by_client_address: service.has_client_affinity,
             ..stated
         };
     }
 
     let is_unchanged = |previous: &Cluster| {
-        previous
-            .endpoints
-            .iter()
-            .map(|endpoint| &**endpoint)
-            .eq(&endpoints)
+        let before = previous.with_terminating.iter().flat_map(|all| listed(all));
+        listed(previous).eq(&endpoints)
+            && before.eq(found.with_terminating.iter().flatten())
             && previous.unavailable == unavailable
             && previous.check.as_deref() == check.as_ref()
             && previous.balancing == balancing
@@ -279,8 +279,35 @@ fn build(
             Cluster::new(Arc::new(key.clone()), endpoints, unavailable)
         }
     };
-    let cluster = cluster.with_check(check).with_balancing(balancing);
+    let mut cluster = cluster.with_check(check).with_balancing(balancing);
+
+    if let Some(all) = found.with_terminating {
+        // The previous version knows the health of the endpoints that are no longer ready.
+        let known = previous.map_or(&cluster, Arc::as_ref);
+        cluster.with_terminating = Some(with_terminating(store, protocol, known, all));
+    }
     (Arc::new(cluster), problem)
+}
+
+fn listed(cluster: &Cluster) -> impl Iterator<Item = &Endpoint> {
+    cluster.endpoints.iter().map(Arc::as_ref)
+}
+
+/// Builds the version of a backend for the sessions of its terminating endpoints. A session has its
+/// endpoint already, so zones, slow start and ejection do not apply.
+fn with_terminating(
+    store: &Store,
+    protocol: PortProtocol,
+    known: &Cluster,
+    endpoints: Vec<Endpoint>,
+) -> Arc<Cluster> {
+    let dual_stack = store.service(&known.key.service).and_then(|service| {
+        let port = find_port(service, &known.key.port, protocol)?;
+        dual_stack::pair(store, service, &port, &endpoints)
+    });
+    let mut cluster = known.with_endpoints(endpoints, None);
+    cluster.balancing.dual_stack = dual_stack;
+    Arc::new(cluster)
 }
 
 enum BackendReference {

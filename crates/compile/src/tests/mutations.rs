@@ -464,6 +464,12 @@ fn mutations() -> Vec<Mutation> {
             "/spec/rules/0/http/paths",
             json!([]),
         ),
+        (
+            "Service.has_client_affinity",
+            "Service/web",
+            "/spec/sessionAffinity",
+            json!("ClientIP"),
+        ),
         ("Service.ports", "Service/web", "/spec/ports", json!([])),
         (
             "EndpointSlice.ports",
@@ -602,7 +608,7 @@ fn fields() -> BTreeSet<&'static str> {
         IngressRule { index, host, paths }
         IngressPath { index, path, kind, backend }
         Secret { metadata, kind, origin, file, pair, completion, fields, ticket_keys, authorities, client_ca, users, account }
-        Service { metadata, kind, addresses, external, ports, is_node_local, selects_pods }
+        Service { metadata, kind, addresses, external, ports, is_node_local, selects_pods, has_client_affinity }
         ServicePort { name, port, protocol, target, app_protocol }
         EndpointSlice { metadata, service, ports, endpoints }
         EndpointPort { name, port, protocol, app_protocol }

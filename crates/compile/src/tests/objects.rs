@@ -127,6 +127,7 @@ pub fn service(name: &str) -> Service {
         external: Vec::new(),
         is_node_local: false,
         selects_pods: true,
+        has_client_affinity: false,
         metadata: metadata(name),
         kind: ServiceKind::Cluster,
         addresses: Vec::new(),

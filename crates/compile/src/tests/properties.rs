@@ -232,6 +232,7 @@ fn service() -> impl Strategy<Value = Service> {
             external: Vec::new(),
             is_node_local: false,
             selects_pods: true,
+            has_client_affinity: false,
             metadata: metadata(&name),
             kind,
             addresses: address.into_iter().collect(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use portcullis_base::clock::Timestamp;
 use portcullis_compile::{Compiled, backends_of_settings, compile};
 use portcullis_settings::Settings;
+use portcullis_sources::Batch;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::{Changes, Event, Store};
 
@@ -50,6 +51,19 @@ impl ConfigState {
     pub fn apply(&mut self, event: Event) {
         let _mark = self.suspects.add(&event);
         self.store.apply(event);
+    }
+
+    /// Stores the parts of `batch` that a compile reads.
+    pub fn apply_batch(&mut self, batch: Batch) {
+        for event in batch.events {
+            self.apply(event);
+        }
+        for change in batch.grants {
+            self.store.change_grants(change);
+        }
+        if let Some(unreadable) = batch.unreadable {
+            self.store.set_unreadable(unreadable);
+        }
     }
 
     /// Returns what has changed since the last call.

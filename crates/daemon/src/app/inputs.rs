@@ -19,8 +19,8 @@ use portcullis_settings::Settings;
 use portcullis_sources::directory::DirectorySource;
 use portcullis_sources::{Batch, LastGood};
 use portcullis_telemetry::logging::Logging;
-use tokio::sync::mpsc;
-use tokio::task::{AbortHandle, spawn_local};
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_local;
 
 use self::edits::{SettingsReloads, SettingsWatchers};
 use self::geoip::GeoFiles;
@@ -40,8 +40,8 @@ pub(super) struct ControlInputs {
     /// All producers of events share this channel to the control loop.
     pub batches: mpsc::Receiver<Batch>,
     pub batch_sender: mpsc::Sender<Batch>,
-    /// The task that watches the folders or the API server.
-    pub source_task: Option<AbortHandle>,
+    /// Tells the source to leave its on-disk cache to the next generation.
+    pub stop_caching: watch::Sender<()>,
     pub geo_files: GeoFiles,
     pub geoip_timer: Timer,
     pub pod: PodIdentity,
@@ -57,7 +57,7 @@ impl ControlInputs {
             sources: SourceState::new(now()),
             batches,
             batch_sender,
-            source_task: None,
+            stop_caching: watch::Sender::default(),
             geo_files: GeoFiles::default(),
             geoip_timer: Timer::every(GEOIP_CHECK),
             pod: PodIdentity::from_environment(),
@@ -75,8 +75,8 @@ impl ControlInputs {
         // The folders of `proxy` and `demo` are temporary, so no later start could use a copy.
         let is_lasting = Mode::of(settings) == Mode::Folder;
         let cache = state_dir::manifest_cache(settings).filter(|_| is_lasting);
-        let task = spawn_local(source.run(last_good, cache, self.batch_sender.clone()));
-        self.source_task = Some(task.abort_handle());
+        let stop_caching = self.stop_caching.subscribe();
+        spawn_local(source.run(last_good, cache, stop_caching, self.batch_sender.clone()));
     }
 
     /// Reads the GeoIP databases that have changed. Returns whether their diagnostics have changed.

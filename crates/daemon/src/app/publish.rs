@@ -52,6 +52,26 @@ impl Control {
         Ok(())
     }
 
+    /// Like [`Self::publish_batches`], for a draining generation. Only the workers get the result:
+    /// stored state, status, certificate orders and ports are left to the next generation.
+    pub(super) fn publish_while_draining(&mut self, first: Batch) {
+        // A generation that has never served has no requests, and may lack objects.
+        if !self.handover.serving {
+            return;
+        }
+
+        self.config.apply_batch(first);
+        while let Ok(next) = self.inputs.batches.try_recv() {
+            self.config.apply_batch(next);
+        }
+
+        let _mark = self.config.suspects.mark_compile();
+        self.read_clock();
+        let changes = self.config.take_changes(&self.settings);
+        self.config.compile(&changes, &self.settings);
+        self.swap_snapshot();
+    }
+
     /// Passes each part of `batch` to the component that handles it. Nothing is compiled yet.
     pub(super) fn apply_batch(&mut self, mut batch: Batch) {
         // The initial list does not count as a change.
@@ -65,21 +85,17 @@ impl Control {
         self.inputs.sources.update_from(&mut batch, now());
         self.reporting.diagnostics.update_from(&mut batch);
         if let Some(ClusterAccess { outbox, .. }) = &self.cluster {
-            outbox.observe(&batch.events, batch.statuses);
+            outbox.observe(&batch.events, std::mem::take(&mut batch.statuses));
         }
 
-        for event in batch.events {
+        for event in std::mem::take(&mut batch.events) {
             self.apply_event(event);
         }
-        for change in batch.grants {
-            self.config.store.change_grants(change);
-        }
-        if let Some(unreadable) = batch.unreadable {
-            self.config.store.set_unreadable(unreadable);
-        }
+        let outdated = batch.outdated.take();
+        self.config.apply_batch(batch);
 
         // The next generation needs the accepted versions of manifests that differ from their files.
-        if let Some(manifests) = batch.outdated {
+        if let Some(manifests) = outdated {
             self.handover.successor_state.set_manifests(manifests);
             self.handover.send_successor_state(&self.settings);
         }
@@ -137,23 +153,9 @@ impl Control {
             self.workers.share_limits(compiled);
         }
 
-        // In a cluster, the workers need the API server's addresses to keep tenants' DNS names from
-        // leading there.
-        if let Some(addresses) = &self.workers.api_server {
-            api_addresses::update(addresses, &self.config.store);
-        }
-
         // Until this guard is dropped, the admin port knows that its view lags behind the workers.
         let _publication = self.reporting.admin.monitor.publishing.start();
-
-        // This is the pointer swap: the next handshake or request uses the new snapshot. With an
-        // unchanged revision, the workers already have it.
-        if self.workers.shared.load().revision != compiled.snapshot.revision {
-            self.certificates.follow_identity(&compiled.snapshot);
-            self.workers
-                .shared
-                .publish(Arc::new(compiled.snapshot.clone()));
-        }
+        self.swap_snapshot();
         self.record_progress();
 
         // Readiness waits for the ports, because a generation that took over without them would
@@ -163,6 +165,23 @@ impl Control {
             self.handover.report_ready(&self.settings);
         }
         self.publish_view();
+    }
+
+    /// Makes the workers serve the last compile's snapshot.
+    fn swap_snapshot(&self) {
+        // In a cluster, the workers need the API server's addresses to keep tenants' DNS names from
+        // leading there.
+        if let Some(addresses) = &self.workers.api_server {
+            api_addresses::update(addresses, &self.config.store);
+        }
+
+        // This is the pointer swap: the next handshake or request uses the new snapshot. With an
+        // unchanged revision, the workers already have it.
+        let snapshot = &self.config.compiled.snapshot;
+        if self.workers.shared.load().revision != snapshot.revision {
+            self.certificates.follow_identity(snapshot);
+            self.workers.shared.publish(Arc::new(snapshot.clone()));
+        }
     }
 
     /// Whether the first snapshot must wait for the stored fallbacks. Without them, it could serve

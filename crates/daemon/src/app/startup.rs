@@ -283,14 +283,18 @@ impl Control {
         let source = Kubernetes {
             api,
             max_named_watches: portcullis_sources::kubernetes::max_named_watches(),
-            cache_options: cache.map(|folder| CacheOptions { folder, restore }),
+            cache_options: cache.map(|folder| CacheOptions {
+                folder,
+                restore,
+                stop: self.inputs.stop_caching.subscribe(),
+            }),
             settings: self.inputs.watchers.settings.subscribe(),
             held_secrets: fallbacks.held_secrets.subscribe(),
         };
         let folders = self.settings.certificate_folders.iter();
         let roots = folders.map(|folder| folder.path.clone()).collect();
         let sources = mounted::run_with(roots, batches.clone(), source.run(batches));
-        self.inputs.source_task = Some(spawn_local(sources).abort_handle());
+        spawn_local(sources);
         Ok(())
     }
 

@@ -265,16 +265,21 @@ impl WorkerPool {
         }
     }
 
-    /// Stops all workers, and waits for them and their log lines. Connections get at most `limit`
-    /// to finish.
-    pub async fn drain(&mut self, closing: Closing, limit: Duration) {
+    /// Stops all workers. Connections get at most `limit` to finish. The result completes when the
+    /// workers have exited and their log lines are written.
+    pub fn drain(&mut self, closing: Closing, limit: Duration) -> impl Future<Output = ()> + use<> {
         self.broadcast(|| WorkerCommand::Drain(closing.clone(), limit));
-        for _ in 0..self.threads.len() {
-            self.ended.recv().await;
-        }
+        let running = self.threads.len();
+        let mut ended = std::mem::replace(&mut self.ended, mpsc::unbounded_channel().1);
         let logs = self.access_logs.clone();
-        // Fails only if the runtime is shutting down.
-        let _ = tokio::task::spawn_blocking(move || logs.finish()).await;
+
+        async move {
+            for _ in 0..running {
+                ended.recv().await;
+            }
+            // Fails only if the runtime is shutting down.
+            let _ = tokio::task::spawn_blocking(move || logs.finish()).await;
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use http::header::COOKIE;
 use memchr::memchr_iter;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::backends::affinity::{Affinity, AffinityToken};
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityToken, SessionHeader};
 
 /// Returns the first valid token of a session.
 pub fn session(headers: &Fields, affinity: &Affinity) -> Option<AffinityToken> {
@@ -12,7 +12,7 @@ pub fn session(headers: &Fields, affinity: &Affinity) -> Option<AffinityToken> {
     match &affinity.header {
         Some(name) => headers
             .get_all(name)
-            .find_map(|value| read(value.as_bytes())),
+            .find_map(|value| read(SessionHeader::parse(value.as_bytes()).token?)),
         None => all(headers, &affinity.cookie.name).find_map(read),
     }
 }

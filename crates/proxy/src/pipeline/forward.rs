@@ -101,7 +101,8 @@ pub async fn forward(
             if backend.policy.follows_accel {
                 take_accel_fields(&mut response, &destination.route, context);
             }
-            respond::from_backend(&mut response, destination.session_field(), context);
+            let session = destination.session_field(response.headers());
+            respond::from_backend(&mut response, session, context);
 
             match backend.policy.download_rate {
                 Some(rate) => {

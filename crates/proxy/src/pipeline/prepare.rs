@@ -125,6 +125,9 @@ pub fn prepare<'a>(
     }
 
     advance_hop(head, record);
+    if destination.session.is_some() {
+        destination.unwrap_session_header(head.headers_mut());
+    }
     if let Some(certificate) = certificate {
         certificate.insert_into(head.headers_mut());
     }

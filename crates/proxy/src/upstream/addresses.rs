@@ -85,6 +85,15 @@ impl Upstream {
             .is_some_and(|newest| newest.position(endpoint).is_none())
     }
 
+    /// Whether `used` is the newest version of its backend for sessions at terminating endpoints.
+    pub(super) fn serves_terminating(&self, used: &Cluster) -> bool {
+        let newest = (self.find_cluster)(&used.key);
+        let all = newest
+            .as_ref()
+            .and_then(|newest| newest.with_terminating.as_ref());
+        all.is_some_and(|all| all.endpoints == used.endpoints)
+    }
+
     /// Returns the newest version of `configured` for a retry, if its endpoints differ from `used`.
     /// The positions in `tried` then refer to that version.
     pub(super) fn follow_endpoints(

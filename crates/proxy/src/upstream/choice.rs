@@ -146,10 +146,6 @@ impl<'a> EndpointChoice<'a> {
     fn connected(&self) {
         let Some(health) = self.health() else { return };
         health.connects.connected();
-        // For a DNS name, only the lookup has succeeded, so the outage may not be over.
-        if self.cluster.name().is_none() {
-            self.cluster.outage.end();
-        }
         if health.connected() {
             tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is reachable again");
         }

@@ -141,18 +141,24 @@ impl UpstreamError {
             )
     }
 
-    /// Whether the backend never received the request, for a reason that a restart would explain.
+    /// Whether the request can be sent again, and a restart of the backend would explain the error.
     pub fn may_be_restart(&self) -> bool {
         matches!(self.reason, FailureReason::NoEndpoint(_))
             || self.is_unreachable()
             || self.is_connection_lost()
     }
 
-    /// Whether the backend has closed a connection before it could receive the request.
+    /// Whether the backend has closed a connection, and the request can be sent again. A port
+    /// forwarder closes each connection while its server is down.
     pub fn is_connection_lost(&self) -> bool {
         let is_closed = matches!(
             self.reason,
-            FailureReason::SendFailed | FailureReason::TlsFailed(TlsFault::Closed)
+            FailureReason::Closed
+                | FailureReason::SendFailed
+                | FailureReason::TlsFailed(TlsFault::Closed)
+        ) || matches!(
+            self.http2_cause(),
+            Some(Http2Error::Closed | Http2Error::Io(_))
         );
         self.retry == RetrySafety::Safe && (self.is_stale || is_closed)
     }
@@ -239,7 +245,8 @@ impl From<ClientTlsError> for UpstreamError {
 /// Whether the request can be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetrySafety {
-    /// No backend has received the request, or the backend has declared it unprocessed.
+    /// No backend has received the request, or the backend has declared it unprocessed. After its
+    /// last retry, an idempotent request that may wait for its backend counts as well.
     Safe,
     /// The backend closed a reused connection before it sent a response. It probably did not
     /// process the request, but this is not certain, so only idempotent methods are retried

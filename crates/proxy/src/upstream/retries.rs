@@ -240,6 +240,18 @@ impl<'a> RetryLimits<'a> {
         Some(rule.backoff.mul_f32(1.0 + fastrand::f32() / 2.0))
     }
 
+    /// Prepares the last attempt's error for `wait-for-backend`. A request that got no response is
+    /// safe to send again if its method is idempotent, unless the route has turned retries off.
+    #[cold]
+    pub fn for_waiting(&self, error: UpstreamError, method: &Method) -> UpstreamError {
+        let has_retries = self.rule.is_some_and(|rule| rule.retries > 0)
+            || (self.tries != 1 && !self.ends_with_errors);
+        if error.retry == RetrySafety::IfIdempotent && method.is_idempotent() && has_retries {
+            return error.retry(RetrySafety::Safe);
+        }
+        error
+    }
+
     /// Returns the maximum number of attempts. With `tries` of 0, even a single endpoint gets a
     /// second attempt, because the first connection can be stale.
     pub fn limit(&self, cluster: &Cluster) -> usize {

@@ -1,8 +1,8 @@
 //! Queues requests while their backend restarts (`wait-for-backend`, ADR 115).
 //!
 //! Each backend has one queue. While the backend is down, one request leaves the queue every
-//! [`PROBE_INTERVAL`] for an ordinary attempt, and returns if that fails. When one has connected,
-//! the others follow.
+//! [`PROBE_INTERVAL`] for an ordinary attempt, and returns if that fails. When one has got
+//! through, the others follow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,8 @@ use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::upload_body::UploadBody;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest pause of a request whose connection was lost.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Requests return to a backend in batches, because all at once would overflow its accept queue.
 const BATCH: u64 = 32;
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -79,7 +81,7 @@ impl Upstream {
 
             // A request that times out in the queue is still sent if the backend has recovered.
             let may_try = tokio::select! {
-                turn = self.deadlines.timeout(remaining, self.take_turn(configured, &error)) => {
+                turn = self.deadlines.timeout(remaining, self.take_turn(configured, &error, elapsed)) => {
                     turn.is_ok() || self.seems_up(configured)
                 }
                 () = client_disconnects(body) => false,
@@ -113,12 +115,18 @@ impl Upstream {
 
     /// Waits for the request's turn in the backend's queue. Sleeping with the lock held paces the
     /// requests behind it.
-    async fn take_turn(&self, configured: &Cluster, error: &UpstreamError) {
+    async fn take_turn(&self, configured: &Cluster, error: &UpstreamError, elapsed: Duration) {
+        // A working backend may drop only this request, so its attempts get rarer.
+        if error.is_connection_lost() {
+            sleep((elapsed / 4).clamp(PROBE_INTERVAL, MAX_PAUSE)).await;
+        }
+
         let mut released = configured.outage.queue.lock().await;
 
-        // A broken connection is not recorded in its endpoint's health, so the endpoint would seem
-        // up.
-        if error.is_connection_lost() || !self.seems_up(configured) {
+        // A port forwarder accepts connections for a server that is down, so after a lost connection
+        // only a response shows that the server is back.
+        let awaits_response = error.is_connection_lost() && !configured.outage.is_over();
+        if awaits_response || !self.seems_up(configured) {
             sleep(PROBE_INTERVAL).await;
             return;
         }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 
 use portcullis_base::clock;
+use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_net::connections::{Evicted, OpenConnection};
 use portcullis_settings::Settings;
@@ -200,6 +201,15 @@ impl Worker {
         host: Option<&HostPattern>,
     ) {
         self.stats().handshakes_failed.count(error.cause(), host);
+
+        // The verifier has logged the certificate, but knows neither the host nor the client.
+        if let HandshakeCause::ClientCertificateInvalid | HandshakeCause::ClientCertificateUnknownCa =
+            error.cause()
+            && let Some(host) = host
+        {
+            let address = peer.ip().to_canonical();
+            tracing::info!(host = host.to_string(), %address, "handshake failed: client certificate rejected");
+        }
         if is_debug() {
             debug_log::failure(peer, sni, host, error);
         }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use http::HeaderName;
+use http::{HeaderName, HeaderValue};
 use portcullis_base::clock::Timestamp;
 use portcullis_snippets::request_text::RequestText;
 
@@ -141,6 +141,40 @@ impl AffinityToken {
 impl std::fmt::Display for AffinityToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:016x}{:08x}", self.key, self.tag)
+    }
+}
+
+/// The value of a session header. A backend may use the same header for its own session ID, as MCP
+/// servers do, so the client gets `TOKEN.ID`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionHeader<'a> {
+    /// The token, as [`Affinity::write`] returns it.
+    pub token: Option<&'a [u8]>,
+    pub of_backend: Option<&'a [u8]>,
+}
+
+impl<'a> SessionHeader<'a> {
+    /// Splits a client's value. If it does not start with a token, all of it is the backend's.
+    pub fn parse(value: &'a [u8]) -> Self {
+        let mut parts = value.splitn(2, |byte| *byte == b'.');
+        let is_token = |part: &&[u8]| {
+            let before_end = part.split(|byte| *byte == b'-').next();
+            before_end.and_then(AffinityToken::parse).is_some()
+        };
+        let token = parts.next().filter(is_token);
+        Self {
+            token,
+            of_backend: if token.is_some() {
+                parts.next()
+            } else {
+                Some(value)
+            },
+        }
+    }
+
+    pub fn value(self) -> Option<HeaderValue> {
+        let parts: Vec<_> = self.token.into_iter().chain(self.of_backend).collect();
+        HeaderValue::from_bytes(&parts.join(&b'.')).ok()
     }
 }
 
@@ -284,6 +318,15 @@ mod tests {
             if let Some(token) = AffinityToken::parse(&value) {
                 prop_assert_eq!(token.to_string().into_bytes(), value);
             }
+        }
+
+        #[test]
+        fn a_session_header_keeps_any_value_of_the_backend(key: u64, end in "(-[0-9]{1,10})?", own in "[!-~]{0,40}") {
+            let token = format!("{}{end}", AffinityToken { key, tag: 1 });
+            let header = SessionHeader { token: Some(token.as_bytes()), of_backend: Some(own.as_bytes()) };
+            let value = header.value().unwrap();
+            prop_assert_eq!(SessionHeader::parse(value.as_bytes()), header);
+            prop_assert_eq!(SessionHeader::parse(own.as_bytes()).value().unwrap(), &own);
         }
 
         #[test]

@@ -7,6 +7,7 @@ mod rendezvous;
 pub mod resolution;
 pub mod ring;
 mod rotation;
+mod terminating;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -133,6 +134,22 @@ impl ClusterMap {
         saved
     }
 
+    /// Exports the [tags](Cluster::tag) of the backends that have ever responded.
+    pub fn save_working(&self) -> BTreeSet<u32> {
+        let clusters = self.0.values();
+        let working = clusters.filter(|cluster| cluster.outage.has_worked());
+        working.map(|cluster| cluster.tag()).collect()
+    }
+
+    /// Records that the backends with these tags have responded to an earlier generation.
+    pub fn restore_working(&self, tags: &BTreeSet<u32>) {
+        for cluster in self.0.values() {
+            if tags.contains(&cluster.tag()) {
+                cluster.outage.end();
+            }
+        }
+    }
+
     /// Restores the state that the previous generation exported `age` ago.
     pub fn restore_state(&self, known: &[(u64, SavedHealth)], age: Duration) {
         let now = Moment::now();
@@ -182,6 +199,9 @@ pub struct Cluster {
     /// The ready endpoints or, if there are none, the terminating ones that still serve. Sorted. If
     /// it is empty, requests get 503.
     pub endpoints: Box<[Arc<Endpoint>]>,
+    /// The same backend with its terminating endpoints too, if some still serve alongside ready
+    /// ones. Only the sessions of those endpoints use it.
+    pub with_terminating: Option<Arc<Self>>,
     /// Why there is no endpoint, for error pages and logs.
     pub unavailable: Option<&'static str>,
     /// Endpoint IDs for session affinity, in the same order. Most backends never need them.
@@ -248,11 +268,13 @@ impl Cluster {
 
     /// Returns `endpoint` with its current health, or with a fresh health state if it is new.
     fn carry_over(&self, endpoint: Endpoint) -> (Arc<Endpoint>, Arc<EndpointHealth>) {
-        let position = self
-            .endpoints
-            .binary_search_by(|known| (**known).cmp(&endpoint));
-        if let Ok(at) = position {
-            return (self.endpoints[at].clone(), self.health[at].clone());
+        for version in [self].into_iter().chain(self.with_terminating.as_deref()) {
+            let position = version
+                .endpoints
+                .binary_search_by(|known| (**known).cmp(&endpoint));
+            if let Ok(at) = position {
+                return (version.endpoints[at].clone(), version.health[at].clone());
+            }
         }
 
         let health = match self.balancing.slow_start {
@@ -277,6 +299,7 @@ impl Cluster {
             key,
             resolution: is_named.then(Arc::default),
             endpoints,
+            with_terminating: None,
             unavailable,
             ids: OnceLock::new(),
             health,

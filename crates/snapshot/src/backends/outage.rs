@@ -1,4 +1,4 @@
-//! How long requests wait for a backend that accepts no connections (ADR 115).
+//! How long requests wait for a backend that is down (ADR 115).
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,8 +11,8 @@ use super::moment::Moment;
 /// With [`BackendWait::Auto`], an outage counts as a restart for this long.
 const RESTART: Duration = Duration::from_secs(5);
 
-const NEVER_CONNECTED: u64 = u64::MAX;
-const CONNECTED: u64 = u64::MAX - 1;
+const NEVER_WORKED: u64 = u64::MAX;
+const WORKING: u64 = u64::MAX - 1;
 
 /// The value of `wait-for-backend`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,12 +31,10 @@ impl BackendWait {
     /// Returns how much longer a request may wait after finding its backend down, `elapsed` after
     /// its first attempt.
     pub fn remaining(self, elapsed: Duration, outage: &BackendOutage, now: Moment) -> Duration {
-        match self {
-            Self::UpTo(limit) => limit.saturating_sub(elapsed),
-            Self::Auto => match outage.record(now) {
-                Some(age) => RESTART.saturating_sub(age.max(elapsed)),
-                None => Duration::ZERO,
-            },
+        match (self, outage.record(now)) {
+            (Self::UpTo(limit), _) => limit.saturating_sub(elapsed),
+            (Self::Auto, Some(age)) => RESTART.saturating_sub(age.max(elapsed)),
+            (Self::Auto, None) => Duration::ZERO,
         }
     }
 }
@@ -45,8 +43,8 @@ impl BackendWait {
 /// can replace all of them.
 #[derive(Debug)]
 pub struct BackendOutage {
-    /// The [`Moment`] at which the outage was noticed, or else [`CONNECTED`] or
-    /// [`NEVER_CONNECTED`].
+    /// The [`Moment`] at which the outage was noticed, or else [`WORKING`] or
+    /// [`NEVER_WORKED`].
     since: AtomicU64,
     /// Waiting requests from all workers take turns holding this lock. The value counts the
     /// requests that have left the queue.
@@ -56,19 +54,31 @@ pub struct BackendOutage {
 impl Default for BackendOutage {
     fn default() -> Self {
         Self {
-            since: AtomicU64::new(NEVER_CONNECTED),
+            since: AtomicU64::new(NEVER_WORKED),
             queue: Mutex::default(),
         }
     }
 }
 
 impl BackendOutage {
-    /// Records that an endpoint has accepted a connection.
+    /// Records that an endpoint has responded. A connection proves nothing, because a port
+    /// forwarder accepts one for a server that is down.
+    #[inline]
     pub fn end(&self) {
         // All workers read this cache line, so a healthy backend is written only once.
-        if self.since.load(Relaxed) != CONNECTED {
-            self.since.store(CONNECTED, Relaxed);
+        if !self.is_over() {
+            self.since.store(WORKING, Relaxed);
         }
+    }
+
+    /// Whether the backend has responded since a request last found it down.
+    #[inline]
+    pub fn is_over(&self) -> bool {
+        self.since.load(Relaxed) == WORKING
+    }
+
+    pub fn has_worked(&self) -> bool {
+        self.since.load(Relaxed) != NEVER_WORKED
     }
 
     /// Records that the backend is down, and returns how long that has been known. Returns `None`
@@ -77,10 +87,10 @@ impl BackendOutage {
         let millis = now.millis();
         match self
             .since
-            .compare_exchange(CONNECTED, millis, Relaxed, Relaxed)
+            .compare_exchange(WORKING, millis, Relaxed, Relaxed)
         {
             Ok(_) => Some(Duration::ZERO),
-            Err(NEVER_CONNECTED) => None,
+            Err(NEVER_WORKED) => None,
             Err(since) => Some(Duration::from_millis(millis.saturating_sub(since))),
         }
     }

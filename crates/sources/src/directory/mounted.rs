@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use tokio::sync::mpsc::{self, Sender};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::DirectorySource;
 use crate::Batch;
@@ -28,7 +28,7 @@ pub async fn run_with(
     let (sender, folder_batches) = mpsc::channel(1);
     let (listed, is_listed) = oneshot::channel();
     tokio::join!(
-        folders.run(Vec::new(), None, sender),
+        folders.run(Vec::new(), None, watch::channel(()).1, sender),
         forward(folder_batches, batches, listed),
         async {
             if is_listed.await.is_ok() {

@@ -56,7 +56,7 @@ impl Fixture {
             pem_namespace: "pem".into(),
             ca_reads_accounts: false,
         };
-        tokio::spawn(source.run(Vec::new(), None, sender));
+        tokio::spawn(source.run(Vec::new(), None, tokio::sync::watch::channel(()).1, sender));
         let mut fixture = Self {
             folder,
             batches,

@@ -33,9 +33,29 @@ pub struct CacheOptions {
     /// Whether cached objects may be served if the API server is unavailable. `false` while another
     /// generation serves, because its objects may be newer.
     pub restore: bool,
+    /// After a signal, the queued updates are the last ones that are written.
+    pub stop: watch::Receiver<()>,
 }
 
 type UpdateSender = mpsc::Sender<(Arc<str>, CacheUpdate)>;
+
+/// The writer's end of the queue.
+struct UpdateReceiver {
+    updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>,
+    stop: watch::Receiver<()>,
+}
+
+impl UpdateReceiver {
+    /// Returns the next update, or `None` if there will be no more. It is safe to cancel.
+    async fn recv(&mut self) -> Option<(Arc<str>, CacheUpdate)> {
+        tokio::select! {
+            biased;
+            Ok(()) = self.stop.changed() => self.updates.close(),
+            update = self.updates.recv() => return update,
+        }
+        self.updates.recv().await
+    }
+}
 
 /// How often each partition has lost files.
 type LossCounts = HashMap<Arc<str>, u64>;
@@ -85,7 +105,8 @@ impl CacheLosses {
 }
 
 impl CacheHandle {
-    /// Spawns the task on the local runtime. It flushes and exits when the last handle is dropped.
+    /// Spawns the task on the local runtime. It flushes and exits when it is stopped, or the last
+    /// handle is dropped.
     pub fn start(cache_options: &CacheOptions, server: &str) -> Self {
         let cache = ObjectCache::new(cache_options.folder.clone(), server.to_owned());
         let (updates, written) = mpsc::channel(QUEUE_LENGTH);
@@ -95,7 +116,11 @@ impl CacheHandle {
             partitions: HashMap::new(),
             loss_counts,
         };
-        spawn_local(write_updates(writer, written));
+        let receiver = UpdateReceiver {
+            updates: written,
+            stop: cache_options.stop.clone(),
+        };
+        spawn_local(write_updates(writer, receiver));
 
         Self {
             cache,
@@ -197,7 +222,7 @@ impl TargetCache {
     }
 
     async fn update(&self, update: CacheUpdate) {
-        // The task ends only when the process does.
+        // This fails once the task is stopped.
         let _ = self
             .cache_handle
             .updates
@@ -207,15 +232,11 @@ impl TargetCache {
 }
 
 /// Writes batches of updates on a blocking thread, and repairs the cache at intervals.
-async fn write_updates(
-    mut writer: CacheWriter,
-    mut updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>,
-) {
+async fn write_updates(mut writer: CacheWriter, mut updates: UpdateReceiver) {
     let mut next_repair = Instant::now() + REPAIR_INTERVAL;
     loop {
         let batch = match timeout_at(next_repair, updates.recv()).await {
             Ok(Some(first)) => collect_batch(first, &mut updates).await,
-            // All senders are dropped, so no further updates can come.
             Ok(None) => return,
             // The timeout means that only the repair is due.
             Err(_) => Vec::new(),
@@ -243,7 +264,7 @@ async fn write_updates(
 
 async fn collect_batch(
     first: (Arc<str>, CacheUpdate),
-    updates: &mut mpsc::Receiver<(Arc<str>, CacheUpdate)>,
+    updates: &mut UpdateReceiver,
 ) -> Vec<(Arc<str>, CacheUpdate)> {
     let until = Instant::now() + PAUSE;
     let mut bytes = size(&first.1);

@@ -55,9 +55,9 @@ pub fn balancing(
         &mut problems,
     );
 
-    // `compile` fills in `shared`, `hints` and `dual_stack`, which come from Ingresses and
-    // EndpointSlices.
+    // `compile` fills in the options that come from Ingresses, EndpointSlices and the Service's spec.
     let balancing = Balancing {
+        by_client_address: false,
         shared: None,
         ejects: ejects.unwrap_or(settings.eject_endpoints),
         slow_start,

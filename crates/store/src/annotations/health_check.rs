@@ -161,6 +161,7 @@ mod tests {
             ports: Vec::new(),
             is_node_local: false,
             selects_pods: true,
+            has_client_affinity: false,
         };
         let settings = Settings {
             source,

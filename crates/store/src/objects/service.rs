@@ -25,6 +25,8 @@ pub struct Service {
     pub is_node_local: bool,
     /// The Service has a selector, so Kubernetes lists its ready pods as endpoints.
     pub selects_pods: bool,
+    /// `sessionAffinity: ClientIP`: a client address keeps its endpoint.
+    pub has_client_affinity: bool,
 }
 
 /// Whether a Service has endpoints or is an alias for an external name.
@@ -68,6 +70,7 @@ impl DecodeObject for Service {
                 ports: Vec::new(),
                 is_node_local: false,
                 selects_pods: false,
+                has_client_affinity: false,
             });
         };
 
@@ -97,6 +100,7 @@ impl DecodeObject for Service {
             ports,
             is_node_local: spec.element().get_str("internalTrafficPolicy") == Some("Local"),
             selects_pods,
+            has_client_affinity: spec.element().get_str("sessionAffinity") == Some("ClientIP"),
         })
     }
 }

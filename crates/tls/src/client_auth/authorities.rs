@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -256,18 +257,25 @@ impl ClientAuthorities {
             .min()
     }
 
-    /// Verifies a client certificate chain against these CAs, then against each alternative until
-    /// one accepts it. A host has alternatives if its routes trust different CAs, because the
-    /// handshake happens before the path is known.
+    /// Verifies a client certificate chain.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> ChainVerification {
         // A rejection is cached for the rest of the connection, so it has no end time.
-        let rejected = |refusal: ChainRefusal| ChainVerification {
-            trust: ChainTrust::Bad(refusal.error),
-            until: Timestamp::MAX,
-        };
-        let Some((leaf, above)) = chain.split_first() else {
-            return rejected(ChainRefusal::unreadable());
-        };
+        self.validate(chain, now)
+            .unwrap_or_else(|refusal| ChainVerification {
+                trust: ChainTrust::Bad(refusal.error),
+                until: Timestamp::MAX,
+            })
+    }
+
+    /// Validates a chain against these CAs, then against each alternative until one accepts it. A
+    /// host has alternatives if its routes trust different CAs, because the handshake happens before
+    /// the path is known.
+    pub(super) fn validate(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: Timestamp,
+    ) -> Result<ChainVerification, ChainRefusal> {
+        let (leaf, above) = chain.split_first().ok_or_else(ChainRefusal::unreadable)?;
 
         let mut result = self.trust.validate(leaf, above, PeerRole::Client, now);
         for other in &self.alternatives {
@@ -280,18 +288,12 @@ impl ClientAuthorities {
             }
         }
 
-        match result {
-            Ok(path) => ChainVerification {
-                trust: ChainTrust::Good {
-                    intermediates: path.intermediates,
-                },
-                until: path.until,
+        result.map(|path| ChainVerification {
+            trust: ChainTrust::Good {
+                intermediates: path.intermediates,
             },
-            Err(refusal) => {
-                log(&refusal, leaf);
-                rejected(refusal)
-            }
-        }
+            until: path.until,
+        })
     }
 }
 
@@ -306,9 +308,17 @@ fn within_limit(hints: Vec<DistinguishedName>) -> Vec<DistinguishedName> {
     hints
 }
 
-pub(super) fn log(refusal: &ChainRefusal, leaf: &CertificateDer<'_>) {
+/// Logs a rejected certificate. `host` and `address` are known if the client has sent a request.
+pub(super) fn log(
+    refusal: &ChainRefusal,
+    leaf: &CertificateDer<'_>,
+    host: Option<&str>,
+    address: Option<IpAddr>,
+) {
     let reason = refusal.error.verify_header().trim_start_matches("FAILED:");
     tracing::info!(
+        host,
+        address = address.map(tracing::field::display),
         reason,
         client = %ChainRefusal::about(refusal.error, leaf).certificate,
         cause = %refusal,

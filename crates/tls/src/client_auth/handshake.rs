@@ -7,8 +7,9 @@ use std::sync::Arc;
 use portcullis_base::clock::Timestamp;
 use rustls::server::ProducesTickets;
 use rustls::{CertificateError, DistinguishedName, Error};
+use rustls_pki_types::CertificateDer;
 
-use super::{ChainError, ChainTrust, ChainVerification, ClientAuthorities};
+use super::{ChainError, ChainTrust, ChainVerification, ClientAuthorities, authorities};
 use crate::peer_verifier::{ExpectedClient, ExpectedPeer, PresentedChain};
 use crate::tickets::Tickets;
 
@@ -46,14 +47,23 @@ pub fn continue_verification<T>(
 pub struct AnyClient(pub Arc<ClientAuthorities>);
 
 impl AnyClient {
-    fn verify(&self, PresentedChain { leaf, above, now }: &PresentedChain<'_>) -> ChainTrust {
-        let chain: Vec<_> = [*leaf].into_iter().chain(*above).cloned().collect();
-        let verification = self.0.verify(&chain, Timestamp::from(*now));
+    fn verify(&self, chain: &PresentedChain<'_>) -> ChainTrust {
+        let verification = self
+            .0
+            .verify(&leaf_first(chain), Timestamp::from(chain.now));
         // This fails outside `with_verification`, in which case the first request verifies the
         // certificate.
         let _ = VERIFICATION.try_with(|current| current.set(Some(verification)));
         verification.trust
     }
+}
+
+fn leaf_first<'a>(chain: &PresentedChain<'a>) -> Vec<CertificateDer<'a>> {
+    [chain.leaf]
+        .into_iter()
+        .chain(chain.above)
+        .cloned()
+        .collect()
 }
 
 impl ExpectedPeer for AnyClient {
@@ -75,7 +85,16 @@ pub struct ValidClient(pub AnyClient);
 
 impl ExpectedPeer for ValidClient {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
-        match self.0.verify(chain) {
+        let trust = self.0.verify(chain);
+
+        // No request follows that could log the rejection.
+        if let ChainTrust::Bad(_) = trust
+            && let Err(refusal) = self.0.0.validate(&leaf_first(chain), chain.now.into())
+        {
+            authorities::log(&refusal, chain.leaf, None, None);
+        }
+
+        match trust {
             ChainTrust::Good { .. } => Ok(()),
             ChainTrust::Bad(fault) if fault.is_unknown_authority() => {
                 Err(CertificateError::UnknownIssuer.into())

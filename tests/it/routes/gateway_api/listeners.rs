@@ -91,6 +91,11 @@ fn client_validation_applies_to_handshakes_and_open_connections() {
         [&foreign, &expired].map(|pair| status(&mut connect(&gateway, pair))),
         [None; 2]
     );
+    eventually("the log names the client", || {
+        let log = gateway.log();
+        let mut lines = log.lines();
+        lines.any(|line| line.contains("certificate rejected") && line.contains("=127.0.0.1"))
+    });
     let mut valid = connect(&gateway, &good);
     assert_eq!(status(&mut valid), Some(200));
 

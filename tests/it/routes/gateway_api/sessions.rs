@@ -157,3 +157,40 @@ fn session_persistence_keeps_the_endpoint_by_cookie_or_header() {
         ["UnsupportedValue: the cookie name is invalid; the rule has no sessions"]
     );
 }
+
+#[test]
+fn a_session_header_keeps_the_backends_own_session_id() {
+    // Like an MCP server, each backend issues an ID and expects it back.
+    let [one, two] = ["one.1", "two.2"].map(|id| {
+        Backend::on_request(move |request, wire| {
+            let (status, field) = match request.field("mcp-session-id") {
+                Some(sent) if sent != id => (404, String::new()),
+                Some(_) if request.target == "/quiet" => (200, String::new()),
+                _ => (200, format!("Mcp-Session-Id: {id}\r\n")),
+            };
+            _ = wire.send(format!(
+                "HTTP/1.1 {status} X\r\n{field}Content-Length: 0\r\n\r\n"
+            ));
+            After::KeepAlive
+        })
+    });
+    let rule = "{backendRefs: [{name: both, port: 80}], \
+                sessionPersistence: {type: Header, header: {name: Mcp-Session-Id}, absoluteTimeout: 1h}}";
+    let gateway = setup(&one)
+        .service("both", &[one.address(), two.address()])
+        .manifest(http_route("web", rule))
+        .start();
+
+    let client = &mut gateway.client();
+    for _ in 0..10 {
+        let first = client.get("a.example", "/");
+        let id = first.field("mcp-session-id").unwrap();
+        assert!(id.ends_with(".one.1") || id.ends_with(".two.2"), "{id}");
+        for (path, expected) in [("/", Some(id)), ("/quiet", None)] {
+            let next = client.ask(format!(
+                "GET {path} HTTP/1.1\r\nHost: a.example\r\nMcp-Session-Id: {id}\r\n\r\n"
+            ));
+            assert_eq!((next.status, next.field("mcp-session-id")), (200, expected));
+        }
+    }
+}

@@ -80,6 +80,7 @@ fn revoked_intermediate_is_reported_and_its_clients_logged() {
     assert_eq!(edge.reasons(), ["CaUnusable"]);
     let expected = [
         "client certificate failed verification",
+        &format!("host=\"{A}\" address=127.0.0.1"),
         "CN=ann",
         "CN=issuing",
         "(serial 2a) is revoked",

@@ -25,6 +25,24 @@ const MAX_CLUSTER_IPS: usize = 2;
 /// The maximum number of Service ports that one message lists.
 const MAX_SHOWN_PORTS: usize = 10;
 
+/// A backend's endpoints, sorted.
+#[derive(Default)]
+pub(super) struct BackendEndpoints {
+    /// The ready endpoints or, if there are none, the terminating ones that still serve.
+    pub active: Vec<Endpoint>,
+    /// The ready endpoints and the terminating ones that still serve, if there are both kinds.
+    pub with_terminating: Option<Vec<Endpoint>>,
+}
+
+impl From<Vec<Endpoint>> for BackendEndpoints {
+    fn from(active: Vec<Endpoint>) -> Self {
+        Self {
+            active,
+            with_terminating: None,
+        }
+    }
+}
+
 /// Finds the endpoints of a backend. The result is never empty; an error explains why there is no
 /// endpoint.
 pub(super) fn find_endpoints(
@@ -32,7 +50,7 @@ pub(super) fn find_endpoints(
     settings: &Settings,
     key: &ClusterKey,
     protocol: PortProtocol,
-) -> Result<Vec<Endpoint>, BackendProblem> {
+) -> Result<BackendEndpoints, BackendProblem> {
     let Some(service) = store.service(&key.service) else {
         return Err(service_not_found(&key.service, settings));
     };
@@ -41,7 +59,7 @@ pub(super) fn find_endpoints(
     };
     if let ServiceKind::ExternalName(target) = &service.kind {
         let endpoint = external_endpoint(&key.service, target, port, protocol, settings)?;
-        return Ok(vec![endpoint]);
+        return Ok(vec![endpoint].into());
     }
 
     // With `service-upstream`, the cluster IPs are the endpoints. A headless Service has none, so
@@ -58,13 +76,13 @@ pub(super) fn find_endpoints(
             .collect();
         cluster_ips.sort();
         if !cluster_ips.is_empty() {
-            return Ok(cluster_ips);
+            return Ok(cluster_ips.into());
         }
     }
 
     check_size(store, service, &port)?;
     let found = addresses(store.endpoint_slices_of(&key.service), &port, settings);
-    if found.is_empty() {
+    if found.active.is_empty() {
         let detail = no_endpoints(store, &key.service, &port, settings);
         return Err(BackendProblem {
             finding: Finding::warning(Reason::NoEndpoints, detail)
@@ -73,7 +91,7 @@ pub(super) fn find_endpoints(
             unavailable: "the Service has no ready endpoint",
         });
     }
-    Ok(found.into_iter().map(Endpoint::Address).collect())
+    Ok(found)
 }
 
 /// Returns the only endpoint of an ExternalName Service, if the gateway may connect to `target`.
@@ -296,13 +314,13 @@ fn too_many_endpoints(service: &ObjectName, port: &BackendPort, limit: usize) ->
     )
 }
 
-/// Returns the ready endpoints or, if there are none, the terminating ones that are still serving.
-/// The result is sorted and deduplicated, because several slices may list the same endpoint.
+/// Returns the endpoints that serve. They are deduplicated, because several slices may list the
+/// same endpoint.
 fn addresses<'a>(
     slices: impl Iterator<Item = &'a Arc<EndpointSlice>>,
     port: &BackendPort,
     settings: &Settings,
-) -> Vec<SocketAddr> {
+) -> BackendEndpoints {
     let mut ready = Vec::new();
     let mut terminating = Vec::new();
     for slice in slices {
@@ -325,10 +343,20 @@ fn addresses<'a>(
         }
     }
 
-    let mut all = if ready.is_empty() { terminating } else { ready };
-    all.sort();
-    all.dedup();
-    all
+    if ready.is_empty() {
+        return sorted(terminating).into();
+    }
+    let has_terminating = !terminating.is_empty();
+    BackendEndpoints {
+        with_terminating: has_terminating.then(|| sorted([&*ready, &terminating].concat())),
+        active: sorted(ready),
+    }
+}
+
+fn sorted(mut addresses: Vec<SocketAddr>) -> Vec<Endpoint> {
+    addresses.sort();
+    addresses.dedup();
+    addresses.into_iter().map(Endpoint::Address).collect()
 }
 
 /// Returns the container ports for a Service port. A slice lists them under the Service port's

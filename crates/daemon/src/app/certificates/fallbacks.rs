@@ -82,8 +82,8 @@ impl Fallbacks {
         }
     }
 
-    /// Stops sharing fallbacks. A draining generation no longer watches objects, so it would store
-    /// holds that have ended.
+    /// Stops sharing fallbacks. A draining generation no longer tracks its holds, so it would store
+    /// ones that have ended.
     pub fn stop(&mut self) {
         self.cluster = None;
     }

@@ -23,6 +23,7 @@ use portcullis_sources::Batch;
 use portcullis_store::Event;
 use portcullis_tls::client::ClientTls;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
 use super::ocsp_metrics::OcspMetrics;
 
@@ -41,6 +42,7 @@ pub struct Stapler {
     updates: mpsc::UnboundedSender<StaplerUpdate>,
     /// The receiver for `updates`. `None` once the task has started.
     inbox: Option<mpsc::UnboundedReceiver<StaplerUpdate>>,
+    task: Option<JoinHandle<()>>,
 }
 
 impl Stapler {
@@ -58,6 +60,7 @@ impl Stapler {
             metrics: OcspMetrics::default(),
             updates,
             inbox: Some(inbox),
+            task: None,
         }
     }
 
@@ -94,8 +97,21 @@ impl Stapler {
         let (outbox, events) = mpsc::channel(EVENTS);
         let cache = self.cache.clone();
         let settings = self.settings.clone();
-        tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
+        self.task = Some(tokio::task::spawn_local(run(
+            environment,
+            cache,
+            settings,
+            inbox,
+            outbox,
+        )));
         tokio::task::spawn_local(collect_batches(events, batches));
+    }
+
+    /// Ends the requests to responders, and the writes to the on-disk cache.
+    pub fn stop(&self) {
+        if let Some(task) = &self.task {
+            task.abort();
+        }
     }
 
     pub fn follow(&self, demand: &StatusDemand) {

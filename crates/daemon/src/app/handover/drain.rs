@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use portcullis_net::drain::Closing;
-use tokio::time::Instant;
+use tokio::time::{Instant, interval};
 
 use super::lingering::{LONG_REQUEST, LingerStep, Lingering};
 use crate::app::Control;
-use crate::app::ports::webhook;
 use crate::supervisor::messages::FromGeneration;
 
 /// How often a draining generation reports its number of open connections to the supervisor.
@@ -50,7 +49,8 @@ impl Control {
         step != LingerStep::Close
     }
 
-    /// Drains the connections. The supervisor enforces the timeout.
+    /// Drains the connections, while their requests still get new endpoints and lose removed
+    /// credentials. The supervisor enforces the timeout.
     pub(crate) async fn drain(&mut self, closing: Closing) {
         tracing::info!(
             generation = self.handover.generation,
@@ -58,10 +58,9 @@ impl Control {
         );
         self.handover.draining = true;
 
-        // Nothing is compiled from here on, and the next generation writes the on-disk cache.
-        if let Some(source) = self.inputs.source_task.take() {
-            source.abort();
-        }
+        // The stored state belongs to the next generation from here on.
+        self.inputs.stop_caching.send_replace(());
+        self.certificates.stapler.stop();
         self.certificates.fallbacks.stop();
 
         // `Closing::All` means that no generation follows. Unless `share-ports` is set, this
@@ -75,26 +74,35 @@ impl Control {
             self.reporting.admin.stop();
         }
 
-        let stats = self.workers.stats.clone();
-        let link = self.handover.link.clone();
         let mut stopped = std::pin::pin!(self.stop_all(closing));
-
-        // The supervisor shows the number of open connections in its status until the drain ends.
+        let mut reports = interval(DRAIN_REPORT);
         loop {
-            let connections = stats.iter().map(|worker| worker.connections.get()).sum();
-            link.send(&FromGeneration::Draining { connections });
-
-            if tokio::time::timeout(DRAIN_REPORT, &mut stopped)
-                .await
-                .is_ok()
-            {
-                return;
+            tokio::select! {
+                () = &mut stopped => break,
+                _ = reports.tick() => self.report_connections(),
+                Some(batch) = self.inputs.batches.recv() => self.publish_while_draining(batch),
+                Some(review) = self.ports.webhook.next() => {
+                    self.ports.webhook.review(review, &mut self.config, &self.settings);
+                }
             }
         }
+
+        self.report_connections();
+        self.reporting.admin.drain().await;
     }
 
-    /// Stops the workers and the background tasks, and then the admin port.
-    async fn stop_all(&mut self, closing: Closing) {
+    /// Reports the number of open connections, which the supervisor shows in its status.
+    fn report_connections(&self) {
+        let workers = self.workers.stats.iter();
+        let connections = workers.map(|worker| worker.connections.get()).sum();
+        self.handover
+            .link
+            .send(&FromGeneration::Draining { connections });
+    }
+
+    /// Stops the workers and the background tasks that write. The result completes when all have
+    /// ended.
+    fn stop_all(&mut self, closing: Closing) -> impl Future<Output = ()> + use<> {
         // If all ports close, no generation follows. Only then may the Ingress status be cleared.
         let is_last_generation = closing == Closing::All;
 
@@ -112,24 +120,24 @@ impl Control {
             .saturating_sub(lingered);
 
         let issuers = std::mem::take(&mut self.certificates.issuers);
-        let reviews = self
-            .ports
-            .webhook
-            .drain(|review| webhook::answer(review, &mut self.config, &self.settings));
-        let ca = async {
-            if let Some(ca) = self.certificates.ca.take() {
+        let webhook = self.ports.webhook.drain();
+        let ca = self.certificates.ca.take();
+        let ca = async move {
+            if let Some(ca) = ca {
                 ca.end().await;
             }
         };
-        let cluster = async {
-            if let Some(cluster) = self.cluster.take() {
+        let cluster = self.cluster.take();
+        let cluster = async move {
+            if let Some(cluster) = cluster {
                 cluster.outbox.end(is_last_generation).await;
             }
         };
         let workers = self.workers.drain(closing, time_left);
 
         // They stop in parallel, so that an unresponsive API server does not delay the workers.
-        tokio::join!(reviews, ca, cluster, issuers.stop(), workers);
-        self.reporting.admin.drain().await;
+        async move {
+            tokio::join!(webhook, ca, cluster, issuers.stop(), workers);
+        }
     }
 }

@@ -5,7 +5,7 @@
 //! The supervisor stores it and passes it to the next generation. It is sent when another
 //! generation starts and when that one is ready, and every [`INTERVAL`] in case this one crashes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +41,8 @@ struct TrafficState {
     at: u64,
     /// The health of endpoints, by their ID.
     endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
+    /// The tags of the backends that have responded, for `wait-for-backend: auto`.
+    working_backends: BTreeSet<u32>,
     addresses: SavedAddresses,
     limits: Option<limiter::SavedLimits>,
     passwords: SecretText,
@@ -81,6 +83,7 @@ impl Control {
         let mut traffic_state = TrafficState {
             at: unix_millis(),
             endpoints: self.workers.shared.load().clusters.save_state(),
+            working_backends: self.workers.shared.load().clusters.save_working(),
             addresses: self.workers.last_addresses.save_state(),
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
             passwords: self.workers.password_cache.save_state(),
@@ -122,11 +125,9 @@ impl Control {
         // Endpoint ejections and rate limit windows have kept running since the state was saved.
         let age = Duration::from_millis(unix_millis().saturating_sub(saved.at));
         let workers = &mut self.workers;
-        workers
-            .shared
-            .load()
-            .clusters
-            .restore_state(&saved.endpoints, age);
+        let snapshot = workers.shared.load();
+        snapshot.clusters.restore_state(&saved.endpoints, age);
+        snapshot.clusters.restore_working(&saved.working_backends);
         if let Some(limits) = &saved.limits {
             workers.limiter = Arc::new(Limiter::restore_state(limits, age));
         }

@@ -75,17 +75,14 @@ impl Webhook {
         self.paused_until = Instant::now() + started.elapsed();
     }
 
-    /// Stops accepting connections, and passes reviews from the open ones to `answer` until they
-    /// have closed.
-    pub async fn drain(&mut self, mut answer: impl FnMut(ReviewRequest)) {
+    /// Stops accepting connections. The result completes when the open ones have closed, so their
+    /// reviews must be answered meanwhile.
+    pub fn drain(&mut self) -> impl Future<Output = ()> + use<> {
         self.stop.send_replace(true);
-        let Some(mut task) = self.task.take() else {
-            return;
-        };
-        loop {
-            tokio::select! {
-                _ = &mut task => return,
-                Some(review) = self.reviews.recv() => answer(review),
+        let task = self.task.take();
+        async move {
+            if let Some(task) = task {
+                let _ = task.await;
             }
         }
     }
@@ -134,7 +131,7 @@ impl Webhook {
 }
 
 /// Reviews an Ingress without changing the configuration.
-pub(crate) fn answer(review: ReviewRequest, config: &mut ConfigState, settings: &Arc<Settings>) {
+fn answer(review: ReviewRequest, config: &mut ConfigState, settings: &Arc<Settings>) {
     // The channel is closed if the request has timed out.
     if review.decision.is_closed() {
         return;

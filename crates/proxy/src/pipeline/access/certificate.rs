@@ -117,6 +117,10 @@ fn check_over_tls(
         // A rule with verification off must not read a certificate that another rule has requested.
         let presented = client.filter(|_| check.verify != VerifyClient::Off);
         let verdict = presented.map_or(ClientCertStatus::Ignored, |client| verify(client, check));
+        if let (Some(client), ClientCertStatus::Invalid(error)) = (presented, verdict) {
+            let address = view.request.visitor().address.client;
+            client.log_refusal(error, &check.authorities, view.request.host(), address);
+        }
 
         // The variables and the backend's fields can describe only one verdict, so the first
         // counts.
@@ -142,10 +146,7 @@ fn verify(client: &PresentedCertificate, check: &ClientCheck) -> ClientCertStatu
         ChainTrust::Good { intermediates } if intermediates <= check.depth => {
             ClientCertStatus::Valid
         }
-        ChainTrust::Good { .. } => {
-            client.log_refusal(ChainError::TooLong);
-            ClientCertStatus::Invalid(ChainError::TooLong)
-        }
+        ChainTrust::Good { .. } => ClientCertStatus::Invalid(ChainError::TooLong),
         ChainTrust::Bad(fault) => ClientCertStatus::Invalid(fault),
     }
 }

@@ -11,7 +11,7 @@ use http::header::USER_AGENT;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
 use portcullis_snapshot::backends::affinity::{
-    Affinity, AffinityMode, AffinityToken, SameSite, SessionCookie,
+    Affinity, AffinityMode, AffinityToken, SameSite, SessionCookie, SessionHeader,
 };
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::split::WeightedShare;
@@ -31,6 +31,8 @@ pub struct AffinitySession {
     change_on_failure: bool,
     /// The token in the client's cookie or header.
     client_token: Option<AffinityToken>,
+    /// The value of the session header, as the client sent it.
+    client_header: Option<HeaderValue>,
     /// Whether the cookie must identify the backend, because the route has a canary or weighted
     /// backends and sessions must stay with one.
     split: bool,
@@ -59,6 +61,10 @@ impl AffinitySession {
             mode: affinity.mode,
             change_on_failure: affinity.change_on_failure,
             client_token,
+            client_header: affinity
+                .header
+                .as_ref()
+                .and_then(|name| Some(headers.get(name)?.owned())),
             split: split || affinity.share.is_some(),
             share: affinity.share,
             key: Cell::new(client_token.map_or_else(new_key, |client_token| client_token.key)),
@@ -99,7 +105,9 @@ impl AffinitySession {
         }
 
         let failed = (0..cluster.endpoints.len()).any(&tried);
-        if failed && self.may_move(cluster) {
+        if (failed || self.ranks_terminating_first(cluster, self.key.get()))
+            && self.may_move(cluster)
+        {
             self.redraw_key(cluster, &tried);
         }
 
@@ -117,16 +125,39 @@ impl AffinitySession {
         Some(at)
     }
 
-    /// Changes the session key, so that the next request does not try the failed endpoint first.
+    /// Returns the endpoint that the client's session belongs to.
+    pub fn home(&self, cluster: &Cluster) -> Option<usize> {
+        if let Some(nginx) = &self.nginx {
+            return nginx.pinned_endpoint(cluster);
+        }
+
+        let key = self.client_token?.key;
+        match self.mode {
+            AffinityMode::Balanced => cluster.first_for(key, |_| true),
+            AffinityMode::Persistent => cluster.position_of(key),
+        }
+    }
+
+    /// Whether a balanced session with `key` would send its next request to a terminating endpoint.
+    fn ranks_terminating_first(&self, cluster: &Cluster, key: u64) -> bool {
+        self.mode == AffinityMode::Balanced
+            && cluster.is_terminating_session(|all| all.first_for(key, |_| true))
+    }
+
+    /// Changes the session key, so that the next request does not try a failed or terminating
+    /// endpoint first.
     fn redraw_key(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) {
         let all = cluster.endpoints.len();
         let untried = (0..all).filter(|at| !tried(*at)).count();
-        let draws = (DRAWS * all).checked_div(untried).unwrap_or(0);
+        let ranked = cluster.with_terminating.as_deref().unwrap_or(cluster);
+        let draws = (DRAWS * ranked.endpoints.len())
+            .checked_div(untried)
+            .unwrap_or(0);
 
         for _ in 0..draws.min(MAX_DRAWS) {
             let key = draw_key(self.share);
             let first = cluster.first_for(key, |_| true);
-            if first.is_some_and(|at| !tried(at)) {
+            if first.is_some_and(|at| !tried(at)) && !self.ranks_terminating_first(cluster, key) {
                 self.key.set(key);
                 return;
             }
@@ -187,6 +218,28 @@ impl AffinitySession {
             Some(_) => HeaderValue::from_bytes(value.as_bytes()).ok(),
             None => self.write(value, &affinity.cookie, path, SystemTime::now()),
         }
+    }
+
+    /// Returns the session header for a response that has a `new_token`, or the backend's own value
+    /// for that header. The client gets both in one value.
+    pub fn header_value(
+        &self,
+        new_token: Option<&[u8]>,
+        of_backend: Option<&[u8]>,
+    ) -> Option<HeaderValue> {
+        if new_token.is_none() && of_backend.is_none() {
+            return None;
+        }
+
+        let sent = self.client_header.as_ref();
+        let sent = sent.map_or_else(SessionHeader::default, |sent| {
+            SessionHeader::parse(sent.as_bytes())
+        });
+        let header = SessionHeader {
+            token: new_token.or(sent.token),
+            of_backend: of_backend.or(sent.of_backend),
+        };
+        header.value()
     }
 
     /// Builds the `Set-Cookie` line, with the attributes in the same order as ingress-nginx.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use http::header::SET_COOKIE;
 use http::{HeaderName, HeaderValue, StatusCode};
-use portcullis_base::fields::Fields;
+use portcullis_base::fields::{FieldValue, Fields};
 use portcullis_settings::choices::LoadBalance;
+use portcullis_snapshot::backends::affinity::SessionHeader;
 use portcullis_snapshot::backends::clusters::{Cluster, RouteClusters, hash, ring};
 use portcullis_snapshot::routing::fixed_response::FixedResponse;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
@@ -135,6 +136,21 @@ impl RequestDestination {
             _ => policy.balance,
         };
         self.by_load = LoadPreference::new(algorithm);
+
+        // The Service's affinity is a default for its routes. ingress-nginx ignores it.
+        if self.cluster.balancing.by_client_address && is_default && !policy.is_nginx {
+            let key = hash(&[&visitor.address.client.to_string()]);
+            self.hash
+                .get_or_insert_with(|| Box::new(RequestHash::Ranked { key, subset: 1 }));
+        }
+
+        if let Some(session) = &self.session
+            && let Some(all) = self
+                .cluster
+                .for_terminating_session(|all| session.home(all))
+        {
+            self.cluster = Handle::new(all.clone());
+        }
     }
 
     /// Hashes the value of `key` (`upstream-hash-by`). ingress-nginx routes use its ring, unless
@@ -207,13 +223,34 @@ impl RequestDestination {
         }
     }
 
-    /// Returns the response field with the session's token, if the client needs a new one.
-    pub fn session_field(&self) -> Option<Box<(HeaderName, HeaderValue)>> {
+    /// Removes the token from a session header that also carries the backend's own value.
+    #[inline(never)]
+    pub fn unwrap_session_header(&self, request: &mut Fields) {
+        if let Some(affinity) = &self.route.policy.affinity
+            && let Some(name) = &affinity.header
+            && let Some(sent) = request.get(name)
+            && let SessionHeader {
+                token: Some(_),
+                of_backend: Some(own),
+            } = SessionHeader::parse(sent.as_bytes())
+            && let Ok(own) = HeaderValue::from_bytes(own)
+        {
+            request.insert(name, own);
+        }
+    }
+
+    /// Returns the field with the session's token, if the backend's `response` needs one.
+    pub fn session_field(&self, response: &Fields) -> Option<Box<(HeaderName, HeaderValue)>> {
         let affinity = self.route.policy.affinity.as_ref()?;
         let session = self.session.as_ref()?;
-        let value = session.field_value(&self.cluster, affinity, &self.route.path)?;
-        let name = affinity.header.clone().unwrap_or(SET_COOKIE);
-        Some(Box::new((name, value)))
+        let new = session.field_value(&self.cluster, affinity, &self.route.path);
+        let Some(name) = &affinity.header else {
+            return Some(Box::new((SET_COOKIE, new?)));
+        };
+
+        let of_backend = response.get(name).map(FieldValue::as_bytes);
+        let value = session.header_value(new.as_ref().map(HeaderValue::as_bytes), of_backend)?;
+        Some(Box::new((name.clone(), value)))
     }
 }
 
@@ -262,6 +299,7 @@ pub fn choose(
         || policy.hash_by.is_some()
         || policy.balance != LoadBalance::RoundRobin
         || destination.cluster.balancing.shared.is_some()
+        || destination.cluster.balancing.by_client_address
     {
         destination.set_preferences(request, scripted, is_split);
     }

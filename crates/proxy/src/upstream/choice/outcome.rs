@@ -30,6 +30,7 @@ impl EndpointChoice<'_> {
         client: &ClientFields,
     ) {
         self.reached();
+        self.cluster.outage.end();
         let outcome = classify_response(response, protocol);
         let Some(health) = self.cluster.health(self.at) else {
             return;

@@ -19,6 +19,8 @@ pub struct Balancing {
     pub hints: Option<ZoneHints>,
     /// `None` unless a server has both an IPv4 and an IPv6 endpoint.
     pub dual_stack: Option<Box<DualStack>>,
+    /// The Service has `sessionAffinity: ClientIP`.
+    pub by_client_address: bool,
     /// Set only with the ingress-nginx controller class.
     pub shared: Option<Box<SharedByIngresses>>,
 }

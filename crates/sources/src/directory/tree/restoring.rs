@@ -40,6 +40,11 @@ impl Tree {
         }
     }
 
+    /// Finishes the pending writes to the on-disk cache, and makes no more.
+    pub fn close_cache(&mut self) {
+        self.cache = None;
+    }
+
     /// Applies the accepted version of a manifest that the first scan has found, if that is not
     /// `current`. Returns whether it is.
     pub(super) fn restore_earlier(

@@ -89,6 +89,7 @@ fn cache_options(folder: &TempDir, restore: bool) -> CacheOptions {
     CacheOptions {
         folder: folder.path().to_owned(),
         restore,
+        stop: tokio::sync::watch::channel(()).1,
     }
 }
 

@@ -109,8 +109,12 @@ impl NginxSession {
             AffinityMode::Balanced => {
                 // The hash of the key selects the endpoint, so keys are drawn until one fits.
                 let keys = std::iter::repeat_with(|| fastrand::u128(..)).take(MAX_DRAWS);
-                let home = |key| cluster.next_on_ring(ring::point(text(key).as_bytes()), |_| true);
-                let mut drawn = keys.filter_map(|key| Some((key, home(key)?)));
+                let home = |key, cluster: &Cluster| {
+                    cluster.next_on_ring(ring::point(text(key).as_bytes()), |_| true)
+                };
+                let mut drawn = keys
+                    .filter(|key| !cluster.is_terminating_session(|all| home(*key, all)))
+                    .filter_map(|key| Some((key, home(key, cluster)?)));
                 drawn
                     .find(|(_, at)| !tried(*at))
                     .or(Some((fastrand::u128(..), any)))
