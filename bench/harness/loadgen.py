@@ -27,6 +27,7 @@ class Load:
         "websocket",
         "http2",
         "grpc",
+        "grpc-web",
         "http3",
         "browser-http1",
         "browser-http2",

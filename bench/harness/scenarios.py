@@ -26,6 +26,7 @@ HTTP2 = Load("http2", 10, streams=10)
 HTTP3 = Load("http3", 10, streams=10)
 BROWSERS = cpu_of_each(Load("browser-http1", hosts=1000), Load("browser-http2", 10, streams=10, hosts=1000))
 GRPC = Site(backend="grpc")
+GRPC_WEB = Site(backend="grpc", grpc_web=True)
 PASSTHROUGH = Site(backend="tls")
 
 SCENARIOS = [
@@ -40,6 +41,7 @@ SCENARIOS = [
     Scenario("browser-no-log", ["without log: HTTP/1.1, µs", "HTTP/2, µs"], BROWSERS, Site(hosts=1000)),
     Scenario("grpc-unary", ["gRPC call, µs"], cpu(Load("grpc", 10, streams=10)), GRPC),
     Scenario("grpc-stream", ["gRPC message, µs"], cpu(Load("grpc", 10, streams=10, messages=100)), GRPC),
+    Scenario("grpc-web", ["gRPC-Web call, µs"], cpu(Load("grpc-web", 10, streams=10)), GRPC_WEB, "grpc-web"),
     Scenario("websocket", ["WebSocket message, µs"], cpu(Load("websocket"))),
     Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
     Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),

@@ -11,7 +11,7 @@ from . import certificates, system
 from .certificates import Certificate
 from .loadgen import ENDPOINTS
 
-Feature = Literal["mlkem", "http3", "passthrough", "rotation", "routes"]
+Feature = Literal["mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes"]
 Arguments = Sequence[str | Path]
 
 MAX_CONNECTIONS = min(60_000, system.OPEN_FILES)
@@ -28,6 +28,7 @@ class Site:
     backend: Literal["http", "grpc", "tls"] = "http"  # "tls" is pass-through
     endpoints: int = 1
     http3: bool = False
+    grpc_web: bool = False
     access_log: bool = False  # in the default format, to standard output, which is a file
     ip: str = "127.0.0.1"  # of the listener
     certificate: Certificate | None = None  # of the only host, in place of a generated one

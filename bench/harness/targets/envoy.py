@@ -31,7 +31,10 @@ def routes(prefix: str) -> Message:
     return {"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]}
 
 
-def connection_manager(codec: str, access_log: bool = False, rds: Message | None = None) -> Message:
+def connection_manager(
+    codec: str, access_log: bool = False, rds: Message | None = None, grpc_web: bool = False
+) -> Message:
+    filters = [extension("filters.http.grpc_web.v3.GrpcWeb")] if grpc_web else []
     return extension(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix="gateway",
@@ -39,13 +42,13 @@ def connection_manager(codec: str, access_log: bool = False, rds: Message | None
         generate_request_id=False,
         access_log=[extension("access_loggers.stream.v3.StdoutAccessLog")] if access_log else [],
         upgrade_configs=[{"upgrade_type": "websocket"}],
-        http_filters=[extension("filters.http.router.v3.Router", dynamic_stats=False)],
+        http_filters=[*filters, extension("filters.http.router.v3.Router", dynamic_stats=False)],
         **({"rds": rds} if rds else {"route_config": routes("/")}),
     )
 
 
 class Envoy(Target):
-    features = ("mlkem", "http3", "passthrough", "rotation", "routes")
+    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes")
 
     def configure(self) -> Arguments:
         listeners = [self.tcp_listener(), *([self.quic_listener()] if self.site.http3 else [])]
@@ -85,7 +88,7 @@ class Envoy(Target):
             source = {"path_config_source": {"path": str(self.write_routes(certificate.host, "/"))}}
             rds = {"route_config_name": certificate.host, "config_source": source}
         return {
-            "filters": [connection_manager("AUTO", self.site.access_log, rds)],
+            "filters": [connection_manager("AUTO", self.site.access_log, rds, self.site.grpc_web)],
             "transport_socket": extension("transport_sockets.tls.v3.DownstreamTlsContext", common_tls_context=tls),
         }
 

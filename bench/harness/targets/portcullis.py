@@ -16,7 +16,7 @@ ANNOTATIONS = {
 
 
 class Portcullis(Target):
-    features = ("mlkem", "http3", "passthrough", "rotation", "routes")
+    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes")
 
     def configure(self) -> Arguments:
         self.write_service()

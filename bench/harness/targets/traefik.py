@@ -7,7 +7,7 @@ from ..target import POOL_SIZE, Arguments, Target
 
 
 class Traefik(Target):
-    features = ("mlkem", "http3", "passthrough", "rotation")
+    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation")
     version_argument = "version"
 
     def configure(self) -> Arguments:
@@ -37,10 +37,13 @@ class Traefik(Target):
             scheme = "h2c" if self.site.backend == "grpc" else "http"
             servers = [{"url": f"{scheme}://{address}"} for address in self.endpoints]
         pairs = [{"certFile": str(c.chain), "keyFile": str(c.key)} for c in self.certificates]
+        used = {"middlewares": ["grpc-web"]} if self.site.grpc_web else {}
+        defined = {"middlewares": {"grpc-web": {"grpcWeb": {"allowOrigins": ["*"]}}}} if self.site.grpc_web else {}
         config = {
             "tcp" if passthrough else "http": {
-                "routers": {"all": {**router, "service": "service"}},
+                "routers": {"all": {**router, "service": "service", **used}},
                 "services": {"service": {"loadBalancer": {"servers": servers}}},
+                **defined,
             },
             # Without a default certificate, each change generates an RSA key.
             "tls": {"certificates": pairs, "stores": {"default": {"defaultCertificate": pairs[0]}}},

@@ -32,6 +32,14 @@ pub const FIELDS: [(&str, &str); 12] = [
     ("Accept-Language", "en-US,en;q=0.9,de;q=0.8"),
 ];
 
+/// The headers that differ when a script posts to its own origin.
+pub const FETCH_FIELDS: [(&str, &str); 4] = [
+    ("Accept", "*/*"),
+    ("Origin", "https://app.example.com"),
+    ("Sec-Fetch-Mode", "cors"),
+    ("Sec-Fetch-Dest", "empty"),
+];
+
 /// The cookies, 550 bytes in total.
 pub static COOKIES: LazyLock<String> = LazyLock::new(|| {
     format!(

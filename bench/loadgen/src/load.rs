@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::certificates::hostname;
 use crate::client::Client;
 use crate::client::grpc::Grpc;
+use crate::client::grpc_web::GrpcWeb;
 use crate::client::http1::{Handshakes, KeepAlive, Request};
 use crate::client::http2::Http2;
 use crate::client::http3::Http3;
@@ -27,6 +28,7 @@ use crate::schedule::Schedule;
 use crate::tally::Tally;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const GRPC_METHOD: &str = "/bench.Echo/Echo";
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -61,6 +63,8 @@ enum Operation {
     WebSocket,
     Http2,
     Grpc,
+    #[serde(rename = "grpc-web")]
+    GrpcWeb,
     Http3,
 }
 
@@ -121,10 +125,17 @@ pub async fn run(options: Options) -> Result<()> {
         }
         Operation::Grpc => {
             drive(&options, async || {
-                let connection = Http2::connect(&buffered("h2")?, host, "/bench.Echo/Echo").await?;
+                let connection = Http2::connect(&buffered("h2")?, host, GRPC_METHOD).await?;
                 Ok((0..options.streams)
                     .map(|_| Grpc::new(connection.clone(), options.messages))
                     .collect())
+            })
+            .await
+        }
+        Operation::GrpcWeb => {
+            drive(&options, async || {
+                let connection = Http2::of_script(&buffered("h2")?, host, GRPC_METHOD).await?;
+                Ok(vec![GrpcWeb(connection); options.streams])
             })
             .await
         }

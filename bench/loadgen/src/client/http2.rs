@@ -52,6 +52,17 @@ impl Http2 {
         })
     }
 
+    /// Connects a client that sends the headers of a `fetch` call in Chrome, without cookies.
+    pub async fn of_script(connector: &Connector, host: &str, path: &str) -> Result<Self> {
+        let mut client = Self::connect(connector, host, path).await?;
+        for (name, value) in browser::FIELDS.into_iter().chain(browser::FETCH_FIELDS) {
+            let name = HeaderName::try_from(name)?;
+            client.fields.insert(name, value.parse()?);
+        }
+        client.fields.remove("sec-fetch-user");
+        Ok(client)
+    }
+
     pub async fn send(
         &mut self,
         request: request::Builder,

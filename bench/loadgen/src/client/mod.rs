@@ -1,6 +1,7 @@
 //! One client for each protocol.
 
 pub mod grpc;
+pub mod grpc_web;
 pub mod http1;
 pub mod http2;
 pub mod http3;
