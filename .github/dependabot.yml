@@ -37,7 +37,7 @@ updates:
         patterns: ["*"]
 
   - package-ecosystem: npm
-    directory: /tests/page
+    directories: [/e2e/grpcweb, /tests/page]
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

@@ -11,7 +11,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const PATIENCE_MS = 90_000;
-const SETTINGS = "{ workers: 2, secret-grace-period: 1s, access-log: false, worker-shutdown-timeout: 1s }";
+const SETTINGS = { workers: 2, "secret-grace-period": "1s", "access-log": false, "worker-shutdown-timeout": "1s" };
 
 export class Gateway {
   folder = fs.mkdtempSync(path.join(tmpdir(), "portcullis-page-"));
@@ -19,7 +19,8 @@ export class Gateway {
   /** @type {import("node:child_process").ChildProcess | undefined} */
   #process;
 
-  constructor() {
+  constructor(settings = {}) {
+    this.settings = { ...SETTINGS, ...settings };
     fs.mkdirSync(path.join(this.folder, "site"));
   }
 
@@ -31,7 +32,7 @@ export class Gateway {
   async start(...more) {
     this.ports = { http: await reservePort(), https: await reservePort(), admin: await reservePort() };
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`);
-    fs.writeFileSync(path.join(this.folder, "settings.yaml"), SETTINGS);
+    fs.writeFileSync(path.join(this.folder, "settings.yaml"), JSON.stringify(this.settings));
     const flags = ["--manifests=site", "--settings=settings.yaml", "--bind-address=127.0.0.1"];
     const log = path.join(this.folder, "log");
     const program = path.resolve(process.env.PORTCULLIS ?? "../../target/debug/portcullis");

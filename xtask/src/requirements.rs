@@ -99,6 +99,10 @@ pub const CONFORMANCE_SUITE: Tool = Tool {
     script: "e2e/gatewayapi/build.sh",
     requires: GO,
 };
+pub const CONNECT_SUITE: Tool = Tool {
+    script: "e2e/grpcweb/build.sh",
+    requires: GO,
+};
 pub const CONTROL_PLANE: Tool = Tool {
     script: "e2e/tools/controlplane/build.sh",
     requires: MICROMAMBA,

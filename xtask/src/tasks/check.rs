@@ -75,6 +75,11 @@ pub fn menu() -> Menu {
             Plan::requiring(&[PYTHON]).line("e2e/apps/lint.sh"),
         )
         .choice(
+            "grpcweb",
+            "the suite of gRPC-Web",
+            Plan::requiring(&[NODE, NPM]).line("e2e/grpcweb/lint.sh"),
+        )
+        .choice(
             "node",
             "the suite on a Kubernetes node",
             Plan::requiring(&[GO, PYTHON]).line("e2e/node/lint.sh"),

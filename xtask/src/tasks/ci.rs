@@ -107,6 +107,11 @@ fn before_a_release() -> Menu {
             e2e::debug_build().then(e2e::gateway_api()),
         )
         .choice(
+            "grpcweb",
+            "gRPC-Web with Connect's conformance suite and in Chromium",
+            e2e::debug_build().then(e2e::grpc_web()),
+        )
+        .choice(
             "instructions",
             "the limits on instruction counts",
             bench::instructions(),

@@ -4,9 +4,10 @@
 use crate::menu::Menu;
 use crate::plan::Plan;
 use crate::requirements::{
-    APPS, BUSYBOX, CONFORMANCE_SUITE, CONTROL_PLANE, CURL, DEBIAN, DNSMASQ, DOCKER_COMPOSE, DPKG,
-    FAIL2BAN, FAKETIME, GDB, GIT, GO, HELM, IP, IPTABLES, JAVA, JQ, KNOT, KUBERNETES_NODE, NGINX,
-    NSPAWN, OPENSSL, PEBBLE, PODMAN, PYTHON, QEMU_ARM64, READELF, ROOT, RUNC, SETCAP,
+    APPS, BUSYBOX, CHROMIUM, CONFORMANCE_SUITE, CONNECT_SUITE, CONTROL_PLANE, CURL, DEBIAN,
+    DNSMASQ, DOCKER_COMPOSE, DPKG, FAIL2BAN, FAKETIME, GDB, GIT, GO, HELM, IP, IPTABLES, JAVA, JQ,
+    KNOT, KUBERNETES_NODE, NGINX, NODE, NPM, NSPAWN, OPENSSL, PEBBLE, PODMAN, PYTHON, QEMU_ARM64,
+    READELF, ROOT, RUNC, SETCAP,
 };
 
 /// Returns the choices for `cargo xtask e2e`.
@@ -26,6 +27,11 @@ pub fn menu() -> Menu {
             "gatewayapi",
             "the conformance suite of the Gateway API",
             built(gateway_api()),
+        )
+        .choice_with_args(
+            "grpcweb",
+            "gRPC-Web with Connect's conformance suite and in Chromium",
+            built(grpc_web()),
         )
         .choice_with_args(
             "image",
@@ -86,6 +92,12 @@ pub fn gateway_api() -> Plan {
     Plan::requiring(&[ROOT, IP, CURL, OPENSSL, PYTHON])
         .tools(&[CONTROL_PLANE, CONFORMANCE_SUITE])
         .line("e2e/gatewayapi/run.sh")
+}
+
+pub fn grpc_web() -> Plan {
+    Plan::requiring(&[NODE, NPM, CHROMIUM, OPENSSL])
+        .tools(&[CONNECT_SUITE])
+        .line("e2e/grpcweb/run.sh")
 }
 
 pub fn image() -> Plan {
