@@ -159,7 +159,7 @@ for (const [protocol, flags] of Object.entries(PROTOCOLS)) {
 
         test("an unreachable backend is a gRPC error", async () => {
           const { result } = await call("Down", "a");
-          assert.match(result.details, /backend/);
+          assert.equal(result.details, "upstream_connect_refused");
           assert.equal(result.code, status.UNAVAILABLE);
         });
       });
