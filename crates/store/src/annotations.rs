@@ -55,7 +55,7 @@ pub use balancing::balancing;
 pub use documentation::documentation;
 pub(crate) use external_auth::identity_field;
 pub use external_auth::{global_login, service_of_url};
-pub use health_check::{health_check, health_check_of_grpc};
+pub use health_check::{Readiness, health_check, health_check_of_grpc};
 use mistakes::ObjectAnnotations;
 pub use options::{AnnotationOptions, NGINX_PREFIX};
 use portcullis_base::diagnostics::{

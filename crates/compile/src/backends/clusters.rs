@@ -171,7 +171,13 @@ fn health_check(
     let Some(service) = store.service(&key.service) else {
         return (None, Vec::new());
     };
-    let (check, mut diagnostics) = annotations::health_check(service, settings);
+    let readiness = if service.selects_pods && settings.source.capabilities().readiness {
+        annotations::Readiness::OfPods
+    } else {
+        annotations::Readiness::Unknown
+    };
+    let (check, mut diagnostics) =
+        annotations::health_check(&key.service, &service.metadata.annotations, readiness);
 
     let port = find_port(service, &key.port, PortProtocol::Tcp);
     let (Some((path, interval)), Some(port)) = (check, port) else {

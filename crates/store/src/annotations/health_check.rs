@@ -1,16 +1,15 @@
 //! Active health checks. These annotations belong to Services, because several Ingresses can use
 //! the same endpoints.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::Settings;
 
 use super::readers;
 use super::service_row::{ServiceAnnotation, problem};
-use crate::objects::Service;
 
 const PATH: &str = "health-check-path";
 const INTERVAL: &str = "health-check-interval";
@@ -43,23 +42,27 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
     },
 ];
 
+/// Whether the source reports which endpoints of a Service are ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    OfPods,
+    Unknown,
+}
+
 /// Reads the path and the interval of a Service's health check, and reports annotations that are
 /// invalid or have no effect.
 pub fn health_check(
-    service: &Service,
-    settings: &Settings,
+    service: &ObjectName,
+    annotations: &BTreeMap<String, String>,
+    readiness: Readiness,
 ) -> (Option<(PathAndQuery, Duration)>, Vec<Diagnostic>) {
-    let has_readiness = service.selects_pods && settings.source.capabilities().readiness;
-    let annotations = &service.metadata.annotations;
-    let service = &service.metadata.name;
-
     let [path_row, interval_row] = &ROWS;
     let mut problems = Vec::new();
     let path = path_row.find(annotations);
     let interval = interval_row.find(annotations);
 
     // The kubelet already probes pods, and each replica would repeat its work.
-    if has_readiness {
+    if readiness == Readiness::OfPods {
         for (name, _) in [(PATH, path), (INTERVAL, interval)]
             .iter()
             .filter(|(_, value)| value.is_some())
@@ -136,38 +139,18 @@ pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_settings::choices::SourceKind;
-
     use super::*;
     use crate::annotations::OWN_PREFIX;
-    use crate::objects::{Metadata, ServiceKind};
 
     fn read(
         annotations: &[(&str, &str)],
-        source: SourceKind,
+        readiness: Readiness,
     ) -> (Option<(String, u64)>, Vec<&'static str>) {
         let with_prefix =
             |(name, value): &(&str, &str)| (format!("{OWN_PREFIX}/{name}"), value.to_string());
-        let service = Service {
-            metadata: Metadata {
-                name: ObjectName::new("shop", "web"),
-                created: None,
-                labels: Default::default(),
-                annotations: annotations.iter().map(with_prefix).collect(),
-            },
-            kind: ServiceKind::Cluster,
-            addresses: Vec::new(),
-            external: Vec::new(),
-            ports: Vec::new(),
-            is_node_local: false,
-            selects_pods: true,
-            has_client_affinity: false,
-        };
-        let settings = Settings {
-            source,
-            ..Settings::default()
-        };
-        let (check, problems) = health_check(&service, &settings);
+        let service = ObjectName::new("shop", "web");
+        let annotations = annotations.iter().map(with_prefix).collect();
+        let (check, problems) = health_check(&service, &annotations, readiness);
         let check = check.map(|(path, interval)| (path.to_string(), interval.as_secs()));
         (
             check,
@@ -197,15 +180,15 @@ mod tests {
             (&[(PATH, "")], None, &["InvalidAnnotation"]),
         ] {
             assert_eq!(
-                read(annotations, SourceKind::Directory),
+                read(annotations, Readiness::Unknown),
                 (check, problems.to_vec()),
                 "{annotations:?}"
             );
         }
         assert_eq!(
-            read(&[path, interval], SourceKind::Kubernetes),
+            read(&[path, interval], Readiness::OfPods),
             (None, vec!["UnsupportedAnnotation"; 2])
         );
-        assert_eq!(read(&[], SourceKind::Kubernetes), (None, vec![]));
+        assert_eq!(read(&[], Readiness::OfPods), (None, vec![]));
     }
 }
