@@ -17,15 +17,15 @@ import (
 // Highest counts for one operation. Lower them when the gateway becomes cheaper; explain in the commit why one rises.
 const (
 	limitHTTP1 = 32_900
-	limitHTTP2 = 26_800
+	limitHTTP2 = 27_100
 	// Client and backend speak HTTP/2, as for gRPC.
-	limitHTTP2Backend = 28_400
+	limitHTTP2Backend = 28_800
 	limitHandshake    = 1_128_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
 	limitBrowserHTTP1       = 47_100
 	limitBrowserHTTP1Logged = 49_300
 	limitBrowserHTTP2       = 37_100
-	limitBrowserHTTP2Logged = 39_700
+	limitBrowserHTTP2Logged = 40_200
 	// Each is about 6,000 above the same request to an open route, which is the row before.
 	limitToken   = 42_000
 	limitSession = 40_500

@@ -1,5 +1,7 @@
 //! The content types and status codes of gRPC and gRPC-Web.
 
+use std::time::Duration;
+
 use http::StatusCode;
 use http::header::ACCESS_CONTROL_REQUEST_HEADERS;
 
@@ -57,6 +59,21 @@ pub fn is_web_preflight(headers: &Fields) -> bool {
         .get_all(ACCESS_CONTROL_REQUEST_HEADERS)
         .flat_map(|line| line.as_bytes().split(|byte| *byte == b','))
         .any(|name| name.trim_ascii().eq_ignore_ascii_case(b"x-grpc-web"))
+}
+
+/// Reads the value of `grpc-timeout`: a number and a unit.
+pub fn parse_timeout(value: &[u8]) -> Option<Duration> {
+    let (unit, digits) = value.split_last()?;
+    let unit = match unit {
+        b'H' => Duration::from_hours(1),
+        b'M' => Duration::from_mins(1),
+        b'S' => Duration::from_secs(1),
+        b'm' => Duration::from_millis(1),
+        b'u' => Duration::from_micros(1),
+        b'n' => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(str::from_utf8(digits).ok()?.parse().ok()?)
 }
 
 /// The value of `grpc-status`.
@@ -142,6 +159,16 @@ mod tests {
         ] {
             let expected = expected.map(|(dialect, rest)| (dialect, rest.as_bytes()));
             assert_eq!(GrpcDialect::split(content_type.as_bytes()), expected);
+        }
+    }
+
+    #[test]
+    fn a_timeout_has_a_unit() {
+        for same in ["2M", "120S", "120000m", "120000000u"] {
+            assert_eq!(parse_timeout(same.as_bytes()), Some(Duration::from_mins(2)));
+        }
+        for invalid in ["", "5", "S", "-1S", "1s", "99999999999H"] {
+            assert_eq!(parse_timeout(invalid.as_bytes()), None, "{invalid}");
         }
     }
 

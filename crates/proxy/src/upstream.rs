@@ -269,7 +269,7 @@ impl Upstream {
         let mut live = match configured.name() {
             None => LiveCluster::Configured(configured),
             Some(_) => {
-                Box::pin(self.live_or_wait(configured, policy, stats, admit, started, &body))
+                Box::pin(self.live_or_wait(configured, policy, notes, admit, started, &body))
                     .await?
             }
         };
@@ -287,7 +287,7 @@ impl Upstream {
             let Some(mut choice) = tried.next(cluster, preference) else {
                 // The backend may be restarting, so the request waits if its route allows that.
                 let error = no_endpoint(cluster);
-                live = Box::pin(self.wait(configured, policy, stats, admit, started, &body, error))
+                live = Box::pin(self.wait(configured, policy, notes, admit, started, &body, error))
                     .await?;
                 continue;
             };
@@ -429,7 +429,7 @@ impl Upstream {
             // With no retry left, a request that is safe to send again may wait for its backend.
             // Mapping the error keeps it from being stored in the future.
             let wait = |error| {
-                Box::pin(self.wait(configured, policy, stats, admit, started, &body, error))
+                Box::pin(self.wait(configured, policy, notes, admit, started, &body, error))
             };
             let delay = match retry.map_err(wait) {
                 Ok(delay) => delay,

@@ -118,6 +118,18 @@ async fn only_the_faults_of_a_server_count_as_errors() {
     assert!(logged(&gateway, "/watch").contains(" grpc_status=1 "));
     assert_eq!((requests(200), calls(1)), (before + 1, 1));
 
+    // One that gives up at its deadline has got no answer in time.
+    let before = (requests(504), calls(4));
+    let mut head = request("/hang", "application/grpc");
+    head.headers_mut()
+        .insert("grpc-timeout", "50m".parse().unwrap());
+    let (response, upload) = client.begin(head, true).await.unwrap();
+    let response = response.await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    drop((response, upload));
+    assert!(logged(&gateway, "/hang").contains(" grpc_status=4 "));
+    assert_eq!((requests(504), calls(4)), (before.0 + 1, before.1 + 1));
+
     // gRPC-Web calls count too, and other requests do not.
     let web = request("/trailers/15", "application/grpc-web");
     client.ask(web, "", None).await.unwrap();

@@ -16,7 +16,7 @@ pub fn describe(cause: HostErrorCause) -> &'static str {
 
 fn describe_call(fault: GrpcStatus) -> &'static str {
     match fault {
-        GrpcStatus::DEADLINE_EXCEEDED => "The backend ended a gRPC call with DEADLINE_EXCEEDED.",
+        GrpcStatus::DEADLINE_EXCEEDED => "A gRPC call ended with DEADLINE_EXCEEDED.",
         GrpcStatus::UNIMPLEMENTED => "The backend ended a gRPC call with UNIMPLEMENTED.",
         GrpcStatus::INTERNAL => "The backend ended a gRPC call with INTERNAL.",
         GrpcStatus::UNAVAILABLE => "The backend ended a gRPC call with UNAVAILABLE.",

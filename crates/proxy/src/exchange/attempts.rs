@@ -18,12 +18,15 @@ pub struct AttemptNotes {
     failures: RefCell<Option<Box<Failures>>>,
 }
 
+/// What a request has noted, if anything has failed.
 #[derive(Default)]
-struct Failures {
+pub(super) struct Failures {
     /// The last failure, until another attempt follows. Otherwise it is the request's result.
     last: Option<RetriedAttempt>,
-    retried: Vec<RetriedAttempt>,
-    retries: u64,
+    pub retried: Vec<RetriedAttempt>,
+    pub retries: u64,
+    /// Why the request waits for its backend, or else empty.
+    pub wait: &'static str,
 }
 
 impl AttemptNotes {
@@ -64,10 +67,15 @@ impl AttemptNotes {
         }
     }
 
-    /// Returns the attempts to log and the number of retries, if any attempt has failed.
+    /// Notes why the request waits for its backend, in case its client gives up. An empty reason
+    /// ends the wait.
+    #[cold]
+    pub fn set_wait(&self, reason: &'static str) {
+        self.failures.borrow_mut().get_or_insert_default().wait = reason;
+    }
+
     #[inline]
-    pub(super) fn take_retried(&mut self) -> Option<(Vec<RetriedAttempt>, u64)> {
-        let failures = self.failures.get_mut().take()?;
-        Some((failures.retried, failures.retries))
+    pub(super) fn take_failures(&mut self) -> Option<Box<Failures>> {
+        self.failures.get_mut().take()
     }
 }

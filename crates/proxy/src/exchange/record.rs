@@ -21,7 +21,7 @@ use portcullis_tls::accept::ServedIdentity;
 use portcullis_tls::spiffe::SpiffeId;
 
 use self::grpc::CallState;
-use super::attempts::AttemptNotes;
+use super::attempts::{AttemptNotes, Failures};
 use super::guards::ExchangeGuard;
 use super::handles::Handle;
 use super::journal::{EndedRequest, Journal};
@@ -258,16 +258,18 @@ impl RequestRecord {
     }
 
     #[cold]
-    fn set_retried(&mut self, attempts: Vec<RetriedAttempt>, retries: u64) {
+    fn set_failures(&mut self, failures: Failures) {
         if let Some(route) = &self.route {
-            route.request_stats().observe_retries(retries);
+            route.request_stats().observe_retries(failures.retries);
         }
         if let Some(logged) = self.logged_upstreams() {
-            logged
-                .earlier
-                .extend(attempts.iter().map(UpstreamResponse::from));
+            let attempts = failures.retried.iter();
+            logged.earlier.extend(attempts.map(UpstreamResponse::from));
         }
-        self.retried = attempts.into();
+        self.retried = failures.retried.into();
+
+        // The request has ended during a wait only if its client has given up.
+        self.set_reason(failures.wait);
     }
 
     pub fn retried(&self) -> &[RetriedAttempt] {
@@ -384,7 +386,7 @@ impl RequestRecord {
         let duration = self.started.elapsed();
         let grpc_status = match self.call {
             CallState::None => None,
-            _ => self.conclude_call(),
+            _ => self.conclude_call(duration),
         };
         if let Some(trace) = &mut self.trace {
             trace.finish(self.status, grpc_status, duration);
@@ -470,8 +472,8 @@ impl Drop for AttemptRecorder<'_> {
     fn drop(&mut self) {
         self.record.set_authorization(self.guard);
         self.record.is_abandoned = self.notes.is_abandoned.get();
-        if let Some((attempts, retries)) = self.notes.take_retried() {
-            self.record.set_retried(attempts, retries);
+        if let Some(failures) = self.notes.take_failures() {
+            self.record.set_failures(*failures);
         }
     }
 }

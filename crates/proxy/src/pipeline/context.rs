@@ -112,7 +112,7 @@ impl<'a> RequestContext<'a> {
             None
         };
         if grpc.is_some() {
-            record.start_call();
+            record.start_call(request.headers());
         }
         let coding = match &settings.compression {
             Some(compression) if is_for_client => compression.choose(request),

@@ -12,12 +12,12 @@ use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
 use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
-use portcullis_telemetry::route_stats::RouteStats;
 use tokio::time::sleep;
 
 use super::error::UpstreamError;
 use super::replay::Replay;
 use super::{Admit, Upstream};
+use crate::exchange::attempts::AttemptNotes;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::upload_body::UploadBody;
 
@@ -36,7 +36,7 @@ impl Upstream {
         &self,
         configured: &'a Cluster,
         policy: &RoutePolicy,
-        stats: Option<&RouteStats>,
+        notes: Option<&AttemptNotes>,
         admit: &Admit<'_>,
         started: Tick,
         body: &Replay<B>,
@@ -45,7 +45,7 @@ impl Upstream {
             Ok(live) => return Ok(live),
             Err(error) => error,
         };
-        Box::pin(self.wait(configured, policy, stats, admit, started, body, error)).await
+        Box::pin(self.wait(configured, policy, notes, admit, started, body, error)).await
     }
 
     /// Waits until a request that has failed with `error` may try again, and returns the endpoints
@@ -60,16 +60,19 @@ impl Upstream {
         &self,
         configured: &'a Cluster,
         policy: &RoutePolicy,
-        stats: Option<&RouteStats>,
+        notes: Option<&AttemptNotes>,
         admit: &Admit<'_>,
         started: Tick,
         body: &Replay<B>,
         mut error: UpstreamError,
     ) -> Result<LiveCluster<'a>, UpstreamError> {
-        // Only requests on a route have statistics. Mirrors and error pages must not wait. Waiting
+        // Only requests on a route have notes. Mirrors and error pages must not wait. Waiting
         // only helps if a backend restart would explain the error, and if the whole body can still
         // be sent again (`is_possible`).
-        while stats.is_some() && error.may_be_restart() && body.is_possible() {
+        while let Some(notes) = notes
+            && error.may_be_restart()
+            && body.is_possible()
+        {
             let elapsed = self.deadlines.now().since(started);
             let remaining =
                 policy
@@ -80,6 +83,7 @@ impl Upstream {
             }
 
             // A request that times out in the queue is still sent if the backend has recovered.
+            notes.set_wait(error.name());
             let may_try = tokio::select! {
                 turn = self.deadlines.timeout(remaining, self.take_turn(configured, &error, elapsed)) => {
                     turn.is_ok() || self.seems_up(configured)
@@ -91,6 +95,7 @@ impl Upstream {
             if body.is_abandoned() {
                 return Err(RequestBodyError::Closed.into());
             }
+            notes.set_wait("");
             if !may_try {
                 break;
             }

@@ -12,7 +12,8 @@ use crate::logging::TRAFFIC;
 /// has ended a response that it had started.
 pub fn log_omitted(format: &LogLineFormat, entry: &AccessLogEntry<'_>, is_aborted: bool) {
     let call = entry.grpc_status.unwrap_or(GrpcStatus::OK);
-    let has_failed = is_aborted || entry.status.is_server_error() || call.server_error().is_some();
+    // Status 499 has a reason only if the client has given up waiting for a backend that is down.
+    let has_failed = is_aborted || entry.status.as_u16() >= 499 || call.server_error().is_some();
     let is_refused = entry.status.is_client_error() || call != GrpcStatus::OK;
 
     let is_omitted = if entry.reason.is_empty() {

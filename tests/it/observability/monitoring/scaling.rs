@@ -39,6 +39,10 @@ fn waiting_requests_count_until_they_end() {
     eventually("four requests", || gateway.metric(GAUGE) == 4.0);
     clients.pop();
     eventually("three requests", || gateway.metric(GAUGE) == 3.0);
+    eventually("the cause in the log", || {
+        let log = gateway.log();
+        log.contains(" 499 ") && log.contains("reason=upstream_no_endpoint")
+    });
 
     gateway.write("shop.yaml", &service("shop", &[pod.address()]));
     for client in &mut clients {

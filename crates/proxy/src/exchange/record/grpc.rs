@@ -1,8 +1,10 @@
 //! The result of a gRPC call, which is its `grpc-status` and not its HTTP status.
 
+use std::time::Duration;
+
 use http::{HeaderMap, StatusCode};
 use portcullis_base::fields::{Fields, Known};
-use portcullis_base::grpc::{GrpcDialect, GrpcStatus};
+use portcullis_base::grpc::{GrpcDialect, GrpcStatus, parse_timeout};
 use portcullis_telemetry::host_events::HostErrorEvent;
 use portcullis_telemetry::reasons::HostErrorCause;
 
@@ -13,13 +15,23 @@ use crate::exchange::headers::GRPC_STATUS;
 pub(super) enum CallState {
     /// The request is no gRPC call, or its response has no status that the gateway reads.
     None,
-    Open,
+    /// The call has no status yet. `timeout` is the client's, in milliseconds.
+    Open {
+        timeout: u32,
+    },
     Ended(GrpcStatus),
 }
 
 impl RequestRecord {
-    pub fn start_call(&mut self) {
-        self.call = CallState::Open;
+    #[inline(never)]
+    pub fn start_call(&mut self, request: &Fields) {
+        let timeout = request
+            .get(Known::GrpcTimeout)
+            .and_then(|value| parse_timeout(value.as_bytes()))
+            .and_then(|timeout| u32::try_from(timeout.as_millis()).ok());
+        self.call = CallState::Open {
+            timeout: timeout.unwrap_or(u32::MAX),
+        };
     }
 
     /// Records that the gateway ends a call with the equivalent of `error`. The client sees status
@@ -54,11 +66,16 @@ impl RequestRecord {
 
     /// Returns the status of the call. One that has none ends as its client reports it.
     #[inline(never)]
-    pub(super) fn conclude_call(&mut self) -> Option<GrpcStatus> {
-        if self.is_broken || self.status == CLIENT_LEFT {
-            self.end_call(GrpcStatus::CANCELLED);
-        } else {
-            self.end_call(GrpcStatus::UNKNOWN);
+    pub(super) fn conclude_call(&mut self, duration: Duration) -> Option<GrpcStatus> {
+        if let CallState::Open { timeout } = self.call {
+            // A client cancels a call at its deadline. Its clock has started a little before ours.
+            let is_overdue = duration >= Duration::from_millis(timeout.into()) / 10 * 9;
+            let has_left = self.is_broken || self.status == CLIENT_LEFT;
+            self.end_call(match (has_left, is_overdue) {
+                (true, true) => GrpcStatus::DEADLINE_EXCEEDED,
+                (true, false) => GrpcStatus::CANCELLED,
+                (false, _) => GrpcStatus::UNKNOWN,
+            });
         }
         self.grpc_status()
     }
@@ -67,13 +84,13 @@ impl RequestRecord {
     pub(super) fn grpc_status(&self) -> Option<GrpcStatus> {
         match self.call {
             CallState::Ended(status) => Some(status),
-            CallState::None | CallState::Open => None,
+            CallState::None | CallState::Open { .. } => None,
         }
     }
 
     /// Records the status from the backend, unless the call has already ended.
     fn end_call(&mut self, status: GrpcStatus) {
-        if self.call != CallState::Open {
+        if !matches!(self.call, CallState::Open { .. }) {
             return;
         }
         self.call = CallState::Ended(status);
