@@ -178,20 +178,29 @@ func (g *gateway) count(run func() error) (int, error) {
 	if err := g.control("-i", "off"); err != nil {
 		return 0, err
 	}
-	// The worker is the thread with the highest number.
 	files, err := filepath.Glob(filepath.Join(g.folder, fmt.Sprintf("callgrind.%d.%d-*", g.generation, g.dumps)))
 	if err != nil || len(files) == 0 {
 		return 0, fmt.Errorf("callgrind wrote no dump %d of process %d", g.dumps, g.generation)
 	}
-	g.profile, err = os.ReadFile(files[len(files)-1])
-	if err != nil {
-		return 0, err
+	// Each thread has a file, and the worker is the busiest.
+	most := 0
+	for _, file := range files {
+		profile, err := os.ReadFile(file)
+		if err != nil {
+			return 0, err
+		}
+		totals := regexp.MustCompile(`(?m)^totals: (\d+)`).FindSubmatch(profile)
+		if totals == nil {
+			return 0, fmt.Errorf("%s has no totals", file)
+		}
+		if total, _ := strconv.Atoi(string(totals[1])); total > most {
+			most, g.profile = total, profile
+		}
 	}
-	totals := regexp.MustCompile(`(?m)^totals: (\d+)`).FindSubmatch(g.profile)
-	if totals == nil {
-		return 0, fmt.Errorf("%s has no totals", files[len(files)-1])
+	if most == 0 {
+		return 0, fmt.Errorf("dump %d of process %d has no instructions", g.dumps, g.generation)
 	}
-	return strconv.Atoi(string(totals[1]))
+	return most, nil
 }
 
 func (g *gateway) control(arguments ...string) error {

@@ -10,6 +10,7 @@ pub mod explain;
 pub mod first_site;
 pub mod help;
 pub mod proxy_command;
+pub mod site_terms;
 pub mod terminal;
 pub mod version;
 pub mod wrong_commands;

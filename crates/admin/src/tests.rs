@@ -402,7 +402,7 @@ async fn fail_closed_route_reports_the_reason() {
         told,
         (
             &json!(null),
-            &json!("closed: the auth-url annotation is invalid or not supported")
+            &json!("closed: the auth-url annotation of its Ingress is invalid or not supported")
         )
     );
 }
@@ -563,7 +563,7 @@ async fn invalid_parameters_are_named() {
         ("changes?kind=%ff", 400, "invalid kind"),
         ("explain", 400, "the parameter url is missing"),
         ("explain?url=a.example&header=a", 400, "invalid header"),
-        ("host?name=a.example", 404, "no Ingress or route"),
+        ("host?name=a.example", 404, "no route"),
     ] {
         let reply = server.get(&format!("/api/v1/{resource}")).await;
         assert!(

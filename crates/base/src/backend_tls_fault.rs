@@ -29,7 +29,7 @@ macro_rules! faults {
 
 faults! {
     NotTls: "The backend does not speak TLS on this port.",
-        "Set backend-protocol to HTTP or GRPC, or use its TLS port; for portcullis proxy, start the target with \
+        "Set backend-protocol to HTTP or GRPC, or use its TLS port; for a site, start the target with \
          http://.";
     Version: "The backend has no TLS version in common with the gateway.",
         "Enable TLS 1.2 or 1.3 in the backend, and check proxy-ssl-protocols.";

@@ -18,7 +18,8 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use serde::Serialize;
+use serde::ser::SerializeMap;
+use serde::{Serialize, Serializer};
 
 pub use self::catalog::Reason;
 pub use self::effect::Effect;
@@ -93,11 +94,23 @@ pub struct DefinitionIndex {
 }
 
 /// Identifies an object by its kind, namespace and name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectRef {
     pub kind: Kind,
-    #[serde(flatten)]
     pub id: ObjectName,
+}
+
+impl Serialize for ObjectRef {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("kind", &self.kind)?;
+        map.serialize_entry("namespace", &self.namespace)?;
+        map.serialize_entry("name", &self.name)?;
+        if let Some(key) = self.site() {
+            map.serialize_entry("site", key)?;
+        }
+        map.end()
+    }
 }
 
 impl Deref for ObjectRef {
@@ -113,6 +126,14 @@ impl ObjectRef {
         Self {
             kind,
             id: name.clone(),
+        }
+    }
+
+    /// Returns what its author calls the object: its kind, or `site`.
+    pub fn noun(&self) -> &'static str {
+        match self.site() {
+            Some(_) => "site",
+            None => self.kind.as_str(),
         }
     }
 }

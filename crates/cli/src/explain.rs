@@ -26,7 +26,8 @@ pub struct ExplainRequestArgs {
     /// Request header; can be repeated
     #[arg(short = 'H', long, value_name = "NAME: VALUE")]
     pub header: Vec<String>,
-    /// Client IP address, used for allowlists and policies [default: 192.0.2.1]
+    /// Client IP address, used for allowlists and policies [default: 127.0.0.1 if only this
+    /// machine can send the request, otherwise 192.0.2.1]
     #[arg(long, value_name = "ADDRESS")]
     pub client: Option<IpAddr>,
     #[command(flatten)]
@@ -82,5 +83,12 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
             table.add(["".into(), "".into(), line]);
         }
     }
-    table.render(layout)
+
+    let mut text = table.render(layout);
+    text.line(format_args!(
+        "This assumes {} from {}. To change that, use --client, --method or --header.",
+        string(answer, "method"),
+        string(answer, "client")
+    ));
+    text
 }

@@ -138,11 +138,8 @@ fn destination(route: &Value) -> String {
 fn defined_by(route: &Value) -> String {
     let kind = route["kind"].as_str().unwrap_or("Ingress");
     let owner = string(route, "ingress");
-    // A site's name starts with a host, whereas an object's is `NAMESPACE/NAME` and namespaces have
-    // no dots.
-    let first = owner.split('/').next().unwrap_or_default();
-    if first.contains('.') || !owner.is_empty() && first == owner {
-        return format!("site {owner}");
+    if let Some(key) = route["site"].as_str() {
+        return format!("site {key}");
     }
 
     let parents = list(route, "parents").iter().filter_map(Value::as_str);

@@ -28,7 +28,7 @@ use super::exchange::record::RequestRecord;
 use super::exchange::worker_state::WorkerState;
 use super::layer4::passthrough;
 use super::pipeline::connection::ClientConnection;
-pub use super::pipeline::dry_run::{Admission, Forwarding, LocalResponse, Routing};
+pub use super::pipeline::dry_run::{Admission, Forwarding, LocalResponse, RefusedBy, Routing};
 use super::pipeline::shared::Pipeline;
 use super::upstream::Upstream;
 use super::upstream::pool::PoolLimits;
@@ -268,11 +268,7 @@ fn relay(
             link: BackendLink::of_relayed(route),
             target: None,
         })
-        .map_err(|(status, reason)| LocalResponse {
-            status,
-            reason,
-            location: None,
-        });
+        .map_err(|(status, reason)| LocalResponse::new(status, reason));
 
     let route = Some(passed.passthrough.route.clone());
     let admission = outcome.is_ok().then(Admission::default);

@@ -1,5 +1,6 @@
 //! `allow` and `deny`: the first rule that contains the client address decides.
 
+use std::fmt;
 use std::net::IpAddr;
 
 use http::Method;
@@ -27,6 +28,24 @@ struct AddressRule {
     allows: bool,
     /// `None` means `all`.
     network: Option<IpNet>,
+}
+
+/// Writes the first few directives, as in `allow 10.0.0.0/8; deny all;`.
+impl fmt::Display for AccessRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const SHOWN: usize = 8;
+
+        let outer = self.outer.iter().flat_map(|outer| &outer.rules);
+        let mut rules = outer.chain(&self.rules);
+        let mut directives = Vec::new();
+        for AddressRule { allows, network } in rules.by_ref().take(SHOWN) {
+            let name = if *allows { "allow" } else { "deny" };
+            let network = network.map_or("all".into(), |network| network.to_string());
+            directives.push(format!("{name} {network};"));
+        }
+        directives.extend(rules.next().map(|_| "…".into()));
+        f.write_str(&directives.join(" "))
+    }
 }
 
 /// `limit_except`: address rules for all methods except the exempt ones.

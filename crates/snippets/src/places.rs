@@ -180,7 +180,7 @@ pub fn rejected(
     is_for_variable: bool,
 ) -> SnippetCauses {
     if place.is_none() {
-        return named(variable_names(text), "this annotation takes no variables");
+        return named(variable_names(text), "this value takes no variables");
     }
 
     let unknown = unknown(text, own);
@@ -201,7 +201,7 @@ pub fn rejected(
     let assigned = variable_names(text).filter(|name| is_among(name, own));
     named(
         assigned,
-        "this annotation is read without the variables of snippets",
+        "this value is read without the variables of snippets",
     )
 }
 

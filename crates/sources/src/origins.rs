@@ -78,7 +78,6 @@ impl FileOrigins {
         let option = written(name).or_else(|| written(renamed?.0));
 
         diagnostic.field = option.map_or(name, |(option, _)| option).to_owned();
-        diagnostic.detail.use_terms_of_sites();
         match option.map(|(_, line)| *line).or(lines.map(|it| it.entry)) {
             Some(line) => at_line(diagnostic, line),
             None => diagnostic,

@@ -74,7 +74,10 @@ impl SiteNaming<'_> {
 
     fn of_standby(self, location: &SiteLocation, target: &SiteTarget) -> String {
         let digest = hash(&[&self.of(location), &target.url()]);
-        format!("standby-{digest:016x}")
+        match self {
+            Self::OfSites => format!("{}#standby-{digest:016x}", self.of(location)),
+            Self::Valid(_) => format!("standby-{digest:016x}"),
+        }
     }
 }
 

@@ -383,6 +383,7 @@ impl<'a> WrittenAnnotation<'a> {
 
     /// Writes the annotation's effect to `stated`, and returns the problem to report, if any.
     fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Finding> {
+        let noun = value.owner.annotation_noun();
         match self.known {
             Some(KnownAnnotation::Row(_, row)) => self.apply_row(row, value, stated),
             Some(KnownAnnotation::WithoutEffect(name, treatment)) => {
@@ -403,7 +404,7 @@ impl<'a> WrittenAnnotation<'a> {
                     .route
                     .refusal
                     .get_or_insert(FailClosedCause::Annotation("crl-urls"));
-                let message = format!("The annotation is not read here: {}.", crl_urls::MISPLACED);
+                let message = format!("The {noun} is not read here: {}.", crl_urls::MISPLACED);
                 Some(
                     Finding::error(Reason::InvalidAnnotation, message)
                         .with_effect(Effect::UNAVAILABLE),
@@ -424,7 +425,7 @@ impl<'a> WrittenAnnotation<'a> {
                     Effect::Ignored
                 };
                 Some(
-                    Finding::warning(Reason::UnknownAnnotation, self.describe_unknown())
+                    Finding::warning(Reason::UnknownAnnotation, self.describe_unknown(noun))
                         .with_effect(effect),
                 )
             }
@@ -471,7 +472,7 @@ impl<'a> WrittenAnnotation<'a> {
     }
 
     /// Returns the message for an unknown annotation, which names the likely mistake.
-    fn describe_unknown(&self) -> String {
+    fn describe_unknown(&self, noun: &str) -> String {
         // This name is unknown only under the wrong prefix.
         if self.name == ISSUE_CERTIFICATE {
             let prefix = self.key.split_once('/').map_or("", |(prefix, _)| prefix);
@@ -489,19 +490,19 @@ impl<'a> WrittenAnnotation<'a> {
         }
         if portcullis_settings::schema::field(name).is_some() {
             return format!(
-                "{name} is a setting, not an annotation: set it in the ConfigMap or the settings \
+                "{name} is a setting, not an {noun}: set it in the ConfigMap or the settings \
                  file."
             );
         }
 
         if let Some((_, ours)) = WORDS_OF_OTHERS.iter().find(|(word, _)| *word == name) {
-            return format!("unknown annotation {}: did you mean {ours}?", quoted(name));
+            return format!("unknown {noun} {}: did you mean {ours}?", quoted(name));
         }
 
         // The nearest name can mean the opposite, as it does for `blacklist-source-range`.
         if spelling::is_invented_guard(self.key) {
             return format!(
-                "unknown annotation {}: it restricts nothing. Use one of the access annotations in \
+                "unknown {noun} {}: it restricts nothing. Use one of the access {noun}s in \
                  docs/annotations.md.",
                 quoted(name)
             );
@@ -512,9 +513,9 @@ impl<'a> WrittenAnnotation<'a> {
         if self.gets_suggestion
             && let Some(known) = nearest_known(name).or_else(|| nearest_for_services(name))
         {
-            return format!("unknown annotation {}: did you mean {known}?", quoted(name));
+            return format!("unknown {noun} {}: did you mean {known}?", quoted(name));
         }
-        format!("unknown annotation {}: correct or remove it.", quoted(name))
+        format!("unknown {noun} {}: correct or remove it.", quoted(name))
     }
 }
 

@@ -78,7 +78,7 @@ reasons! {
         "The backend has too many requests in flight, probably because it hangs.";
     BadRequest: "bad_request", BAD_REQUEST, "The request is invalid.";
     BodyTooLarge: "body_too_large", PAYLOAD_TOO_LARGE, "The request body is larger than proxy-body-size.",
-        "Raise the annotation or setting proxy-body-size, or set it to 0.";
+        "Raise proxy-body-size, or set it to 0.";
     ClaimMissing: "claim_missing", FORBIDDEN, "The token is valid, but lacks a claim that the route requires.",
         "Compare jwt-required-claims with the claims that the issuer puts into its tokens.";
     ClientAuthUnavailable: "client_auth_unavailable", FORBIDDEN,
@@ -142,7 +142,7 @@ reasons! {
     SessionTooLarge: "session_too_large", INTERNAL_SERVER_ERROR, "The groups of the user do not fit into a cookie.",
         "Remove oidc-pass-groups, or let the provider send only the groups that the application needs.";
     SignIn: "sign_in", FOUND, "The client is redirected to the login page.";
-    Snippet: "snippet", FORBIDDEN, "A snippet of the Ingress responds.";
+    Snippet: "snippet", FORBIDDEN, "A snippet responds.";
     SolverResponseInvalid: "solver_response_invalid", BAD_GATEWAY,
         "The solver of an ACME challenge did not respond with the key authorization.",
         "Read the log of the solver pod. If the backend is no solver, remove the label acme.cert-manager.io/http01-solver.";

@@ -103,7 +103,13 @@ fn predicts_the_status_of_real_requests() {
             "Give Service default/empty a ready endpoint",
         ),
         ("http", "stopped", "/", 502, "accepts no connections"),
-        ("http", "office", "/", 403, "rejects the address 127.0.0.1"),
+        (
+            "http",
+            "office",
+            "/",
+            403,
+            "denies 127.0.0.1: it allows only 10.0.0.0/8",
+        ),
         (
             "http",
             "closed",

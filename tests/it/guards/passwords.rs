@@ -178,8 +178,7 @@ fn requires_a_valid_password() {
     assert_eq!(gateway.client().ask(grpc).field("grpc-status"), Some("16"));
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert!(
-        diagnostics.contains("1 users in the Secret are ignored")
-            && diagnostics.contains("UnusableUsers"),
+        diagnostics.contains("1 users are ignored") && diagnostics.contains("UnusableUsers"),
         "{diagnostics}"
     );
     eventually("the log", || gateway.log().contains("reason=unauthorized"));

@@ -59,7 +59,7 @@ fn a_snippet_can_set_header_fields() {
     assert!(
         gateway
             .admin("/api/v1/diagnostics")
-            .contains("the directive \\\"auth_basic\\\" is not supported: use the annotations")
+            .contains("the directive \\\"auth_basic\\\" is not supported: use the options")
     );
     let moved = request(&gateway, "c.example");
     assert_eq!(

@@ -292,7 +292,11 @@ impl fmt::Display for DescribedRule<'_> {
     }
 }
 
-fn list_networks(networks: &Networks) -> String {
+pub fn describe_addresses(sources: &SourceRanges) -> String {
+    DescribedRule::Addresses(sources).to_string()
+}
+
+pub fn list_networks(networks: &Networks) -> String {
     let mut all = networks.networks();
     let first: Vec<_> = all
         .by_ref()

@@ -28,6 +28,7 @@ const MAX_REDIRECTS: usize = 5;
 struct ExplainResponse<'a> {
     url: &'a str,
     client: IpAddr,
+    method: &'a str,
     host: Option<&'a HostPattern>,
     /// The state of the worst step.
     state: ServingState,
@@ -38,7 +39,7 @@ struct ExplainResponse<'a> {
 
 /// Routes the request in `query` without sending it, and describes each step.
 pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
-    let question = ExplainRequest::new(query)?;
+    let question = ExplainRequest::new(query, &state.shared.load().settings)?;
     let observed = state.monitor.observe(now);
 
     // Until this process serves traffic, its report has no hosts to explain a request with.
@@ -68,6 +69,7 @@ pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<Stri
     Ok(to_json(&ExplainResponse {
         url: &question.url,
         client: question.client,
+        method: question.request.method().as_str(),
         host: steps.host,
         state: worst.unwrap_or(ServingState::Works),
         status: steps.status.map(u16::from),

@@ -165,10 +165,7 @@ fn find_host<'a>(survey: &'a HealthReport, name: &str) -> Result<&'a HostVerdict
         .and_then(|pattern| survey.find(&pattern))
         .ok_or_else(|| ApiRejection {
             status: StatusCode::NOT_FOUND,
-            message: format!(
-                "no Ingress or route of this gateway has the host {}",
-                quoted(name)
-            ),
+            message: format!("no route of this gateway has the host {}", quoted(name)),
         })
 }
 

@@ -99,10 +99,13 @@ struct RouteJson<'a> {
     /// The kind of the route's object. It is left out for an Ingress.
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<Kind>,
+    /// The key of the site that defines the route.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    site: Option<&'a str>,
     /// The Gateways and ListenerSets that serve the route for this host.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     parents: BTreeSet<&'a str>,
-    /// Service and port; null if the route forwards to no backend.
+    /// Service and port, or the targets of a site; null if the route forwards to no backend.
     backend: Option<String>,
     /// The status of a redirect or a fixed response.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,7 +164,7 @@ impl<'a> RouteJson<'a> {
             RouteAction::Forward(_) => cluster
                 .and_then(|cluster| cluster.unavailable)
                 .map(Cow::Borrowed),
-            RouteAction::Refuse(closure) => Some(format!("closed: {}", closure.cause).into()),
+            RouteAction::Refuse(closure) => Some(format!("closed: {closure}").into()),
             RouteAction::NotFound => Some("resource backends are not supported".into()),
             RouteAction::Fail => Some("the route has no valid backend".into()),
             // These actions need no backend, and a split is listed as one route for each of its
@@ -175,8 +178,9 @@ impl<'a> RouteJson<'a> {
             ingress: route.owner.to_string(),
             // The kind is omitted for an Ingress, which the `ingress` field already implies.
             kind: Some(served.route.kind).filter(|kind| *kind != Kind::Ingress),
+            site: route.owner.site(),
             parents: BTreeSet::new(),
-            backend: served.backend().map(ToString::to_string),
+            backend: served.backend().map(|key| describe_backend(key, clusters)),
             status: match &route.action {
                 RouteAction::Redirect(redirect) => Some(redirect.status.as_u16()),
                 RouteAction::Respond(response) => Some(response.status.as_u16()),
@@ -196,6 +200,21 @@ impl<'a> RouteJson<'a> {
             requests: classes().flatten().sum(),
             failed: classes().map(|[.., failed]| failed).sum(),
         }
+    }
+}
+
+/// Names a backend as its author wrote it: a Service with its port, or the targets of a site.
+pub fn describe_backend(key: &ClusterKey, clusters: &ClusterMap) -> String {
+    const NAMED_TARGETS: usize = 4;
+
+    let Some(cluster) = clusters.get(key).filter(|_| key.service.site().is_some()) else {
+        return key.to_string();
+    };
+    let named = cluster.endpoints.iter().take(NAMED_TARGETS);
+    let named = Vec::from_iter(named.map(ToString::to_string)).join(", ");
+    match cluster.endpoints.len().saturating_sub(NAMED_TARGETS) {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 

@@ -282,7 +282,9 @@ impl<'a> HostChecks<'a> {
     }
 
     /// Returns the problem of a route that fails closed because of an error in its configuration.
-    fn closed(&self, FailClosed { cause, object }: &FailClosed) -> ServingProblem {
+    fn closed(&self, closure: &FailClosed) -> ServingProblem {
+        let FailClosed { cause, object } = closure;
+
         // For a site file, the original mistake says more than the `GuardNotApplied` that results
         // from it.
         let is_consequence = |found: &&Diagnostic| {
@@ -294,7 +296,7 @@ impl<'a> HostChecks<'a> {
             return self.object_problem(error, object, "503 response");
         }
 
-        let message = format!("The route is closed, because {cause}.");
+        let message = format!("The route is closed, because {closure}.");
         let mut problem = self.unexplained(object, Reason::RouteClosed, &message, "503 response");
         match cause {
             FailClosedCause::Setting(key) => problem.repair = self.repairs.setting(key),

@@ -14,6 +14,7 @@ use portcullis_proxy::exchange::last_addresses::LastAddresses;
 use portcullis_proxy::exchange::providers::IdentityProviders;
 use portcullis_proxy::limit_sharing::SharingStatus;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::hosts::HostConfig;
 
 use super::inventory::Inventory;
 use crate::issuance::IssuanceView;
@@ -76,6 +77,16 @@ impl Configuration {
                 DiagnosticSet::default(),
             )
         }
+    }
+
+    /// Whether all routes are sites, so that advice about Ingresses and Gateways would be useless.
+    pub fn has_only_sites(&self) -> bool {
+        let mut hosts = self.snapshot.ingresses.hosts.values().peekable();
+        let is_site = |host: &Arc<HostConfig>| {
+            let mut routes = host.routes.entries();
+            routes.all(|(.., route)| route.owner.site().is_some())
+        };
+        self.snapshot.gateways.0.is_empty() && hosts.peek().is_some() && hosts.all(is_site)
     }
 
     /// Returns the diagnostics for `object`, most severe first. Checks search them for each route,

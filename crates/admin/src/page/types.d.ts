@@ -109,6 +109,7 @@ interface ObjectRef {
   kind: string;
   namespace: string;
   name: string;
+  site?: string;
 }
 
 interface Repair {
@@ -163,6 +164,7 @@ interface Route extends Weighted {
   path_type: string;
   conditions: string[];
   ingress: string;
+  site?: string;
   kind?: string;
   backend: string | null;
   protocol: string;

@@ -22,18 +22,6 @@ impl Detail {
         self.0 = format!("{}{stop} {sentence}", self.0);
     }
 
-    /// Rewords a message about a site's generated objects, using site terminology.
-    pub fn use_terms_of_sites(&mut self) {
-        for (term, site_term) in [
-            ("an Ingress", "a site"),
-            ("Ingresses", "sites"),
-            ("Ingress", "site"),
-            ("annotation", "option"),
-        ] {
-            self.0 = self.0.replace(term, site_term);
-        }
-    }
-
     /// Extends the last sentence.
     fn add_clause(&mut self, clause: &str) {
         self.0 = match self.0.strip_suffix('.') {

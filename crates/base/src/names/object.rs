@@ -66,6 +66,14 @@ impl NameParts {
     pub fn site(&self) -> Option<&str> {
         site_key(&self.name)
     }
+
+    /// Returns what its author calls one of the object's annotations. A site has options instead.
+    pub fn annotation_noun(&self) -> &'static str {
+        match self.site() {
+            Some(_) => "option",
+            None => "annotation",
+        }
+    }
 }
 
 impl ObjectName {

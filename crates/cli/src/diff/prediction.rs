@@ -93,7 +93,10 @@ impl Prediction {
 
         let updates = StoreUpdates::from_events(&edit.events);
         let new_pairs = new_pairs(&gateway.store, &edit.events);
-        let certificate_problems = gateway.edit(edit, new_settings);
+        let mut certificate_problems = gateway.edit(edit, new_settings);
+        // A Secret that an annotation names has passwords, keys or a CA, and no host's certificate.
+        certificate_problems
+            .retain(|found| found.reason != Reason::SecretNotFound || found.annotation().is_none());
 
         let routes = Routes::of(&gateway);
         let OfflineGateway {
@@ -106,11 +109,12 @@ impl Prediction {
 
         // Existing problems are not reported, and certificate problems have their own section.
         let mut known = old_diagnostics;
-        known.extend(
+        let certificate_problems = Vec::from_iter(
             certificate_problems
-                .iter()
-                .map(|found| origins.locate(found.clone())),
+                .into_iter()
+                .map(|it| origins.locate(it)),
         );
+        known.extend(certificate_problems.iter().cloned());
         let problems = diagnostics
             .iter()
             .filter(|found| found.severity > Severity::Info && !known.contains(found));

@@ -31,7 +31,7 @@ pub(crate) fn resolve(
     };
     let Some(name) = stated.secret.clone() else {
         return Err(invalid(format!(
-            "The other api-key-* annotations require {API_KEY_SECRET}, the name of a Secret with \
+            "The other api-key-* options require {API_KEY_SECRET}, the name of a Secret with \
              keys"
         )));
     };

@@ -23,10 +23,7 @@ use crate::problem::AnnotationProblem;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JwtIssuerError {
-    #[error(
-        "The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own \
-         options"
-    )]
+    #[error("The other jwt-* options require jwt-issuer; with jwt-issuers, each entry has its own")]
     NoIssuer,
     #[error("jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")]
     NoAudiences,

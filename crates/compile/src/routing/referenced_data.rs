@@ -81,8 +81,7 @@ fn check_snippets_allowed(
     if let Some(annotation) = effects.snippet_annotation
         && !settings.allow_snippet_annotations
     {
-        let problem =
-            "The allow-snippet-annotations setting forbids snippets: remove the annotation";
+        let problem = "The allow-snippet-annotations setting forbids snippets: remove this one";
         return close(annotation, Reason::SnippetRefused, problem);
     }
     Ok(())
@@ -167,7 +166,7 @@ fn check_error_pages(
     };
 
     let problem = format!(
-        "error_page names {name}: the server-snippet of this Ingress or of the settings needs \
+        "error_page names {name}: its own server-snippet, or that of the settings, needs \
          such a location, which ends with `return` and forwards nothing"
     );
     close(annotation, Reason::SnippetRefused, problem)
@@ -267,7 +266,7 @@ fn add_users(
     }
 
     let message = format!(
-        "{unusable} users in the Secret are ignored: docs/annotations.md lists the supported \
+        "{unusable} users are ignored: docs/annotations.md lists the supported \
          password hashes."
     );
     warn(AUTH_SECRET, Reason::UnusableUsers, message)

@@ -612,7 +612,7 @@ fn the_last_diagnostic_mentions_the_number_of_hidden_ones() {
         .collect();
     assert_eq!(diagnostics.len(), 100);
     assert!(
-        diagnostics[99].contains("400 more Ingresses are affected."),
+        diagnostics[99].contains("400 more objects are affected."),
         "{}",
         diagnostics[99]
     );

@@ -87,7 +87,7 @@ fn a_canary_requires_a_main_rule_with_the_same_host_and_path() {
     let none = |place, path, host| {
         format!(
             "Ingress a/canary: spec.rules[{place}].path: The canary for path \"{path}\" of host {host} is not used: \
-             no other Ingress has this path with the same type. (CanaryWithoutMain)"
+             no main route has this path with the same type. (CanaryWithoutMain)"
         )
     };
     let expected = [

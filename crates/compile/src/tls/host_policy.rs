@@ -124,7 +124,7 @@ pub(crate) fn options_annotation(options: &TlsOptions) -> &'static str {
 /// Warns if `set` has `ssl-protocols` although the gateway does not terminate TLS for it.
 pub(crate) fn report_relayed(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
     set.host_effects.tls_options.as_ref()?.versions?;
-    let message = "The annotation has no effect, because the gateway does not terminate TLS for \
+    let message = "It has no effect, because the gateway does not terminate TLS for \
                    these connections: set the versions in the backend.";
     let finding =
         Finding::warning(Reason::UnsupportedAnnotation, message).with_effect(Effect::Ignored);

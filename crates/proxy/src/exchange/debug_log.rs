@@ -6,6 +6,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use portcullis_base::diagnostics::ObjectRef;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::routing::fail_closed::FailClosed;
@@ -21,7 +22,7 @@ pub fn canonical(peer: SocketAddr) -> SocketAddr {
 }
 
 pub fn object(route: &Route) -> String {
-    format!("{} {}", route.kind, route.owner)
+    ObjectRef::new(route.kind, &route.owner).to_string()
 }
 
 /// Describes a rule by its host, path and conditions. Expected values can be secret, so conditions

@@ -18,6 +18,7 @@ use super::context::RequestContext;
 use super::prepare::{destination, rewrite};
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
+pub use super::refusal::RefusedBy;
 use super::route::{MatchedRoute, RouteSelection};
 use super::{access, receive, route};
 use crate::client::body::RequestBody;
@@ -71,6 +72,19 @@ pub struct LocalResponse {
     pub status: StatusCode,
     pub reason: Reason,
     pub location: Option<HeaderValue>,
+    pub refused_by: RefusedBy,
+}
+
+impl LocalResponse {
+    /// Returns a response that the matched route's own rules cause.
+    pub fn new(status: StatusCode, reason: Reason) -> Self {
+        Self {
+            status,
+            reason,
+            location: None,
+            refused_by: RefusedBy::MatchedRoute,
+        }
+    }
 }
 
 impl From<Box<Refusal>> for LocalResponse {
@@ -80,6 +94,7 @@ impl From<Box<Refusal>> for LocalResponse {
         Self {
             status,
             reason,
+            refused_by: refusal.refused_by.clone(),
             location: refusal.into_response().headers_mut().take(LOCATION),
         }
     }

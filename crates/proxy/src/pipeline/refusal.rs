@@ -21,7 +21,8 @@ pub struct Refusal {
     pub refused_by: RefusedBy,
 }
 
-/// Where the debug log finds the guard behind a refusal.
+/// Where the debug log and `explain` find the guard behind a refusal.
+#[derive(Clone)]
 pub enum RefusedBy {
     MatchedRoute,
     /// A Gateway's guards, or the route for another reading of the path.

@@ -502,7 +502,7 @@ fn unenforced_restrictions_close_all_routes() {
     insta::assert_snapshot!(notices(&loaded), @r#"
     Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. All routes are closed.
     Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. All routes are closed.
-    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the annotations `auth-type` and `auth-secret`. All routes are closed.
+    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the options `auth-type` and `auth-secret`. All routes are closed.
     "#);
 }
 

@@ -89,6 +89,8 @@ impl ClusterKey {
 impl fmt::Display for ClusterKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.port {
+            // A site is named after its own host, which does not have its target's port.
+            _ if self.service.site().is_some() => self.service.fmt(f),
             ServicePortRef::Number(port) => write!(f, "{}:{port}", self.service),
             ServicePortRef::Name(port) => write!(f, "{}:{port}", self.service),
             ServicePortRef::First => self.service.fmt(f),

@@ -82,27 +82,31 @@ impl FailClosedCause {
     }
 }
 
-/// Returns what is wrong with an annotation that makes a route fail closed, worded to follow its
-/// name.
-pub fn annotation_fault(name: &str) -> &'static str {
-    if name.ends_with("-secret") {
-        "names a Secret that is missing or cannot be used here"
-    } else {
-        "is invalid or not supported"
-    }
-}
-
-impl fmt::Display for FailClosedCause {
+impl fmt::Display for FailClosed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Object => f.write_str("the object is refused"),
-            Self::Path => f.write_str("the path is invalid or has no backend"),
-            Self::Annotation(name) => {
-                write!(f, "the {name} annotation {}", annotation_fault(name))
+        let owner = self.object.noun();
+        let noun = self.object.annotation_noun();
+        let is_site = self.object.site().is_some();
+        match self.cause {
+            FailClosedCause::Object => write!(f, "its {owner} is refused"),
+            FailClosedCause::Path => f.write_str("its path is invalid or has no backend"),
+            // A name with a prefix stands for a misspelled one, but a site's options have none.
+            FailClosedCause::Annotation(name) if is_site && name.contains('/') => {
+                f.write_str("its site has an unknown option")
             }
-            Self::Unenforced => f.write_str("one of its guards is not enforced"),
-            Self::RequiresHttp(name) => write!(f, "{name} requires HTTP"),
-            Self::Setting(name) => write!(f, "the {name} setting is invalid or not supported"),
+            FailClosedCause::Annotation(name) => {
+                let fault = match (name.ends_with("-secret"), is_site) {
+                    (true, true) => "names a file or a Secret that is missing or cannot be used",
+                    (true, false) => "names a Secret that is missing or cannot be used here",
+                    (false, _) => "is invalid or not supported",
+                };
+                write!(f, "the {name} {noun} of its {owner} {fault}")
+            }
+            FailClosedCause::Unenforced => f.write_str("one of its guards is not enforced"),
+            FailClosedCause::RequiresHttp(name) => write!(f, "{name} requires HTTP"),
+            FailClosedCause::Setting(name) => {
+                write!(f, "the {name} setting is invalid or not supported")
+            }
         }
     }
 }

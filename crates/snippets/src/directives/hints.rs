@@ -41,7 +41,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ),
     (
         "proxy_pass",
-        "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers \
+        "use it in a `location` or `if` outside the settings, with NAME.NAMESPACE.svc; other servers \
          need an ExternalName Service",
     ),
     ("proxy_ignore_headers", "use it outside of `if`"),
@@ -51,38 +51,35 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ),
     (
         "auth_basic*",
-        "use the annotations `auth-type` and `auth-secret`",
+        "use the options `auth-type` and `auth-secret`",
     ),
-    ("auth_request*", "use the `auth-url` annotation"),
+    ("auth_request*", "use the `auth-url` option"),
     ("limit_req_zone", "define it in the http-snippet setting"),
     (
         "limit_req*",
-        "use at most 8 in a block, outside of `if`, or the `limit-rps` annotation",
+        "use at most 8 in a block, outside of `if`, or the `limit-rps` option",
     ),
-    ("limit_conn*", "use the `limit-connections` annotation"),
-    ("limit_rate*", "use the `limit-rate` annotation"),
-    ("satisfy", "use the `satisfy` annotation"),
+    ("limit_conn*", "use the `limit-connections` option"),
+    ("limit_rate*", "use the `limit-rate` option"),
+    ("satisfy", "use the `satisfy` option"),
     (
         "error_page",
         "name a URL, or a `location @NAME` of server-snippet that ends with `return` and forwards \
-         nothing; for a page of a Service, use the `custom-http-errors` annotation",
+         nothing; for a page of a Service, use the `custom-http-errors` option",
     ),
     (
         "proxy_intercept_errors",
-        "use the `custom-http-errors` annotation",
+        "use the `custom-http-errors` option",
     ),
-    ("grpc_ssl_*", "use the annotations `proxy-ssl-*`"),
+    ("grpc_ssl_*", "use the options `proxy-ssl-*`"),
     (
         "proxy_ssl_*",
-        "use the annotations `proxy-ssl-*`, or `auth-ca-secret` for the server of `auth-url`",
+        "use the options `proxy-ssl-*`, or `auth-ca-secret` for the server of `auth-url`",
     ),
-    (
-        "ssl_client_certificate",
-        "use the `auth-tls-secret` annotation",
-    ),
+    ("ssl_client_certificate", "use the `auth-tls-secret` option"),
     (
         "ssl_verify_client",
-        "use the `auth-tls-verify-client` annotation",
+        "use the `auth-tls-verify-client` option",
     ),
     (
         "ssl_protocols",
@@ -98,7 +95,7 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("*_by_lua*", "no code is run; use a backend that does it"),
     ("root", "files are served by a backend"),
     ("alias", "files are served by a backend"),
-    ("mirror*", "use the `mirror-target` annotation"),
+    ("mirror*", "use the `mirror-target` option"),
     ("set_real_ip_from", "use the `proxy-real-ip-cidr` setting"),
     // ingress-nginx sets this to `on`. With `off`, a client in a trusted network cannot claim
     // another address.
@@ -121,15 +118,13 @@ const ALTERNATIVES: &[(&str, &str)] = &[
 pub(super) fn for_assignment(variable: &str) -> &'static str {
     match &*variable.to_ascii_lowercase() {
         "proxy_upstream_name" => {
-            "assign it in the location of an annotation, as NAMESPACE-SERVICE-PORT with its own \
+            "assign it in a location outside the settings, as NAMESPACE-SERVICE-PORT with its own \
              namespace and a port number"
         }
-        "proxy_alternative_upstream_name" => {
-            "it cannot be assigned; use the annotations `canary-*`"
-        }
-        "limit_rate" => "it cannot be assigned; use the `limit-rate` annotation",
+        "proxy_alternative_upstream_name" => "it cannot be assigned; use the options `canary-*`",
+        "limit_rate" => "it cannot be assigned; use the `limit-rate` option",
         "ssl_redirect" | "force_ssl_redirect" | "force_no_ssl_redirect" => {
-            "it cannot be assigned; use the annotation `ssl-redirect` or `force-ssl-redirect`"
+            "it cannot be assigned; use the option `ssl-redirect` or `force-ssl-redirect`"
         }
         _ => {
             "it cannot be assigned; use another name, and `proxy_set_header` for fields of the \

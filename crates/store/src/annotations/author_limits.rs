@@ -91,7 +91,7 @@ impl AuthorLimits {
             return None;
         }
         Some(format!(
-            "annotations-risk-level is {level}, and this annotation needs {own}"
+            "annotations-risk-level is {level}, and {name} needs {own}"
         ))
     }
 }

@@ -1,7 +1,7 @@
 //! Default backend and custom error pages.
 
 use http::StatusCode;
-use portcullis_base::names::object::{ObjectName, is_subdomain};
+use portcullis_base::names::object::{ObjectName, is_subdomain, site_key};
 
 use super::readers::{SWITCH, list_of};
 use super::row::{Annotation, InvalidValue, OnInvalid::Ignored, ValueReader, annotations};
@@ -10,7 +10,8 @@ const SERVICE: ValueReader<ObjectName> = ValueReader {
     expects: "the name of a Service",
     read: |value| {
         let name = || ObjectName::new(value.owner.namespace.clone(), value.text);
-        is_subdomain(value.text)
+        let is_standby_of_site = value.owner.site().is_some() && site_key(value.text).is_some();
+        (is_subdomain(value.text) || is_standby_of_site)
             .then(name)
             .ok_or(InvalidValue::Value)
     },

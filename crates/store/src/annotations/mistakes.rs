@@ -73,18 +73,25 @@ impl<'a> ObjectAnnotations<'a> {
     /// so it gets warnings.
     pub fn report(self, misses: &BTreeMap<&str, NearMiss>, is_canary: bool) -> Vec<Diagnostic> {
         let report = |(key, miss): (&&str, &NearMiss)| {
+            // A site's options have no prefix.
+            let (written, prefix) = match key.split_once('/') {
+                Some((_, name)) if self.object.site().is_some() => (name, String::new()),
+                _ => (*key, format!("{OWN_PREFIX}/")),
+            };
             let advice = match miss.meant {
-                Some(name) => format!("did you mean {OWN_PREFIX}/{name}?"),
+                Some(name) => format!("did you mean {prefix}{name}?"),
                 None => format!(
                     "use one of the names {} in docs/annotations.md.",
                     miss.family.pattern
                 ),
             };
-            let unknown = format!("unknown annotation {}: {advice}", quoted(key));
+            let noun = self.object.annotation_noun();
+            let unknown = format!("unknown {noun} {}: {advice}", quoted(written));
 
             if is_canary {
+                let main = self.object.noun();
                 let message =
-                    format!("{unknown} Access rules belong on the main Ingress of a canary.");
+                    format!("{unknown} Access rules belong on the main {main} of a canary.");
                 return self
                     .warning(key, Reason::UnknownAnnotation, message)
                     .with_effect(Effect::Unguarded);
@@ -105,7 +112,8 @@ impl<'a> ObjectAnnotations<'a> {
             .filter(move |(_, row, is_set)| !is_set && row.restricts() && !self.is_set(row.name));
         empty.map(move |(key, row, _)| {
             let message = format!(
-                "The value is empty: set it, or remove the annotation to get the default ({}).",
+                "The value is empty: set it, or remove the {} to get the default ({}).",
+                self.object.annotation_noun(),
                 row.default
             );
             self.warning(key, Reason::EmptyAnnotation, message)
@@ -127,7 +135,8 @@ impl<'a> ObjectAnnotations<'a> {
                 let option = row.name;
                 let guards = guards.join(" or ");
                 let message = format!(
-                    "{option} has no effect without {guards}: set that, or remove the annotation."
+                    "{option} has no effect without {guards}: set that, or remove the {}.",
+                    self.object.annotation_noun()
                 );
 
                 // A sign-in page shows that the routes are not meant to be public.

@@ -143,7 +143,7 @@ pub const TEXT_WITH_GROUPS: ValueReader<RequestText> = ValueReader {
 
 /// An invalid name is passed on to `compile`, which reports it and makes the routes fail closed.
 pub const ROUTE_SECRET: ValueReader<Result<ObjectName, SecretNameError>> = ValueReader {
-    expects: "the name of a Secret in the Ingress's namespace, or `NAMESPACE/NAME` with the \
+    expects: "the name of a Secret in the same namespace, or `NAMESPACE/NAME` with the \
               `allow-cross-namespace-resources` setting",
     read: |value| {
         let secret = named_object(&value.owner.namespace, value.text, value.namespaces());
@@ -175,7 +175,7 @@ fn route_secret_reference(name: &ObjectName) -> Reference {
 }
 
 pub const CONFIG_MAP: ValueReader<ObjectName> = ValueReader {
-    expects: "the name of a ConfigMap in the Ingress's namespace, or `NAMESPACE/NAME` with the \
+    expects: "the name of a ConfigMap in the same namespace, or `NAMESPACE/NAME` with the \
               `allow-cross-namespace-resources` setting",
     read: |value| {
         let name = named_object(&value.owner.namespace, value.text, value.namespaces())

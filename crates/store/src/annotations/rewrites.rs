@@ -123,7 +123,7 @@ impl From<TemplateError> for InvalidValue {
 /// cover the paths in both.
 const BOTH_SYNTAXES: OnInvalid = OnInvalid::Narrows {
     apply: |stated| stated.host.paths = PathSyntax::Unreadable,
-    consequence: "The paths of this Ingress are matched both as regular expressions and as plain \
+    consequence: "Its paths are matched both as regular expressions and as plain \
                   text",
 };
 

@@ -117,7 +117,7 @@ const KEYS_SECRET: ValueReader<ObjectName> = ValueReader {
 const ISSUERS: ValueReader<Vec<StatedIssuer>> = ValueReader {
     expects: "a YAML list of up to 8 entries, each with `issuer` and `audiences`, and optionally \
               `required-claims`, `jwks-url`, `jwks-secret`, `jwks-config-map` and `ca-secret`, \
-              which take the same values as the `jwt-*` annotations",
+              which take the same values as the `jwt-*` options",
     read: |value| {
         let entries: Vec<BTreeMap<String, IssuerValue>> =
             serde_saphyr::from_str_with_options(value.text, portcullis_settings::yaml::options())

@@ -49,7 +49,7 @@ impl BudgetMeasure {
                 unit_size: 1 << 10,
                 unit: "KiB of regular expressions",
                 field: "spec.rules",
-                repair: "Use fewer or shorter expressions in paths, matches and annotations.",
+                repair: "Use fewer or shorter expressions in paths, matches and options.",
             },
             Self::Routes => BudgetLimit {
                 object: MAX_ROUTES,
@@ -74,7 +74,7 @@ impl BudgetMeasure {
                 unit_size: 1 << 20,
                 unit: "MiB for compiled regular expressions",
                 field: "spec.rules",
-                repair: "Use fewer expressions in paths, matches and annotations, and + or * \
+                repair: "Use fewer expressions in paths, matches and options, and + or * \
                          instead of {n,m}.",
             },
         }

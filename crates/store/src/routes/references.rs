@@ -30,8 +30,8 @@ pub enum SecretNameError {
     #[error("is not a valid name")]
     Malformed,
     #[error(
-        "is in another namespace: use an object in the same namespace, or for an Ingress set \
-         allow-cross-namespace-resources"
+        "is in another namespace: use an object in the same namespace, or set \
+         allow-cross-namespace-resources, which does not apply to the Gateway API"
     )]
     OtherNamespace,
     #[error(

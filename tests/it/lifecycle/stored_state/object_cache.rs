@@ -241,7 +241,7 @@ fn until_refusal_is_cached(gateway: &Gateway) {
 #[track_caller]
 fn assert_closed(gateway: &Gateway) {
     let text = gateway.client().get("shop.example", "/admin").text();
-    assert!(text.contains("its object is refused"), "{text}");
+    assert!(text.contains("its Ingress is refused"), "{text}");
 }
 
 #[test]

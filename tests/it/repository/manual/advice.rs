@@ -62,11 +62,15 @@ fn messages_name_only_annotations_and_settings_that_exist() {
     let annotations: Vec<_> = annotations::rows().map(|row| row.name).collect();
     let settings: Vec<_> = schema::FIELDS.iter().map(|field| field.key).collect();
 
-    for (noun, known) in [("annotation", annotations), ("setting", settings)] {
-        let mut names = names_before(noun, &code);
+    // A message that the author of a site can get says "option".
+    for (nouns, known) in [
+        (&["annotation", "option"][..], annotations),
+        (&["setting"], settings),
+    ] {
+        let mut names = Vec::from_iter(nouns.iter().flat_map(|noun| names_before(noun, &code)));
         assert!(names.len() > 15, "the search finds only {names:?}");
 
         names.retain(|name| !known.iter().any(|known| name_pattern::matches(name, known)));
-        assert!(names.is_empty(), "no such {noun}: {names:?}");
+        assert!(names.is_empty(), "no such {nouns:?}: {names:?}");
     }
 }

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue, Request, StatusCode, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use portcullis_base::names::domains::is_within;
 use portcullis_base::names::{HostName, HostPattern};
+use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
 
 use crate::api::query::{ApiRejection, Query};
 
 /// An address from a documentation range (RFC 5737), so that it is on no allowlist.
-const DEFAULT_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+const REMOTE_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// Characters that browsers encode in a pasted URL.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
@@ -31,14 +33,14 @@ pub struct ExplainRequest {
 impl ExplainRequest {
     /// Builds the request from the query. It looks like a browser's unless the query overrides
     /// that.
-    pub fn new(query: &Query) -> Result<Self, ApiRejection> {
+    pub fn new(query: &Query, settings: &Settings) -> Result<Self, ApiRejection> {
         let url = query.required("url")?;
         let invalid =
             || ApiRejection::invalid("url", url, "a URL such as https://shop.example.com/cart");
         let mut question = Self::from_url(url.trim()).ok_or_else(invalid)?;
         question.client = query
             .parse("client", "an IP address")?
-            .unwrap_or(question.client);
+            .unwrap_or_else(|| question.likely_client(settings));
         *question.request.method_mut() = query
             .parse("method", "a method such as POST")?
             .unwrap_or_default();
@@ -53,6 +55,23 @@ impl ExplainRequest {
             .entry(USER_AGENT)
             .or_insert(HeaderValue::from_static("Mozilla/5.0"));
         Ok(question)
+    }
+
+    /// Returns a client on this machine if no other can send the request, and else a remote one.
+    fn likely_client(&self, settings: &Settings) -> IpAddr {
+        // A proxy on this machine reports the addresses of its own clients.
+        if settings.use_forwarded_headers || settings.use_proxy_protocol {
+            return REMOTE_CLIENT.into();
+        }
+
+        let bound = &settings.bind_address;
+        let is_local = is_within(self.host.as_str(), "localhost")
+            || (!bound.is_empty() && bound.iter().all(IpAddr::is_loopback));
+        match self.host.address() {
+            Some(address) if address.is_loopback() => address,
+            _ if is_local => Ipv4Addr::LOCALHOST.into(),
+            _ => REMOTE_CLIENT.into(),
+        }
     }
 
     /// Builds a GET request for a URL as a user would type it into a browser. The default scheme is
@@ -81,7 +100,7 @@ impl ExplainRequest {
             is_tls,
             host: HostName::new(authority).ok()?,
             port: uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 }),
-            client: DEFAULT_CLIENT.into(),
+            client: REMOTE_CLIENT.into(),
             request: Request::get(target).header(HOST, authority).body(()).ok()?,
         })
     }

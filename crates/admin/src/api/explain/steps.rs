@@ -1,5 +1,6 @@
 //! Describes each stage of a dry run.
 
+mod addresses;
 mod backend;
 mod handshake;
 mod list;
@@ -12,9 +13,10 @@ use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::ReportSubject;
-use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
+use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, RefusedBy, Routing};
 use portcullis_snapshot::access::auth_filter::AuthService;
 use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::backends::clusters::ClusterMap;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_snapshot::routing::solvers::Http01Token;
@@ -24,8 +26,8 @@ use serde::Serialize;
 
 use super::limits;
 use super::question::ExplainRequest;
-use crate::api::access::describe_rule;
-use crate::api::routes::condition_names;
+use crate::api::access::{describe_addresses, describe_rule};
+use crate::api::routes::{condition_names, describe_backend};
 use crate::monitor::checks::HostChecks;
 use crate::monitor::health_report::{HealthReport, HostVerdict};
 use crate::monitor::hosts::{BackendShare, ServedRoute};
@@ -357,16 +359,19 @@ impl<'a> Steps<'a> {
         let mut conditions = vec![served.path_type().to_owned()];
         conditions.extend(served.conditions().into_iter().flat_map(condition_names));
         let Route { host, path, .. } = &*served.route;
-        let mut text = format!(
-            "The rule for {host}{path} ({}) matches.",
-            conditions.join(", ")
-        );
+        let mut text = match served.route.owner.site() {
+            Some(key) => format!("The site {key} matches."),
+            None => format!(
+                "The rule for {host}{path} ({}) matches.",
+                conditions.join(", ")
+            ),
+        };
 
         if shares.len() > 1 {
             let named: Vec<_> = shares
                 .iter()
                 .take(NAMED_BACKENDS)
-                .map(|served| describe_share(served))
+                .map(|served| describe_share(served, &self.survey.configuration.snapshot.clusters))
                 .collect();
             text += &format!(
                 " It sends {}. The next steps follow one backend.",
@@ -400,6 +405,10 @@ impl<'a> Steps<'a> {
                     paths.join(", ")
                 )
             }
+            None if self.survey.configuration.has_only_sites() => format!(
+                "No site has the host {host} on this port. Check its spelling. portcullis hosts \
+                 lists the hosts that are served."
+            ),
             None => format!(
                 "No Ingress or route has the host {host} on this port. Check its spelling, and \
                  ingressClassName or parentRefs. portcullis hosts lists the hosts that are served."
@@ -453,26 +462,30 @@ impl<'a> Steps<'a> {
     }
 
     fn fail(&mut self, reason: Reason) -> StatusCode {
-        self.explain_local_response(
-            &[],
-            &LocalResponse {
-                status: reason.status(),
-                reason,
-                location: None,
-            },
-        )
+        self.explain_local_response(&[], &LocalResponse::new(reason.status(), reason))
     }
 
     /// Adds a step that explains why the gateway responds itself, if more than `reason` is known.
-    fn explain_cause(&mut self, shares: &[&ServedRoute], reason: Reason) {
-        match reason {
-            Reason::SourceDenied => {
-                let text = format!(
-                    "An allowlist or denylist rejects the address {}.",
-                    self.question.client
-                );
-                self.add(ExplainStage::Access, ServingState::Fails, text);
-            }
+    fn explain_cause(&mut self, shares: &[&ServedRoute], response: &LocalResponse) {
+        let matched = shares.first().map(|served| &*served.route);
+        let route = match &response.refused_by {
+            RefusedBy::OtherRoute(other) => Some(&**other),
+            RefusedBy::MatchedRoute | RefusedBy::Guard(_) => matched,
+        };
+        if let RefusedBy::OtherRoute(other) = &response.refused_by
+            && other.kind != Kind::Gateway
+        {
+            let text = format!(
+                "The guards of {}{} apply too, because the backend could take the request for \
+                 that path.",
+                other.host, other.path
+            );
+            let object = ObjectRef::new(other.kind, &other.owner);
+            self.add_about(ExplainStage::Access, text, Some(object.to_string()));
+        }
+
+        match response.reason {
+            Reason::SourceDenied => self.explain_denied_address(route),
             Reason::UnsupportedProtection | Reason::ClientAuthUnavailable => {
                 // The cause can be in the settings, the host or the route. The widest one is
                 // reported.
@@ -503,8 +516,9 @@ impl<'a> Steps<'a> {
             status,
             reason,
             location,
+            ..
         } = response;
-        self.explain_cause(shares, *reason);
+        self.explain_cause(shares, response);
 
         // A relayed connection is forwarded as bytes, and gets no HTTP response.
         if self.is_relayed {
@@ -637,12 +651,13 @@ impl<'a> Steps<'a> {
         }
         if let Some(sources) = &policy.sources {
             let client = self.question.client;
+            let rule = describe_addresses(sources);
             if sources.admit(client) {
-                self.add_rule(format!("The address {client} is allowed."));
+                self.add_rule(format!("The address {client} is allowed. {rule}"));
             } else if authenticates {
                 // With `satisfy: any`, credentials can still allow the client. Otherwise the denial
                 // is reported as the response.
-                self.add_rule(format!("The address {client} alone is not allowed."));
+                self.add_rule(format!("The address {client} alone is not allowed. {rule}"));
             }
         }
         if policy.limits.is_some() {
@@ -712,10 +727,10 @@ impl<'a> Steps<'a> {
     }
 }
 
-fn describe_share(served: &ServedRoute) -> String {
+fn describe_share(served: &ServedRoute, clusters: &ClusterMap) -> String {
     let backend = served
         .backend()
-        .map_or("no backend".into(), ToString::to_string);
+        .map_or("no backend".into(), |key| describe_backend(key, clusters));
     let weight = served
         .weight
         .map(|weight| weight.to_string())

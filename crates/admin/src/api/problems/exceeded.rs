@@ -98,10 +98,7 @@ fn advice(status: StatusCode, cause: HostErrorCause) -> Option<(Reason, &'static
             "Set proxy-ssl-name, or the BackendTLSPolicy hostname, to a name that the certificate \
              covers.",
         )),
-        (_, "body_too_large") => Some((
-            Reason::BodyTooLarge,
-            "Raise that annotation or setting, or set it to 0.",
-        )),
+        (_, "body_too_large") => Some((Reason::BodyTooLarge, "Raise that option, or set it to 0.")),
         (_, "auth_filter_body_too_large") => {
             Some((Reason::BodyTooLarge, "Raise it, or remove forwardBody."))
         }
@@ -117,8 +114,8 @@ fn advice(status: StatusCode, cause: HostErrorCause) -> Option<(Reason, &'static
             | "upstream_tls_protocol",
         ) => Some((
             Reason::BackendProtocol,
-            "Check the backend's log. If it expects another protocol, set the backend-protocol \
-             annotation to HTTP, HTTPS or GRPC.",
+            "Check the backend's log. If it expects another protocol, set backend-protocol \
+             to HTTP, HTTPS or GRPC.",
         )),
         _ => None,
     }

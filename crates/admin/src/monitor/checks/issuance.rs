@@ -163,6 +163,11 @@ impl HostChecks<'_> {
             return NameStatus::missing("not_listed", advice);
         }
 
+        let has_only_sites = self.configuration.has_only_sites();
+        if has_only_sites && name.address().is_none() && settings.acme_ask_url.is_none() {
+            return NameStatus::missing("not_listed", "No site has this host: add one for it.");
+        }
+
         // An IP address certificate is presented to all clients without a server name, so only the
         // operator's setting can request one.
         if name.address().is_some() {
@@ -175,6 +180,9 @@ impl HostChecks<'_> {
                 "It is not listed in spec.tls, and this replica has no record of a request to \
                  acme-ask-url for it. Another replica may have asked: kubectl portcullis certs \
                  NAME queries all replicas. If none has, check its DNS record, and connect once."
+            } else if has_only_sites {
+                "No site has this host, and the gateway has no record of a request to \
+                 acme-ask-url for it. Check its DNS record, and connect once."
             } else {
                 "It is not listed in spec.tls, and the gateway has no record of a request to \
                  acme-ask-url for it. Check its DNS record, and connect once."

@@ -255,6 +255,12 @@ impl Repairs<'_> {
                     .into(),
                 code: self.command("certs"),
             },
+            Mode::Folder if self.0.has_only_sites() => Instructions {
+                text: "Fix the cause of this error, or copy a certificate and its key into the \
+                       folder. To check"
+                    .into(),
+                code: self.command("certs"),
+            },
             _ => secret_entry(
                 "Fix the cause of this error, or point the Ingress to a Secret with a certificate",
                 host,

@@ -56,7 +56,7 @@ function noHosts({ q, broken, cause }) {
   if (cause) return empty("No hosts have this problem right now.");
   if (broken) return empty("No broken hosts.");
   const fields = ["ingressClassName", "parentRefs", "--watch-namespace"].map(code);
-  return empty("No Ingress or route belongs to this gateway. Check ", commas(fields), ".");
+  return empty("No site, Ingress or route belongs to this gateway. In a cluster, check ", commas(fields), ".");
 }
 
 /** @type {(query: Place["query"], sort: string) => string} */

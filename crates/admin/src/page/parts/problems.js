@@ -52,11 +52,15 @@ export function precedingChange(change) {
   return faint("After the change at ", when(change.at), `: ${text}`);
 }
 
+/** @param {ObjectRef} object */
+const objectName = ({ site, kind, namespace, name }) =>
+  site ? `site ${site}` : `${kind} ${[namespace, name].filter(Boolean).join("/")}`;
+
 /** @param {Diagnostic} diagnostic */
 export function diagnosticArticle({ severity, message, file, object, field, reason }) {
   // A PEM file only stands in for a Secret.
   const isPem = file && !/\.(ya?ml|json)$/i.test(file);
-  const name = object && !isPem && `${object.kind} ${[object.namespace, object.name].filter(Boolean).join("/")}`;
+  const name = object && !isPem && objectName(object);
   const title = h("h3", {}, mark(severity === "error" ? "fails" : "degraded"), message);
   return h("article", { class: "problem" }, title, faint(commas([file, name, field, reason])));
 }

@@ -25,7 +25,7 @@ export const routeList = (routes) => h("ul", { class: "routes" }, routes.map(rou
 /** @type {(route: Route, index: number, all: Route[]) => Element} */
 function routeItem(route, index, all) {
   const { backend, unavailable, addresses, canary_by: selectors = [] } = route;
-  const owner = `${route.kind ?? "Ingress"} ${route.ingress}`;
+  const owner = route.site ? `site ${route.site}` : `${route.kind ?? "Ingress"} ${route.ingress}`;
   const canary = route.canary && ["canary", selectors.length > 0 && ` (also by ${selectors.join(" or ")})`];
   const notes = commas([
     owner,

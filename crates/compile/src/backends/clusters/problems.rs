@@ -125,7 +125,7 @@ impl BackendReporter<'_> {
             }
             if let (more @ 1.., Some(last)) = (users.count(), found.last_mut()) {
                 last.detail
-                    .add_sentence(&format!("{more} more Ingresses are affected."));
+                    .add_sentence(&format!("{more} more objects are affected."));
             }
             found.extend(self.report_other_users(key, &problem));
         } else if let Some((problem, affects)) = backend_warnings::find_problem(cluster, settings) {

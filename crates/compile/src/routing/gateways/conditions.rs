@@ -518,11 +518,14 @@ fn closed_as_unenforced(
     by_listener.or_else(|| by_rule.collect())?.pop()
 }
 
-fn closed(FailClosed { cause, object }: &FailClosed) -> GatewayCondition {
+fn closed(closure: &FailClosed) -> GatewayCondition {
+    let object = &closure.object;
     GatewayCondition::notice(
         CLOSED,
         Reason::RouteClosed,
-        format!("{object}: {cause}, so no client is served. Its Events have the details."),
+        format!(
+            "{object} has an error, so no client is served: {closure}. Its Events have the details."
+        ),
     )
 }
 

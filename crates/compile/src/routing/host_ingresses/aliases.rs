@@ -183,13 +183,12 @@ impl<'a> Aliases<'a, '_> {
         let effect = winner.map_or(Effect::Ignored, |winner| {
             set.effect_of_losing_to(winner, HostWideGuards::Lost)
         });
+        let noun = set.object().noun();
         let why = match (with_rules, request, first) {
-            (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
-            (_, Some((host, other)), _) => {
-                format!("Ingress {} uses it for host {host}", other.name())
-            }
-            (.., Some(host)) => format!("an older Ingress defines the aliases of host {host}"),
-            (.., None) => "the Ingress has no rule with a host".to_owned(),
+            (Some(other), ..) => format!("{} has rules for this host", other.object()),
+            (_, Some((host, other)), _) => format!("{} uses it for host {host}", other.object()),
+            (.., Some(host)) => format!("an older {noun} defines the aliases of host {host}"),
+            (.., None) => format!("the {noun} has no rule with a host"),
         };
         let message = format!("The alias {alias} has no effect: {why}.");
         vec![

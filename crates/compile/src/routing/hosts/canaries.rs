@@ -164,7 +164,7 @@ fn conflict(
     key: &PathKey,
 ) -> Option<(Reason, String)> {
     let Some(main) = assignments.get(key).map(|claim| claim.set.name()) else {
-        let why = "no other Ingress has this path with the same type.";
+        let why = "no main route has this path with the same type.";
         return Some((Reason::CanaryWithoutMain, why.into()));
     };
 

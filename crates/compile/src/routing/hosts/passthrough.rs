@@ -25,7 +25,7 @@ const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
 /// The diagnostic text for a guest's `ssl-passthrough`.
 const NEEDS_HOST: &str = "would take all TLS connections from the owner, and its own namespace's \
-                          paths fail closed. Re-create the host's older Ingresses to make it the \
+                          paths fail closed. Re-create the host's older objects to make it the \
                           owner, or replace it with backend-protocol: HTTPS";
 
 /// Reports the annotation if passthrough is disabled.
@@ -169,7 +169,7 @@ fn passthrough_route<'h>(
     }
     root(&host.routes, &set.name().namespace)
         .filter(|route| route.owner == *set.name())
-        .ok_or("the Ingress has no path / with a Service for this host")
+        .ok_or("its own path / of this host has no backend")
 }
 
 /// Returns why relayed connections fail closed: their route does, or one of its guards needs to

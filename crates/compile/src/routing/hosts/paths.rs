@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 use portcullis_snapshot::routing::hosts::HostConfig;
@@ -258,8 +259,9 @@ pub(super) fn turned_into_patterns(
         return None;
     };
 
+    let cause = ObjectRef::new(Kind::Ingress, cause);
     let message = format!(
-        "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are \
+        "{cause} uses use-regex or rewrite-target, so all paths of host {host} are \
          regular expressions. They match case-insensitively at the start of a path."
     );
     let field = format!("spec.rules[{rule}].host");

@@ -179,7 +179,7 @@ impl ClientAuthBuilder<'_> {
         }
 
         let message = format!(
-            "{} configures client certificates for host {}, so this annotation applies only to \
+            "{} configures client certificates for host {}, so this applies only to \
              the paths of its own object. If that is intended, add auth-tls-scope: paths.",
             host.author_name(),
             self.ownership.host

@@ -1,6 +1,6 @@
 //! Refusals that no credential overrides: blocklists, and restrictions that cannot be enforced.
 
-use portcullis_snapshot::routing::fail_closed::{FailClosed, FailClosedCause, annotation_fault};
+use portcullis_snapshot::routing::fail_closed::FailClosed;
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
@@ -49,24 +49,7 @@ pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
 }
 
 #[cold]
-fn refusal(FailClosed { cause, object }: &FailClosed) -> Box<Refusal> {
-    let message = match cause {
-        FailClosedCause::Object => "the route is closed: its object is refused".into(),
-        FailClosedCause::Path => {
-            "the route is closed: its path is invalid or has no backend".into()
-        }
-        FailClosedCause::Annotation(name) => {
-            format!(
-                "the route is closed: the {name} annotation of its {} {}",
-                object.kind,
-                annotation_fault(name)
-            )
-        }
-        FailClosedCause::RequiresHttp(_)
-        | FailClosedCause::Setting(_)
-        | FailClosedCause::Unenforced => {
-            format!("the route is closed: {cause}")
-        }
-    };
+fn refusal(closure: &FailClosed) -> Box<Refusal> {
+    let message = format!("the route is closed: {closure}");
     Refusal::new(Reason::UnsupportedProtection, message)
 }

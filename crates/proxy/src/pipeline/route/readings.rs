@@ -139,9 +139,7 @@ fn check_all(
             *route = Handle::new(serving);
             Ok(Some(Box::new(due)))
         }
-        Err(Conflict::AddressDenied) => {
-            Err(Refusal::address_denied().by_guard("address rules for another reading of the path"))
-        }
+        Err(Conflict::AddressDenied(other)) => Err(Refusal::address_denied().by_route(&other)),
         // The error message depends on whether more than the path is ambiguous.
         Err(Conflict::Ambiguous) if readings.len() > path_readings => Err(hidden_value()),
         Err(Conflict::Ambiguous) => Err(hidden_path()),

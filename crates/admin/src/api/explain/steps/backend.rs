@@ -8,6 +8,7 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
 
 use super::{ExplainStage, Steps};
+use crate::api::routes::describe_backend;
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{ServingProblem, ServingState, plural};
 use crate::monitor::relays::PortTransport;
@@ -73,7 +74,7 @@ impl Steps<'_> {
         match self.checks.unhealthy(cluster, relayed) {
             None => self.add_about(
                 ExplainStage::Backend,
-                describe_endpoints(cluster),
+                self.describe_endpoints(forwarding),
                 service(),
             ),
             problem => self.add_problem(ExplainStage::Backend, problem),
@@ -93,6 +94,25 @@ impl Steps<'_> {
             .failing()
             .filter(|(_, failure)| failure.kind == FailureKind::Connect);
         (unreachable.count() == cluster.endpoints.len()).then_some(StatusCode::BAD_GATEWAY)
+    }
+
+    fn describe_endpoints(&self, forwarding: &Forwarding) -> String {
+        let cluster = &*forwarding.cluster.live();
+        if cluster.key.service.site().is_some() {
+            let clusters = &self.survey.configuration.snapshot.clusters;
+            return format!(
+                "The target is {}.",
+                describe_backend(&cluster.key, clusters)
+            );
+        }
+
+        match cluster.endpoints.first().map(|endpoint| &**endpoint) {
+            Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
+            _ => format!(
+                "The backend has {}.",
+                plural(cluster.endpoints.len(), "ready endpoint")
+            ),
+        }
     }
 
     /// Adds the failures that only real requests reveal, such as a failing `auth-url` server.
@@ -116,16 +136,6 @@ impl Steps<'_> {
             }
             self.add_problem(ExplainStage::Backend, Some(problem));
         }
-    }
-}
-
-fn describe_endpoints(cluster: &Cluster) -> String {
-    match cluster.endpoints.first().map(|endpoint| &**endpoint) {
-        Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
-        _ => format!(
-            "The backend has {}.",
-            plural(cluster.endpoints.len(), "ready endpoint")
-        ),
     }
 }
 

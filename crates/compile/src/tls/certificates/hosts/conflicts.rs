@@ -132,26 +132,26 @@ impl SniHost<'_> {
             return None;
         }
 
-        let by = winner.name();
+        let by = winner.object();
         let has_issuer = self.gate.settings.issues_certificates();
         let message = match (wins_default, loses_default) {
             (true, _) if has_issuer => format!(
-                "Ingress {by} requests an automatic certificate for {host}, which replaces the \
+                "{by} requests an automatic certificate for {host}, which replaces the \
                  one in secretName"
             ),
             (true, _) => format!(
-                "{host} uses the default certificate because of Ingress {by}, not the one in \
+                "{host} uses the default certificate because of {by}, not the one in \
                  secretName"
             ),
             (false, true) if has_issuer => format!(
-                "{host} uses the certificate of Ingress {by}, and an automatic one only if that \
+                "{host} uses the certificate of {by}, and an automatic one only if that \
                  is not renewed"
             ),
             (false, true) => {
-                format!("{host} uses the certificate of Ingress {by}, not the default certificate")
+                format!("{host} uses the certificate of {by}, not the default certificate")
             }
             (false, false) => {
-                format!("{host} uses the certificate of Ingress {by}, not the one in secretName")
+                format!("{host} uses the certificate of {by}, not the one in secretName")
             }
         };
         Some(self.conflict(set, "spec.tls".into(), message))

@@ -34,7 +34,8 @@ pub struct RoutedReading<'a> {
 
 /// Why the readings of a request keep it from its backend.
 pub enum Conflict {
-    AddressDenied,
+    /// The address rules of this route deny the client.
+    AddressDenied(Arc<Route>),
     /// A guard cannot be applied outside its own route.
     Ambiguous,
 }
@@ -55,7 +56,7 @@ pub fn combine(
     for reading in others.iter().chain([own]) {
         if reading.requirement > serving.requirement {
             return Err(match reading.requirement {
-                AddressRequirement::Denied => Conflict::AddressDenied,
+                AddressRequirement::Denied => Conflict::AddressDenied(reading.route.clone()),
                 _ => Conflict::Ambiguous,
             });
         }

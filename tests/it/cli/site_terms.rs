@@ -1,0 +1,200 @@
+//! With only a site file, the commands and the error pages speak of what its author wrote.
+
+use std::net::SocketAddr;
+
+use portcullis_store::annotations::rows;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::eventually;
+use serde_json::Value;
+
+use crate::fixtures::gateway::{Gateway, Setup};
+use crate::fixtures::launcher::portcullis;
+
+/// The words of the generated objects. Reasons such as `InvalidAnnotation` are documented names.
+const GENERATED: [&str; 7] = [
+    "Ingress ",
+    "Ingresses",
+    " annotation",
+    "portcullis.dev/",
+    "parentRefs",
+    "spec.",
+    "site:",
+];
+
+#[track_caller]
+fn assert_no_generated_terms(text: &str) {
+    for line in text.lines() {
+        let found = GENERATED.iter().find(|term| line.contains(**term));
+        assert_eq!(found, None, "{line}");
+    }
+}
+
+fn serving(sites: &str) -> Gateway {
+    let setup = Setup::new().setting("local-ca: true");
+    setup
+        .named("sites.yaml", &format!("kind: Sites\nsites:\n{sites}"))
+        .start()
+}
+
+fn run(admin: SocketAddr, arguments: &[&str]) -> String {
+    let mut command = portcullis();
+    command
+        .args(arguments)
+        .args(["--admin", &admin.to_string()]);
+    String::from_utf8(command.output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn no_mistake_in_an_option_is_reported_in_other_terms() {
+    let names = rows().map(|row| row.name);
+    let names = names.chain(["alowlist-source-range", "proxy-read-timout", "keep-alive"]);
+    // A mistake in this one is about the shape of the file, which then has no sites to report on.
+    let names: Vec<_> = names.filter(|name| *name != "strip-prefix").collect();
+
+    let mut sites = String::new();
+    for (number, name) in names.iter().enumerate() {
+        for (kind, value) in [
+            ("bad", "'<$a b>'"),
+            ("empty", "''"),
+            ("on", "'true'"),
+            ("named", "other"),
+        ] {
+            sites += &format!("  {kind}{number}.localhost: {{to: 1, {name}: {value}}}\n");
+        }
+    }
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(
+        folder.path().join("sites.yaml"),
+        format!("kind: Sites\nsites:\n{sites}"),
+    )
+    .unwrap();
+
+    let output = portcullis()
+        .args(["check", "--output", "json"])
+        .arg(folder.path())
+        .output();
+    let report: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
+    let diagnostics = report["diagnostics"].as_array().unwrap();
+    assert!(diagnostics.len() > names.len(), "{report}");
+    let messages = diagnostics
+        .iter()
+        .map(|found| found["message"].as_str().unwrap());
+    let generated = |message: &&str| GENERATED.iter().any(|term| message.contains(term));
+    assert_eq!(messages.filter(generated).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[test]
+fn commands_and_error_pages_name_sites_and_targets() {
+    let (backend, down) = (Backend::echo(), refusing_address());
+    let (target, port) = (backend.address(), backend.address().port());
+    let gateway = serving(&format!(
+        "  nas.localhost: '{target}'\n  \
+           wiki.localhost/w: {{to: {port}, strip-prefix: true}}\n  \
+           spare.localhost: {{to: '{down}', default-backend: '{target}', wait-for-backend: 0}}\n  \
+           typo.localhost: {{to: {port}, alowlist-source-range: 10.0.0.0/8}}\n  \
+           staff.localhost: {{to: {port}, auth-type: basic, auth-secret: none.htpasswd}}\n"
+    ));
+    let get = |host| gateway.tls_client(host).get(host, "/");
+    assert_eq!(
+        get("typo.localhost").text(),
+        "503 Service Unavailable: the route is closed: its site has an unknown option\n"
+    );
+    assert!(
+        get("staff.localhost")
+            .text()
+            .contains("the auth-secret option of its site")
+    );
+    eventually("the standby", || get("spare.localhost").status == 200);
+
+    let routes = run(gateway.admin, &["hosts", "--routes"]);
+    let row = |host| {
+        let line = routes.lines().find(|line| line.starts_with(host)).unwrap();
+        line.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(
+        row("nas."),
+        format!("nas.localhost / {target} site nas.localhost")
+    );
+    assert_eq!(
+        row("wiki."),
+        format!("wiki.localhost /w localhost:{port} site wiki.localhost/w")
+    );
+
+    let standby = run(gateway.admin, &["explain", "spare.localhost"]);
+    assert!(
+        standby.contains(&format!("The target is {target}.")),
+        "{standby}"
+    );
+    let unknown = run(gateway.admin, &["explain", "other.localhost"]);
+    assert!(
+        unknown.contains("No site has the host other.localhost"),
+        "{unknown}"
+    );
+    for text in [routes, standby, unknown, run(gateway.admin, &["problems"])] {
+        assert_no_generated_terms(&text);
+    }
+}
+
+#[test]
+fn explain_agrees_with_a_client_and_names_the_networks() {
+    let backend = Backend::echo();
+    let port = backend.address().port();
+    let gateway = serving(&format!(
+        "  lan.localhost: {{to: {port}, allowlist-source-range: '10.0.0.0/8, 127.0.0.0/8'}}\n  \
+           office.localhost: {{to: {port}, allowlist-source-range: 10.0.0.0/8}}\n  \
+           public.localhost: {{to: {port}, denylist-source-range: '10.0.0.0/8, 127.0.0.0/24'}}\n  \
+           docs.localhost: {port}\n  \
+           docs.localhost/admin: {{allowlist-source-range: 10.1.0.0/16}}\n"
+    ));
+
+    for (host, path, status, text) in [
+        (
+            "lan",
+            "/",
+            200,
+            "127.0.0.1 is allowed. The address must be in 10.0.0.0/8, 127.0.0.0/8.",
+        ),
+        (
+            "office",
+            "/",
+            403,
+            "allowlist-source-range denies 127.0.0.1: it allows only 10.0.0.0/8.",
+        ),
+        (
+            "public",
+            "/",
+            403,
+            "denylist-source-range denies 127.0.0.1, which is in 127.0.0.0/24.",
+        ),
+        (
+            "docs",
+            "/ADMIN",
+            403,
+            "it allows only 10.1.0.0/16. (site docs.localhost/admin)",
+        ),
+    ] {
+        let host = format!("{host}.localhost");
+        assert_eq!(gateway.tls_client(&host).get(&host, path).status, status);
+
+        let steps = run(gateway.admin, &["explain", &format!("{host}{path}")]);
+        assert!(steps.contains(text), "{steps}");
+        assert_eq!(steps.contains("403 Forbidden"), status == 403, "{steps}");
+        assert!(
+            steps.contains("This assumes GET from 127.0.0.1."),
+            "{steps}"
+        );
+    }
+
+    let remote = run(
+        gateway.admin,
+        &["explain", "office.localhost", "--client", "10.0.0.7"],
+    );
+    assert!(remote.contains("10.0.0.7 is allowed"), "{remote}");
+
+    // A proxy in front can have any client.
+    gateway.apply("use-forwarded-headers: true");
+    assert_eq!(
+        gateway.api("explain?url=lan.localhost")["client"],
+        "192.0.2.1"
+    );
+}
