@@ -110,7 +110,7 @@ fn mounted_certificate_is_rotated_and_held_without_a_copy() {
     );
     until_fallbacks(&gateway, 1, false);
     until_shown(&gateway, "problems", "never copied into a Secret");
-    until_shown(&gateway, "problems", &format!("ls -l {file}"));
+    until_shown(&gateway, "problems", &format!("openssl x509 -in {file}"));
 
     restart(&gateway);
     assert!(serves(&gateway, HOST, &second));

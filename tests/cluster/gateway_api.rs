@@ -305,6 +305,12 @@ fn listeners_get_their_certificates_through_http01_challenges() {
         gateway.reasons("portcullis", "astray") == ["ParentNotServed"]
     });
 
+    let route = "hostnames: [typo.example], parentRefs: [{name: egde}]";
+    plane.apply(&object("HTTPRoute", "typo, namespace: default", route));
+    eventually("a warning about the misspelled Gateway", || {
+        gateway.reasons("default", "typo") == ["ParentNotServed"]
+    });
+
     plane.expect("default", "listenerset", "team", PROGRAMMED, "Programmed");
     plane.delete("default", "gateway", "edge");
     plane.expect("default", "listenerset", "team", PROGRAMMED, "Pending");

@@ -4,6 +4,7 @@ pub mod access_log;
 pub mod causes;
 pub mod debug_log;
 pub mod grpc_status;
+mod host_states;
 pub mod log;
 pub mod metrics;
 pub mod monitoring;

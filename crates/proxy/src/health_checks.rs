@@ -7,6 +7,8 @@
 //! A tenant chooses the path and the server, so a check must reach no more than a request can. The
 //! resolver has the workers' address rule, and workers also use the answers that it stores.
 
+pub mod recovery;
+
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::io;
@@ -112,6 +114,21 @@ impl HealthChecker {
         })
     }
 
+    /// Returns the tunnel, with the edge identity, that requests use to reach this endpoint. A
+    /// STRICT pod would reject a direct check.
+    fn tunnel(&self, cluster: &Cluster, address: SocketAddr) -> Option<TunnelTls> {
+        // A backend with its own TLS is never reached through a tunnel.
+        if cluster.check.as_ref().is_some_and(|check| check.tls) {
+            return None;
+        }
+        let snapshot = self.shared.load();
+        let namespace = &cluster.key.service.namespace;
+        let hop = snapshot
+            .edge_hop(BackendLink::Plain, address.ip(), namespace)
+            .filter(|hop| hop.principal.is_some())?;
+        admission::tunnel(&snapshot, &hop.identity.tunnels, address)
+    }
+
     fn tunnels(&self) -> &Tunnels {
         self.tunnels.get_or_init(|| {
             let deadlines = Deadlines::new();
@@ -172,6 +189,8 @@ pub async fn run(
         shared: shared.clone(),
         tunnels: OnceCell::new(),
     });
+    spawn_local(recovery::run(checker.clone()));
+
     let mut running = HashMap::new();
     loop {
         running = update_checks(shared.load().clusters.0.values(), running, &checker);
@@ -308,21 +327,6 @@ impl CheckTarget {
         }
     }
 
-    /// Returns the tunnel, with the edge identity, that requests use to reach this endpoint. A
-    /// STRICT pod would reject a direct check.
-    fn tunnel(&self, shared: &SharedSnapshot, address: SocketAddr) -> Option<TunnelTls> {
-        // A backend with its own TLS is never reached through a tunnel.
-        if self.check.tls {
-            return None;
-        }
-        let snapshot = shared.load();
-        let namespace = &self.cluster.key.service.namespace;
-        let hop = snapshot
-            .edge_hop(BackendLink::Plain, address.ip(), namespace)
-            .filter(|hop| hop.principal.is_some())?;
-        admission::tunnel(&snapshot, &hop.identity.tunnels, address)
-    }
-
     /// Sends one check request. A 2xx or 3xx response passes.
     async fn check(&self, checker: &HealthChecker) -> Result<(), CheckError> {
         // Such an endpoint counts as healthy, as it would without the annotation.
@@ -335,7 +339,7 @@ impl CheckTarget {
             Endpoint::Unix(path) => {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
-            Endpoint::Address(address) => match self.tunnel(&checker.shared, *address) {
+            Endpoint::Address(address) => match checker.tunnel(&self.cluster, *address) {
                 Some(via) => {
                     let tunnel = checker.tunnels().open(*address, &via).await?;
                     http_exchange::status(tunnel, self.request(&address.to_string())?).await?

@@ -101,6 +101,18 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Collects the backends of UDP services and UDPRoutes, which are not among `clusters`.
+    pub fn udp_clusters(&self) -> ClusterMap {
+        let listeners = self.udp_listeners.0.values();
+        let of_routes = listeners.flat_map(|listener| listener.clusters.0.values());
+
+        let mut all = ClusterMap::default();
+        for cluster in self.streams.udp.values().chain(of_routes) {
+            all.0.insert(cluster.key.clone(), cluster.clone());
+        }
+        all
+    }
+
     /// Returns revision 0, which has no hosts and only the default certificate.
     pub fn empty(
         settings: Arc<Settings>,

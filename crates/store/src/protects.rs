@@ -203,11 +203,12 @@ impl<'a> GuardScopes<'a> {
             })
     }
 
-    /// Removes the details that an edit may change without a warning: guard values, mistakes and
-    /// passive snippets.
+    /// Removes the details that an edit may change without a warning: guard values, mistakes,
+    /// passive snippets and maintenance pages.
     pub(crate) fn without_details(mut self) -> Self {
         self.common
             .retain(|guard| !matches!(guard.class, GuardClass::Passive | GuardClass::Mistake));
+        self.common.retain(|guard| !guard.is_maintenance());
         for guard in &mut self.common {
             guard.digest = 0;
         }

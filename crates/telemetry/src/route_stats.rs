@@ -88,6 +88,7 @@ pub struct RouteCounters {
     reused: AtomicU64,
     abandoned: AtomicU64,
     limited: AtomicU64,
+    configured: AtomicU64,
     retries: AtomicU64,
     /// gRPC calls by status. Allocated at the first one.
     calls: OnceLock<Box<[AtomicU64; GrpcStatus::COUNT]>>,
@@ -230,6 +231,12 @@ impl RouteStats {
         counters.limited.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts a 5xx response that the configuration asks for.
+    pub fn observe_configured(&self) {
+        let counters = self.0.get_or_init(Box::default).for_this_worker();
+        counters.configured.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Counts the attempts of a request after its first.
     pub fn observe_retries(&self, retries: u64) {
         let counters = self.0.get_or_init(Box::default).for_this_worker();
@@ -313,6 +320,7 @@ impl Default for RouteCounters {
             reused: AtomicU64::default(),
             abandoned: AtomicU64::default(),
             limited: AtomicU64::default(),
+            configured: AtomicU64::default(),
             retries: AtomicU64::default(),
             calls: OnceLock::new(),
             tls_successes: AtomicU64::default(),
@@ -399,6 +407,11 @@ impl RouteCounters {
         self.limited.load(Ordering::Relaxed)
     }
 
+    /// Returns the number of 5xx responses that are no failure: those of limits, and configured ones.
+    pub fn intended_errors(&self) -> u64 {
+        self.limited() + self.configured.load(Ordering::Relaxed)
+    }
+
     pub fn retries(&self) -> u64 {
         self.retries.load(Ordering::Relaxed)
     }
@@ -415,9 +428,9 @@ impl RouteCounters {
         self.tls_successes.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of requests with a 5xx status, except the abandoned and the limited ones.
+    /// Returns the number of requests with a 5xx status, except the abandoned and the intended ones.
     pub fn server_errors(&self) -> u64 {
-        self.by_class()[4].saturating_sub(self.abandoned() + self.limited())
+        self.by_class()[4].saturating_sub(self.abandoned() + self.intended_errors())
     }
 
     /// Returns the request counts by status class, from 1xx to 5xx.

@@ -236,7 +236,13 @@ fn messages_and_fixes_refer_to_the_certificate_file() {
     assert_eq!(
         repair()["text"],
         "Without --state-dir, the previous certificate is lost when the gateway stops. \
-         Replace the certificate and key files"
+         Replace the certificate and key files; no restart is needed. To check the names, issuer \
+         and dates"
+    );
+    let code = repair()["code"].to_string();
+    assert!(
+        code.contains("shop.pem -noout -ext subjectAltName"),
+        "{code}"
     );
     for command in ["problems", "changes"] {
         expect_file(&[command], "shop.pem");

@@ -38,7 +38,7 @@ pub struct ProblemJson<'a> {
     symptom: &'static str,
     object: Option<&'a ObjectRef>,
     message: &'a str,
-    repair: &'a Instructions,
+    repair: Instructions,
     since: Rfc3339Time,
     hosts: Vec<&'a HostPattern>,
     more_hosts: usize,
@@ -54,14 +54,25 @@ pub struct ProblemJson<'a> {
 pub struct ProblemScope<'a> {
     hosts: Vec<&'a HostPattern>,
     ports: Vec<ListeningPort>,
+    /// The commands or the manifest of the fix differ by host.
+    has_own_repairs: bool,
 }
 
 impl<'a> ProblemJson<'a> {
     pub fn new(
         problem: &'a ServingProblem,
-        ProblemScope { hosts, ports }: &ProblemScope<'a>,
+        scope: &ProblemScope<'a>,
         change: Option<&'a RecentChange>,
     ) -> Self {
+        let ProblemScope { hosts, ports, .. } = scope;
+        let mut repair = problem.repair.clone();
+        if scope.has_own_repairs
+            && let Some(first) = hosts.first()
+        {
+            let note = format!("This is the fix for {first}; repeat it for each host. ");
+            repair.text.insert_str(0, &note);
+        }
+
         Self {
             state: problem.state,
             reason: problem.reason,
@@ -69,7 +80,7 @@ impl<'a> ProblemJson<'a> {
             symptom: problem.symptom,
             object: problem.object.as_ref(),
             message: &problem.message,
-            repair: &problem.repair,
+            repair,
             since: Rfc3339Time(problem.since),
             hosts: hosts.iter().take(NAMED_HOSTS).copied().collect(),
             more_hosts: hosts.len().saturating_sub(NAMED_HOSTS),
@@ -145,8 +156,9 @@ fn causes(survey: &HealthReport) -> Vec<(&ServingProblem, ProblemScope<'_>)> {
     for verdict in &survey.verdicts {
         for problem in &verdict.problems {
             let cause = causes.entry(problem.group());
-            let (_, reach) = cause.or_insert((&**problem, ProblemScope::default()));
+            let (first, reach) = cause.or_insert((&**problem, ProblemScope::default()));
             reach.hosts.push(&verdict.host.pattern);
+            reach.has_own_repairs |= first.repair != problem.repair;
         }
     }
     for relay in &survey.relays {
@@ -218,7 +230,7 @@ pub fn other_diagnostics<'a>(survey: &HealthReport, all: &'a DiagnosticSet) -> V
 
 fn matches(
     problem: &ServingProblem,
-    ProblemScope { hosts, ports }: &ProblemScope<'_>,
+    ProblemScope { hosts, ports, .. }: &ProblemScope<'_>,
     search: &SearchTerm,
 ) -> bool {
     search.finds(problem.cause())

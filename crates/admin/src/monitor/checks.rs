@@ -59,6 +59,12 @@ impl<'a> HostChecks<'a> {
         }
     }
 
+    /// Reports the mistake that has removed the host.
+    pub fn check_removed(&self, host: &ServedHost) -> Option<ServingProblem> {
+        let found = host.removed_by.as_deref()?;
+        Some(self.object_problem(found, found.object.as_ref()?, "Not served"))
+    }
+
     /// Returns the problems that clients encounter after the handshake.
     pub fn check_requests(&mut self, host: &ServedHost) -> Vec<ServingProblem> {
         let mut problems: Vec<_> = self

@@ -1,9 +1,13 @@
 //! The monitor's input. Its parts are immutable and shared with the control loop, so publishing it
 //! copies nothing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{
+    Diagnostic, DiagnosticSet, Effect, ObjectRef, Reason, Severity,
+};
+use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
@@ -96,6 +100,42 @@ impl Configuration {
         object: &ObjectRef,
     ) -> impl Iterator<Item = &'a Diagnostic> + use<'a> {
         self.diagnostics.about(object).take(MAX_SEARCHED)
+    }
+
+    /// Returns the mistakes that leave an object without a class or parent that serves it. An object
+    /// of another controller gets neither a warning nor an error.
+    pub fn detachments(&self) -> impl Iterator<Item = &Diagnostic> {
+        let all = self.diagnostics.iter();
+        all.take_while(|found| found.severity > Severity::Info)
+            .filter(|found| found.effect == Effect::Ignored)
+            .filter(|found| {
+                found.field == "spec.ingressClassName"
+                    || found.field.starts_with("spec.parentRefs")
+                    || (found.reason, found.field.as_str()) == (Reason::MissingField, "spec")
+            })
+    }
+
+    /// Returns the hosts of detached and of refused objects, each with its worst diagnostic. Another
+    /// object may still serve such a host.
+    pub fn hosts_of_unserved_objects(&self) -> BTreeMap<&HostPattern, &Diagnostic> {
+        let all = self.diagnostics.iter();
+        let errors = all.take_while(|found| found.severity == Severity::Error);
+        let refusals = errors.filter(|found| self.refuses_hosts(found));
+
+        let mut hosts = BTreeMap::new();
+        for found in refusals.chain(self.detachments()) {
+            for host in found.hosts.iter() {
+                hosts.entry(host).or_insert(found);
+            }
+        }
+        hosts
+    }
+
+    /// Whether `error` refuses a whole Ingress, whose hosts then have no routes of their own.
+    fn refuses_hosts(&self, error: &Diagnostic) -> bool {
+        let ingresses = &self.snapshot.ingresses.hosts;
+        let mut hosts = error.hosts.iter().filter_map(|host| ingresses.get(host));
+        error.effect.closes() && hosts.any(|host| host.is_refused())
     }
 
     /// Returns the gate's diagnostic that clients reject a served certificate, or may do so.

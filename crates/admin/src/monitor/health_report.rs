@@ -20,7 +20,7 @@ use super::checks::certificates::TlsState;
 use super::checks::{HostChecks, NO_RESPONSE};
 use super::configuration::Configuration;
 use super::history::TrafficHistory;
-use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
+use super::hosts::{ServedHost, ServedRoute, intended_hosts};
 use super::problem::{ServingProblem, ServingState};
 use super::relays::{RelayedPort, relays};
 use super::rotations::{Rotations, id};
@@ -209,7 +209,7 @@ impl HealthReport {
                 .map(|verdict| verdict.host.clone())
                 .collect()
         } else {
-            served_hosts_among(&configuration.snapshot, hosts)
+            intended_hosts(&configuration, hosts)
         };
 
         let mut earlier = self.in_order();
@@ -342,6 +342,7 @@ fn evaluate_host(
         checks.check_rejections(&host, tls.state, certificate, history, rotations)
     });
     let mut problems: Vec<_> = rejections.chain(tls.problem).collect();
+    problems.extend(checks.check_removed(&host));
     problems.extend(checks.check_reach(&host));
     problems.extend(checks.check_requests(&host));
     checks.blame_clock(&mut problems);

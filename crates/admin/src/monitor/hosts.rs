@@ -7,7 +7,7 @@ use std::iter::{once, successors};
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{ObjectRef, Short};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
@@ -25,6 +25,7 @@ use serde::Serialize;
 use smallvec::SmallVec;
 
 use super::affected::Affected;
+use super::configuration::Configuration;
 
 /// A host with everything that serves it, merged from Ingresses and all listeners.
 #[derive(Clone)]
@@ -48,6 +49,8 @@ pub struct ServedHost {
     /// The host has a `server-snippet` that does more than set header fields.
     pub has_snippet: bool,
     pub routes: Vec<ServedRoute>,
+    /// The mistake because of which the host has no routes at all.
+    pub removed_by: Option<Box<Diagnostic>>,
 }
 
 /// A route that gets no requests on a port, because a more specific listener has its host.
@@ -151,6 +154,25 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     sorted.extend(added.into_values());
     sorted.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
     sorted
+}
+
+/// Returns the `wanted` hosts that should work, sorted: the served ones, and those that a mistake
+/// has removed.
+pub(super) fn intended_hosts(configuration: &Configuration, wanted: &Affected) -> Vec<ServedHost> {
+    let mut hosts = served_hosts_among(&configuration.snapshot, wanted);
+
+    let mut removed = configuration.hosts_of_unserved_objects();
+    removed.retain(|pattern, _| {
+        let served = hosts.binary_search_by(|host| host.pattern.cmp(pattern));
+        wanted.contains(pattern) && served.is_err()
+    });
+
+    hosts.extend(removed.into_iter().map(|(pattern, found)| ServedHost {
+        removed_by: Some(Box::new(found.clone())),
+        ..ServedHost::new(pattern)
+    }));
+    hosts.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
+    hosts
 }
 
 /// Returns the `hosts` that no Ingress or listener has any more.
@@ -377,6 +399,7 @@ impl ServedHost {
             passthrough: None,
             has_snippet: false,
             routes,
+            removed_by: None,
         }
     }
 

@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Effect, Reason, Severity};
-use portcullis_base::names::HostPattern;
+use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::endpoint_health::Moment;
@@ -56,20 +55,16 @@ impl Outages {
         }
         // Hosts that have been broken for months must not hide a new outage.
         failing.sort_by_key(|(_, problem)| Reverse(problem.since));
-        let failing = failing
-            .into_iter()
-            .map(|(host, problem)| (host, problem.reason))
-            .chain(detached_hosts(survey));
 
         let mut hosts = BTreeMap::new();
-        for (position, (host, reason)) in failing.enumerate() {
+        for (position, (host, problem)) in failing.into_iter().enumerate() {
             // Each host is a metric label, so the hosts beyond the limit share one.
             let label = if position < MAX_NAMED_HOSTS {
                 FailedHost::Configured(host.clone())
             } else {
                 FailedHost::Other
             };
-            *hosts.entry((label, reason)).or_default() += 1;
+            *hosts.entry((label, problem.reason)).or_default() += 1;
         }
 
         let detached_routes = detached_routes(survey);
@@ -117,22 +112,6 @@ fn still_fails(cluster: &Cluster, now: Moment) -> bool {
         .any(|health| health.is_failure_confirmed(now) || health.relayed.drops_all(now))
 }
 
-/// Returns the hosts that have no verdict, because their only object has no class or parent that
-/// serves it.
-fn detached_hosts(survey: &HealthReport) -> BTreeMap<&HostPattern, Reason> {
-    let mut hosts = BTreeMap::new();
-    for found in detachments(survey) {
-        for host in found
-            .hosts
-            .iter()
-            .filter(|host| survey.find(host).is_none())
-        {
-            hosts.entry(host).or_insert(found.reason);
-        }
-    }
-    hosts
-}
-
 /// Returns the ports that have no verdict, because an error keeps their listener out of the
 /// snapshot.
 fn unopened_ports(survey: &HealthReport) -> impl Iterator<Item = (u16, PortTransport, Reason)> {
@@ -157,7 +136,7 @@ fn unopened_ports(survey: &HealthReport) -> impl Iterator<Item = (u16, PortTrans
 /// meant.
 fn detached_routes(survey: &HealthReport) -> BTreeMap<PortTransport, Reason> {
     let mut routes = BTreeMap::new();
-    for found in detachments(survey) {
+    for found in survey.configuration.detachments() {
         let transport = match found.object.as_ref().map(|object| object.kind) {
             Some(Kind::TcpRoute) => PortTransport::Tcp,
             Some(Kind::UdpRoute) => PortTransport::Udp,
@@ -166,13 +145,4 @@ fn detached_routes(survey: &HealthReport) -> BTreeMap<PortTransport, Reason> {
         routes.entry(transport).or_insert(found.reason);
     }
     routes
-}
-
-fn detachments(survey: &HealthReport) -> impl Iterator<Item = &Diagnostic> {
-    let all = survey.configuration.diagnostics.iter();
-    all.take_while(|found| found.severity > Severity::Info)
-        .filter(|found| found.effect == Effect::Ignored)
-        .filter(|found| {
-            found.field == "spec.ingressClassName" || found.field.starts_with("spec.parentRefs")
-        })
 }

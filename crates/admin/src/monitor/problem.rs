@@ -64,7 +64,8 @@ impl ServingProblem {
         // A Gateway or an Ingress can have several Secrets, each with its own missed renewal.
         let is_about_secret = self.reason == Reason::RenewalMissed || self.symptom == NO_SPARE;
         let repair = is_about_secret.then_some(&self.repair);
-        (self.state, self.reason, &self.object, self.symptom, repair)
+        let advice = (&self.repair.text, repair);
+        (self.state, self.reason, &self.object, self.symptom, advice)
     }
 
     /// Returns a text that is equal for all hosts that the same fault affects.

@@ -27,7 +27,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Sums the counters of several routes. Requests that a limit rejected count as 4xx.
+    /// Sums the counters of several routes. Intended 5xx responses count as 4xx.
     pub fn of<'a>(all: impl IntoIterator<Item = &'a RouteCounters>) -> Self {
         let mut totals = Self::default();
         for counters in all {
@@ -35,7 +35,7 @@ impl Totals {
             // Limits answer with 503 by default, so any client could make its host seem to fail.
             // The two counters are not read atomically, so `min` keeps the subtraction below from
             // underflowing.
-            let limited = counters.limited().min(failed);
+            let intended = counters.intended_errors().min(failed);
             let durations = counters
                 .request_duration
                 .cumulative()
@@ -44,8 +44,8 @@ impl Totals {
             let counts = [
                 upgraded + ok,
                 redirected,
-                rejected + limited,
-                failed - limited,
+                rejected + intended,
+                failed - intended,
             ]
             .into_iter()
             .chain(durations)

@@ -12,6 +12,8 @@ pub(crate) struct Classes<'a> {
     settings: &'a Settings,
     filter: ClassFilter<'a>,
     has_default_class: bool,
+    /// `false` if the gateway may not read IngressClasses, and so knows no other controller's.
+    knows_classes: bool,
 }
 
 impl<'a> Classes<'a> {
@@ -20,6 +22,7 @@ impl<'a> Classes<'a> {
             settings,
             filter: ClassFilter::new(store, settings),
             has_default_class: store.ingress_classes().any(|class| class.default),
+            knows_classes: store.ingress_classes().next().is_some(),
         }
     }
 
@@ -73,15 +76,22 @@ impl<'a> Classes<'a> {
                      class is {ours}."
                 );
 
-                // In a manifest folder, a class that is misspelled or copied from an example was
-                // probably meant for this gateway, so it gets a warning. Any other name may belong
-                // to a second gateway that reads the same folder, just as any name in a cluster may
-                // belong to another controller.
-                if !is_cluster
-                    && let Class::Named(class) = &set.class
-                    && is_copied_or_misspelled(class, ours)
-                {
-                    message += " Use that name, or remove the field.";
+                // A class that is misspelled was probably meant for this gateway, and in a manifest
+                // folder so was one that is copied from an example. Any other name may belong to
+                // another controller, or to a second gateway that reads the same folder.
+                let is_mistake = match &set.class {
+                    Class::Named(class) if is_cluster => {
+                        self.knows_classes && nearest(class, [&**ours]).is_some()
+                    }
+                    Class::Named(class) => is_copied_or_misspelled(class, ours),
+                    Class::Annotated(_) | Class::None => false,
+                };
+                if is_mistake {
+                    message += if is_cluster {
+                        " Use that name."
+                    } else {
+                        " Use that name, or remove the field."
+                    };
                     Finding::warning(Reason::IngressClassNotFound, message)
                 } else {
                     Finding::info(Reason::IngressClassNotFound, message)

@@ -161,6 +161,7 @@ impl<'a> EndpointChoice<'a> {
 
         if health.connect_failed(self.trial, Moment::now(), clock::now()) {
             self.cluster.failures.add_one();
+            crate::health_checks::recovery::wake();
             let backend = &self.cluster.key;
             let endpoint = self.endpoint;
             let cause = explain(reason);

@@ -466,6 +466,7 @@ impl NameRecord<'_> {
             (Err(error), _) => {
                 self.last.set(self.host, self.port, &[]);
                 self.store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL);
+                crate::health_checks::recovery::wake();
             }
         }
     }

@@ -9,7 +9,7 @@ pub mod ring;
 mod rotation;
 mod terminating;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -22,7 +22,7 @@ use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::shared_map::SharedMap;
 
 use self::balancing::Balancing;
-use self::resolution::{DnsState, ResolvedAddress};
+use self::resolution::{DnsState, ResolvedAddress, Unresolved};
 use self::ring::Ring;
 use self::rotation::{MIN_ENDPOINTS_TO_REPEAT, RoundRobin};
 use super::endpoint_health::{
@@ -123,6 +123,7 @@ impl ClusterMap {
         let now = Moment::now();
         let mut saved = Vec::new();
         for cluster in self.0.values() {
+            let cluster = cluster.live();
             for (at, health) in cluster.health.iter().enumerate() {
                 // IDs are computed lazily, so only backends with an unhealthy endpoint pay for
                 // them.
@@ -152,26 +153,49 @@ impl ClusterMap {
         }
     }
 
-    /// Restores the state that the previous generation exported `age` ago.
-    pub fn restore_state(&self, known: &[(u64, SavedHealth)], age: Duration) {
-        let now = Moment::now();
+    /// Exports the lookup errors of the names that have no address, by [tag](Cluster::tag).
+    pub fn save_unresolved(&self) -> BTreeMap<u32, String> {
+        let unresolved = |cluster: &Arc<Cluster>| {
+            cluster
+                .lookup_error()
+                .map(|error| (cluster.tag(), error.to_string()))
+        };
+        self.0.values().filter_map(unresolved).collect()
+    }
+
+    /// Restores the lookup errors of the previous generation.
+    pub fn restore_unresolved(&self, errors: &BTreeMap<u32, String>) {
+        for cluster in self.0.values().filter(|cluster| cluster.name().is_some()) {
+            if let Some(error) = errors.get(&cluster.tag()) {
+                cluster.restore_answer(Err(Unresolved::NotFound(error.as_str().into())));
+            }
+        }
+    }
+
+    /// Restores the state that the previous generation exported `age` ago. `last_addresses` returns
+    /// what a name resolved to in that generation.
+    pub fn restore_state(
+        &self,
+        known: &[(u64, SavedHealth)],
+        age: Duration,
+        last_addresses: impl Fn(&EndpointHost, u16) -> Option<Vec<SocketAddr>>,
+    ) {
         if known.is_empty() {
             return;
         }
 
         let known: HashMap<_, _> = known.iter().copied().collect();
         for cluster in self.0.values() {
-            for (id, health) in cluster.ids().iter().zip(&cluster.health) {
-                let Some(known) = known.get(id) else { continue };
-
-                // The ejection limit applies to restored ejections too.
-                if let Some(ejection) = known.ejection
-                    && cluster.may_eject()
-                {
-                    health.ejection.restore_state(ejection, age, now);
+            // The health of a name is that of its addresses, which no request has looked up yet.
+            if let Some((host, port, _)) = cluster.name()
+                && let Some(addresses) = last_addresses(host, port)
+            {
+                let resolved = cluster.resolved_to(host, &addresses);
+                if resolved.ids().iter().any(|id| known.contains_key(id)) {
+                    cluster.restore_answer(Ok(resolved.into()));
                 }
-                health.restore_state(*known, age, cluster.check.is_some(), now);
             }
+            cluster.live().restore_health(&known, age);
         }
     }
 }
@@ -354,6 +378,21 @@ impl Cluster {
             };
             self.endpoints.iter().map(id).collect()
         })
+    }
+
+    fn restore_health(&self, known: &HashMap<u64, SavedHealth>, age: Duration) {
+        let now = Moment::now();
+        for (id, health) in self.ids().iter().zip(&self.health) {
+            let Some(known) = known.get(id) else { continue };
+
+            // The ejection limit applies to restored ejections too.
+            if let Some(ejection) = known.ejection
+                && self.may_eject()
+            {
+                health.ejection.restore_state(ejection, age, now);
+            }
+            health.restore_state(*known, age, self.check.is_some(), now);
+        }
     }
 
     /// Returns an ID for the backend that is the same in all versions and replicas of the gateway.

@@ -3,12 +3,13 @@
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 
+// The next generation inherits these bits, so their meaning must never change.
 const HAS_CONNECTED: u8 = 1;
 const REFUSED: u8 = 2;
 const UNANSWERED: u8 = 4;
 const TLS_UNANSWERED: u8 = 8;
 
-/// Whether this generation has ever connected to an endpoint, and how the last attempt failed.
+/// Whether the gateway has ever connected to an endpoint, and how the last attempt failed.
 #[derive(Debug, Default)]
 pub struct ConnectHistory(AtomicU8);
 
@@ -44,6 +45,14 @@ impl ConnectHistory {
 
     pub fn tls_unanswered(&self) {
         self.failed(TLS_UNANSWERED);
+    }
+
+    pub(super) fn save_state(&self) -> u8 {
+        self.0.load(Relaxed)
+    }
+
+    pub(super) fn restore_state(&self, bits: u8) {
+        self.0.store(bits, Relaxed);
     }
 
     fn failed(&self, how: u8) {

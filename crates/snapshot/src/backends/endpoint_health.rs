@@ -35,6 +35,8 @@ pub struct EndpointHealth {
     state: AtomicU64,
     /// When the endpoint became unhealthy, in seconds since the Unix epoch.
     since: AtomicI64,
+    /// When a connection last failed, in the same unit.
+    last_failed: AtomicI64,
     pub ejection: Ejection,
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
@@ -92,6 +94,11 @@ pub struct SavedHealth {
     /// Milliseconds until the next attempt.
     pause: u64,
     since: Timestamp,
+    #[serde(default)]
+    last_failed: Option<Timestamp>,
+    /// The bits of the [`ConnectHistory`].
+    #[serde(default)]
+    connects: u8,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ejection: Option<SavedEjection>,
 }
@@ -104,7 +111,7 @@ pub struct ConnectPermit(Option<u64>);
 impl ConnectPermit {
     pub const HEALTHY: Self = Self(Some(HealthState::HEALTHY));
     /// The endpoint is tried during its pause because all endpoints are unhealthy. A failure
-    /// changes nothing.
+    /// does not extend the pause.
     pub const WITHOUT_CHOICE: Self = Self(None);
 }
 
@@ -225,6 +232,7 @@ impl EndpointHealth {
     /// Records a failed connection. Of several concurrent failures, only the first counts. Returns
     /// whether the endpoint was healthy.
     pub fn connect_failed(&self, trial: ConnectPermit, now: Moment, at: Timestamp) -> bool {
+        self.last_failed.store(at.unix(), Ordering::Relaxed);
         let ConnectPermit(Some(before)) = trial else {
             return false;
         };
@@ -265,11 +273,15 @@ impl EndpointHealth {
         has_recovered
     }
 
-    /// Returns whether the failure is known to persist. Without health checks, only a client
-    /// request can reveal a recovery, so old connection failures do not count.
+    /// Returns whether the failure is known to persist. Without health checks, only failures that
+    /// clients have met recently count.
     pub fn is_failure_confirmed(&self, now: Moment) -> bool {
         let state = HealthState::unpack(self.state.load(Ordering::Relaxed));
         state.check_failed || state.failures > 0 && now <= state.retry_at.after(CONFIRMED_FOR)
+    }
+
+    pub fn last_failed(&self) -> Timestamp {
+        Timestamp::from_unix(self.last_failed.load(Ordering::Relaxed))
     }
 
     pub fn failure(&self) -> Option<EndpointFailure> {
@@ -308,6 +320,8 @@ impl EndpointHealth {
             failures,
             pause,
             since,
+            last_failed: Some(self.last_failed()),
+            connects: self.connects.save_state(),
             ejection,
         })
     }
@@ -324,6 +338,10 @@ impl EndpointHealth {
             retry_at: now.after(pause),
         };
         self.since.store(known.since.unix(), Ordering::Relaxed);
+        let last_failed = known.last_failed.unwrap_or(known.since);
+        self.last_failed
+            .store(last_failed.unix(), Ordering::Relaxed);
+        self.connects.restore_state(known.connects);
         self.state.store(state.pack(), Ordering::Relaxed);
     }
 

@@ -55,6 +55,11 @@ impl NamedGuard {
         guards.iter().any(is_same)
     }
 
+    /// Whether this is a maintenance page, which is meant to be removed again.
+    pub(crate) fn is_maintenance(&self) -> bool {
+        self.name == "fixed-response-status" && self.digest == digest("503")
+    }
+
     /// Returns the name by which guards are compared. The allowlist annotation has two names.
     pub fn kind(&self) -> &'static str {
         if self.name == "whitelist-source-range" {

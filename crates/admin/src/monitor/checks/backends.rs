@@ -13,7 +13,7 @@ use portcullis_snapshot::routing::hosts::BackendProtocol;
 
 use super::{HostChecks, NO_RESPONSE};
 use crate::monitor::hosts::ServedRoute;
-use crate::monitor::problem::{ServingProblem, ServingState, plural, sentence};
+use crate::monitor::problem::{ServingProblem, ServingState, date, plural, sentence};
 use crate::monitor::relays::PortTransport;
 
 /// The maximum number of further ejected endpoints that a message names.
@@ -235,6 +235,14 @@ impl HostChecks<'_> {
         };
         let hint = how.map_or("", describe_connect_fault);
 
+        // Not every repair can be noticed without a client, so the age of the evidence matters.
+        let last_seen = match cluster.position(endpoint).and_then(|at| cluster.health(at)) {
+            Some(health) if failure.kind == FailureKind::Connect => {
+                format!(" Last failure: {}.", date(health.last_failed()))
+            }
+            _ => String::new(),
+        };
+
         let repair = match failure.kind {
             FailureKind::Connect | FailureKind::Check => {
                 self.repairs.connection(service, endpoint, relayed, how)
@@ -247,7 +255,7 @@ impl HostChecks<'_> {
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of {} {fault}.{others}{health}{zone}{hint}",
+                "Endpoint {endpoint} of {} {fault}.{others}{health}{zone}{hint}{last_seen}",
                 self.repairs.name_of(service)
             ),
             repair,

@@ -202,7 +202,8 @@ impl HostChecks<'_> {
         // Only the first problem is reported, so the ones that make the host fail come first. The
         // last is a warning from the gate, which checks certificates before they are served.
         let problem = certificate
-            .and_then(|certificate| self.invalid_certificate(state, certificate))
+            .and_then(|certificate| self.expired_in_hold(state, host, certificate, listener))
+            .or_else(|| self.invalid_certificate(state, certificate?))
             .or_else(|| self.rejected_certificate(state, certificate?))
             .or_else(|| self.missed_renewal(certificate?, listener))
             .or_else(|| self.unusable_secret(state, host, listener))
@@ -271,6 +272,37 @@ impl HostChecks<'_> {
             _ => (ServingState::Fails, tls.symptom()),
         };
         Some(self.problem_from(diagnostic, diagnostic.object.as_ref()?, state, symptom))
+    }
+
+    /// Reports that a hold has outlasted the previous certificate. Its Secret has another
+    /// certificate by now, so the fix is the one for the hold.
+    fn expired_in_hold(
+        &self,
+        state: TlsState,
+        host: &HostPattern,
+        certificate: &Arc<ServedCertificate>,
+        listener: &Listener,
+    ) -> Option<ServingProblem> {
+        if state != TlsState::Expired {
+            return None;
+        }
+        let snapshot = &self.configuration.snapshot;
+        let entry = snapshot.certificates_for(listener, &host.to_string())?;
+        let mut held = entry.iter().filter(|bound| bound.hold.is_some());
+        held.find(|bound| Arc::ptr_eq(&bound.certificate, certificate))?;
+
+        let hold = self
+            .unusable_secret(state, host, listener)
+            .or_else(|| self.invalid_file(certificate))?;
+        Some(ServingProblem {
+            message: format!(
+                "The previous certificate expired on {}, and its replacement is held. {}",
+                date(certificate.pair.accepted_until),
+                hold.message
+            ),
+            repair: hold.repair,
+            ..self.invalid_certificate(state, certificate)?
+        })
     }
 
     /// Reports that the certificate in use is revoked, or that its chain is outside its validity
@@ -390,6 +422,10 @@ impl HostChecks<'_> {
         };
         let found = self.configuration.about(&object).find(is_about_file)?;
         let mut problem = self.degraded_by(found, secret, "Renewal held");
+        let until = certificate.pair.accepted_until;
+        if self.now <= until {
+            problem.message += &format!(" The previous certificate expires on {}.", date(until));
+        }
         problem.repair = self.repairs.during_hold(problem.repair);
         Some(problem)
     }

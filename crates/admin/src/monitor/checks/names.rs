@@ -3,7 +3,6 @@
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::access::authentication::AuthRule;
-use portcullis_snapshot::backends::clusters::resolution::Unresolved;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::routing::subrequests::server::SubrequestHost;
 
@@ -89,12 +88,9 @@ impl HostChecks<'_> {
 
     /// Reports a backend whose name has no known address.
     pub(super) fn unresolved(&self, cluster: &Cluster) -> Option<ServingProblem> {
-        let (host, _, resolution) = cluster.name()?;
+        let (host, ..) = cluster.name()?;
         let service = &cluster.key.service;
-        let answer = resolution.answer.load_full()?;
-        let Err(Unresolved::NotFound(error)) = &answer.addresses else {
-            return None;
-        };
+        let error = cluster.lookup_error()?;
 
         Some(ServingProblem {
             state: ServingState::Fails,

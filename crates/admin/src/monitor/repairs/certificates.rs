@@ -49,8 +49,13 @@ impl Repairs<'_> {
                 code: self.command("problems"),
             },
             CertificateWriter::File(file) => Instructions {
-                text: "Replace the certificate and key files".into(),
-                code: format!("ls -l {}", quote(&file.to_string_lossy())),
+                text: "Replace the certificate and key files; no restart is needed. To check the \
+                       names, issuer and dates"
+                    .into(),
+                code: format!(
+                    "openssl x509 -in {} -noout -ext subjectAltName -issuer -dates",
+                    quote(&file.to_string_lossy())
+                ),
             },
             CertificateWriter::CertManager(certificate) => {
                 self.by_cert_manager(&secret.namespace, certificate)

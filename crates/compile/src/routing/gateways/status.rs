@@ -9,6 +9,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::Store;
 use portcullis_store::annotations::{OWN_PREFIX, field_of};
+use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
 
 use super::GatewayCompiler;
@@ -285,8 +286,9 @@ impl GatewayCompiler<'_> {
     ) -> Vec<Diagnostic> {
         let mut found = Vec::from_iter(self.report_missing_namespace(store, object, route));
         // In a cluster, any other unserved route is assumed to belong to another controller.
-        if found.is_empty() && !self.snapshot.settings.source.capabilities().shared {
-            found.extend(self.report_missing_parent(object, route));
+        let is_cluster = self.snapshot.settings.source.capabilities().shared;
+        if found.is_empty() && (!is_cluster || self.misspells_parent(store, route)) {
+            found.extend(self.report_missing_parent(store, object, route));
         }
 
         // A parent that exists belongs to another controller.
@@ -339,8 +341,25 @@ impl GatewayCompiler<'_> {
         Some(found.with_effect(Effect::Ignored))
     }
 
+    /// Whether the route's first parent does not exist, and is spelled almost like one of this
+    /// controller's Gateways.
+    fn misspells_parent(&self, store: &Store, route: &GatewayRoute) -> bool {
+        let mut parents = route.parents.iter();
+        let Some((Kind::Gateway, given)) = parents.find_map(|parent| route.parent_key(parent))
+        else {
+            return false;
+        };
+
+        let ours = self.state.parents.keys();
+        let names = ours
+            .filter(|(kind, name)| *kind == Kind::Gateway && name.namespace == given.namespace)
+            .map(|(_, name)| &*name.name);
+        store.gateways().gateway(&given).is_none() && nearest(&given.name, names).is_some()
+    }
+
     fn report_missing_parent(
         &self,
+        store: &Store,
         object: &ObjectRef,
         route: &GatewayRoute,
     ) -> Option<Diagnostic> {
@@ -353,9 +372,18 @@ impl GatewayCompiler<'_> {
              the controllerName {}. Correct the name, or add these objects.",
             self.snapshot.settings.gateway_controller
         );
+
+        // A Gateway of another controller is no mistake, unless that name is a misspelling of ours.
+        let objects = store.gateways();
+        let ours = &*self.snapshot.settings.gateway_controller;
+        let gateway = objects.gateway(&name);
+        let severity = match gateway.and_then(|gateway| objects.class(&gateway.class)) {
+            Some(class) if nearest(&class.controller, [ours]).is_none() => Severity::Info,
+            _ => Severity::Warning,
+        };
         Some(
             Diagnostic::new(
-                Severity::Warning,
+                severity,
                 object.clone(),
                 "spec.parentRefs",
                 Reason::ParentNotServed,

@@ -245,7 +245,10 @@ impl RenewalGate<'_> {
             // For a missing Secret, there is nothing that could be "not used".
             (None, _) if problem == Unusable::Missing => String::new(),
             (None, _) => "; it is not used".to_owned(),
-            (Some(_), None) => "; the previous certificate stays in use".to_owned(),
+            (Some(first), None) => format!(
+                "; the previous certificate stays in use (valid until {})",
+                date(first.certificate.pair.accepted_until)
+            ),
             // The deleted Secret is either this candidate's own, or an earlier one that it was
             // meant to replace.
             (Some(first), Some(until)) if offer.is_source_of(first) => {
@@ -371,10 +374,13 @@ impl RenewalGate<'_> {
         let diagnostic = match old.hold? {
             Hold::NameLost => {
                 let successor = self.successor_of_common(secret)?;
+                let pair = self.store.secret(successor).and_then(|new| new.key_pair());
+                let names = pair.map(|pair| format!(" ({})", describe_names(pair)));
                 let message = format!(
-                    "the certificate of {} does not cover {name}: the previous certificate stays \
+                    "the certificate of {} does not cover {name}{}: the previous certificate stays \
                      in use for that name until {until}",
-                    self.store.source_of(successor)
+                    self.store.source_of(successor),
+                    names.unwrap_or_default()
                 );
                 Finding::error(Reason::HostMismatch, message)
                     .with_repair(self.repair_for_lost_name(successor))

@@ -16,7 +16,9 @@ use portcullis_proxy::exchange::last_addresses::SavedAddresses;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
+use portcullis_proxy::health_checks::recovery;
 use portcullis_snapshot::backends::endpoint_health;
+use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use portcullis_store::budget::SavedRemovals;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;
@@ -41,6 +43,9 @@ struct TrafficState {
     at: u64,
     /// The health of endpoints, by their ID.
     endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
+    udp_endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
+    /// The lookup errors of backends whose name has no address, by their tag.
+    unresolved: BTreeMap<u32, String>,
     /// The tags of the backends that have responded, for `wait-for-backend: auto`.
     working_backends: BTreeSet<u32>,
     addresses: SavedAddresses,
@@ -83,6 +88,8 @@ impl Control {
         let mut traffic_state = TrafficState {
             at: unix_millis(),
             endpoints: self.workers.shared.load().clusters.save_state(),
+            udp_endpoints: self.workers.shared.load().udp_clusters().save_state(),
+            unresolved: self.workers.shared.load().clusters.save_unresolved(),
             working_backends: self.workers.shared.load().clusters.save_working(),
             addresses: self.workers.last_addresses.save_state(),
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
@@ -126,13 +133,22 @@ impl Control {
         let age = Duration::from_millis(unix_millis().saturating_sub(saved.at));
         let workers = &mut self.workers;
         let snapshot = workers.shared.load();
-        snapshot.clusters.restore_state(&saved.endpoints, age);
+        workers.last_addresses.restore_state(saved.addresses);
+        let addresses = |host: &EndpointHost, port| workers.last_addresses.get(host, port);
+        snapshot
+            .clusters
+            .restore_state(&saved.endpoints, age, addresses);
+        snapshot
+            .udp_clusters()
+            .restore_state(&saved.udp_endpoints, age, addresses);
+        snapshot.clusters.restore_unresolved(&saved.unresolved);
         snapshot.clusters.restore_working(&saved.working_backends);
+        recovery::wake();
+
         if let Some(limits) = &saved.limits {
             workers.limiter = Arc::new(Limiter::restore_state(limits, age));
         }
 
-        workers.last_addresses.restore_state(saved.addresses);
         workers.password_cache = Arc::new(PasswordCache::restore_state(&saved.passwords));
         workers.providers.restore_state(saved.providers);
 

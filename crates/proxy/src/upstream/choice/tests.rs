@@ -474,7 +474,7 @@ fn ejections_outlast_changes_and_restarts_within_the_limit() {
             .with_balancing(balancing.clone());
         assert_eq!(changed.failing().count(), expected, "{count}");
         let restarted = map_of(Simulation::new(count, balancing, Mode::RoundRobin, 0).cluster);
-        restarted.restore_state(&saved, Duration::ZERO);
+        restarted.restore_state(&saved, Duration::ZERO, |_, _| None);
         assert_eq!(
             restarted.get(&changed.key).unwrap().failing().count(),
             expected,

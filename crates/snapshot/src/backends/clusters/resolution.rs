@@ -99,6 +99,26 @@ impl Cluster {
         resolved.map_or(LiveCluster::Configured(self), LiveCluster::Newer)
     }
 
+    /// Returns why the backend's name has no address, if its last lookup has failed.
+    pub fn lookup_error(&self) -> Option<Arc<str>> {
+        match &self.resolution.as_ref()?.answer.load().as_ref()?.addresses {
+            Err(Unresolved::NotFound(error)) => Some(error.clone()),
+            Ok(_) | Err(Unresolved::Refused(_)) => None,
+        }
+    }
+
+    /// Stores an answer of the previous generation. It has expired, so its first use starts a lookup.
+    pub(super) fn restore_answer(&self, addresses: Result<Arc<Self>, Unresolved>) {
+        let now = Moment::now();
+        if let Some(resolution) = &self.resolution {
+            resolution.answer.store(Some(Arc::new(ResolvedAnswer {
+                addresses,
+                received: now,
+                expires: now,
+            })));
+        }
+    }
+
     /// Shares the lookup state of `other`, which must have the same DNS name.
     #[must_use]
     pub fn resolved_like(self, other: &Self) -> Self {

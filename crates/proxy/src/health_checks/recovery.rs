@@ -1,0 +1,149 @@
+//! Notices that a backend without health checks is reachable again, even if no client tries it.
+//!
+//! A probe is a lookup or a plain connection that repeats one that has failed for a client, so it
+//! reaches nothing that a request cannot. While all backends work, the task sleeps.
+
+use std::collections::HashMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use portcullis_base::clock;
+use portcullis_net::connect::connect_unix;
+use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::backends::connect_history::ConnectFault;
+use portcullis_snapshot::backends::endpoint_health::{ConnectPermit, EndpointHealth, Moment};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use super::HealthChecker;
+use crate::upstream::tcp::with_fallback;
+
+/// The pause before each round of probes.
+const INTERVAL: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a connection must stay open. A port forwarder accepts connections for a server that is
+/// down, and then closes them.
+const MIN_OPEN: Duration = Duration::from_millis(500);
+/// Maximum number of probes in one round.
+const MAX_PROBES: usize = 128;
+
+static FAILURE: Notify = Notify::const_new();
+
+/// Starts the probes. Must be called when an endpoint becomes unreachable or a lookup fails.
+pub fn wake() {
+    FAILURE.notify_one();
+}
+
+/// Something that has failed for a client of a backend.
+enum Probe {
+    /// The name has no address, or may have moved away from an unreachable one.
+    Lookup,
+    Connect(Arc<Endpoint>, Arc<EndpointHealth>),
+}
+
+pub(super) async fn run(checker: Rc<HealthChecker>) {
+    loop {
+        sleep(INTERVAL).await;
+        let probes = next_round(&checker);
+        if probes.is_empty() {
+            FAILURE.notified().await;
+        }
+
+        let attempts = probes.iter();
+        join_all(attempts.map(|(cluster, probe)| probe.attempt(cluster, &checker))).await;
+    }
+}
+
+/// Selects probes at random. The namespaces take turns, so that one with many dead endpoints cannot
+/// starve the others.
+fn next_round(checker: &HealthChecker) -> Vec<(Arc<Cluster>, Probe)> {
+    let snapshot = checker.shared.load();
+    let mut by_namespace = HashMap::<_, Vec<_>>::new();
+    for cluster in snapshot.clusters.0.values() {
+        for probe in probes_of(cluster, checker) {
+            let own = by_namespace.entry(&cluster.key.service.namespace);
+            own.or_default().push((cluster.clone(), probe));
+        }
+    }
+
+    let mut turns = Vec::new();
+    for mut probes in by_namespace.into_values() {
+        fastrand::shuffle(&mut probes);
+        turns.extend(probes.into_iter().enumerate().take(MAX_PROBES));
+    }
+    turns.sort_by_key(|(turn, _)| *turn);
+    let first = turns.into_iter().take(MAX_PROBES);
+    first.map(|(_, probe)| probe).collect()
+}
+
+fn probes_of(cluster: &Cluster, checker: &HealthChecker) -> Vec<Probe> {
+    let mut probes = Vec::new();
+    if cluster.check.is_some() {
+        return probes;
+    }
+
+    let live = cluster.live();
+    for (at, endpoint) in live.endpoints.iter().enumerate() {
+        let Some(health) = live.health(at).filter(|health| !health.is_reachable()) else {
+            continue;
+        };
+
+        // A plain connection says nothing about a TLS handshake or a tunnel.
+        let mut addresses = endpoint.addresses();
+        if health.connects.fault() != Some(ConnectFault::NoHandshake)
+            && checker.may_check(endpoint)
+            && addresses.all(|address| checker.tunnel(cluster, address).is_none())
+        {
+            probes.push(Probe::Connect(endpoint.clone(), health.clone()));
+        }
+    }
+
+    let may_have_moved = matches!(live, LiveCluster::Newer(_)) && !probes.is_empty();
+    if may_have_moved || cluster.lookup_error().is_some() {
+        probes.push(Probe::Lookup);
+    }
+    probes
+}
+
+impl Probe {
+    async fn attempt(&self, cluster: &Cluster, checker: &HealthChecker) {
+        let Self::Connect(endpoint, health) = self else {
+            // The resolver stores its answer in the cluster.
+            _ = timeout(TIMEOUT, checker.resolver.resolve(cluster)).await;
+            return;
+        };
+
+        if !matches!(timeout(TIMEOUT, connect(endpoint)).await, Ok(Ok(()))) {
+            health.connect_failed(ConnectPermit::WITHOUT_CHOICE, Moment::now(), clock::now());
+            return;
+        }
+
+        // The backend's outage continues for waiting requests, because only a response ends it.
+        health.connects.connected();
+        if health.connected() {
+            tracing::info!(backend = %cluster.key, %endpoint, "endpoint is reachable again");
+        }
+    }
+}
+
+async fn connect(endpoint: &Endpoint) -> io::Result<()> {
+    if let Endpoint::Unix(path) = endpoint {
+        return expect_open(connect_unix(path).await?).await;
+    }
+    let connected = with_fallback(endpoint, TcpStream::connect).await;
+    expect_open(connected.ok_or(io::ErrorKind::NotFound)??).await
+}
+
+/// Succeeds if the server waits for the client, or speaks first.
+async fn expect_open(mut stream: impl AsyncRead + Unpin) -> io::Result<()> {
+    match timeout(MIN_OPEN, stream.read_u8()).await {
+        Ok(greeting) => greeting.map(drop),
+        Err(_still_open) => Ok(()),
+    }
+}

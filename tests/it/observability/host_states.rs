@@ -1,0 +1,218 @@
+//! The API reports a host as working only if it works, and as failing only while it fails.
+
+use std::net::TcpListener;
+
+use portcullis_base::clock;
+use portcullis_testing::backend::{Backend, refusing_address};
+use portcullis_testing::certificates::Authority;
+use portcullis_testing::eventually;
+use serde_json::{Value, json};
+
+use super::verdicts::{GATEWAY_API, site};
+use crate::fixtures::gateway::{Gateway, Setup};
+use crate::fixtures::manifests::secret;
+
+fn host(gateway: &Gateway, name: &str) -> Value {
+    gateway.api(&format!("host?name={name}.test.example"))
+}
+
+fn message(gateway: &Gateway, name: &str) -> String {
+    let verdict = host(gateway, name);
+    verdict["message"].as_str().unwrap_or_default().to_owned()
+}
+
+fn with_class(name: &str, class: &str) -> String {
+    let field = format!("spec:\n  ingressClassName: {class}\n");
+    site(name, "web").yaml().replace("spec:\n", &field)
+}
+
+#[test]
+fn a_host_with_a_mistyped_class_fails() {
+    let backend = Backend::echo();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .ingress(&site("good", "web"))
+        .named("shop.yaml", &site("shop", "web").yaml())
+        .manifest(with_class("foreign", "other"))
+        .start();
+    let headline = || gateway.api("overview")["sentence"][0]["text"].clone();
+    assert_eq!(headline(), "All 2 hosts work");
+
+    gateway.write("shop.yaml", &with_class("shop", "portculis"));
+    eventually("the outage", || headline() == "shop.test.example fails");
+    assert_eq!(
+        gateway.api("overview")["counts"],
+        json!({"fails": 1, "degraded": 0, "works": 1})
+    );
+    let cause = "IngressClassNotFound Ingress default/shop";
+    assert_eq!(gateway.api("verdicts?q=shop")["hosts"][0]["cause"], cause);
+    assert_eq!(host(&gateway, "shop")["problems"][0]["cause"], cause);
+    assert_eq!(gateway.api("problems")["diagnostics"], json!([]));
+
+    gateway.write("shop.yaml", &site("shop", "web").yaml());
+    eventually("the fix", || headline() == "All 2 hosts work");
+}
+
+#[test]
+fn a_route_with_a_mistyped_parent_fails_unless_it_is_foreign() {
+    let gateway = Setup::new()
+        .named(
+            "routes.yaml",
+            &GATEWAY_API.replace("{name: edge}]", "{name: egde}]"),
+        )
+        .start();
+    assert_eq!(
+        host(&gateway, "route")["cause"],
+        "ParentNotServed HTTPRoute default/route"
+    );
+
+    gateway.write(
+        "routes.yaml",
+        &GATEWAY_API.replace("  parentRefs: [{name: edge}]\n", ""),
+    );
+    eventually("the missing field", || {
+        host(&gateway, "route")["cause"] == "MissingField HTTPRoute default/route"
+    });
+
+    let foreign = GATEWAY_API.replace("portcullis.dev/gateway-controller", "example.com/other");
+    gateway.write("routes.yaml", &foreign);
+    eventually("no hosts", || gateway.api("verdicts")["rows"] == 0);
+}
+
+#[test]
+fn a_failure_survives_a_restart_and_its_repair_needs_no_visitor() {
+    let [address, port, name] = [(); 3].map(|()| refusing_address());
+    let gateway = Setup::new()
+        .service("web", &[address])
+        .ingress(&site("address", "web"))
+        .manifest(format!(
+            "kind: Sites\nsites:\n  port.test.example: {{to: {}, ssl-redirect: false}}\n  \
+             name.test.example: {{to: 'localhost:{}', ssl-redirect: false}}\n",
+            port.port(),
+            name.port()
+        ))
+        .start();
+    let names = ["address", "port", "name"];
+    let is_down = |name| {
+        let problems = host(&gateway, name)["problems"].to_string();
+        problems.contains("It has refused every connection") && problems.contains("Last failure: 2")
+    };
+    for name in names {
+        let response = gateway.client().get(&format!("{name}.test.example"), "/");
+        assert_eq!(response.status, 502, "{name}");
+        eventually("the failure", || is_down(name));
+    }
+
+    gateway.restart();
+    for name in names {
+        assert!(is_down(name), "{name}");
+    }
+
+    let _servers = [address, port, name].map(|address| TcpListener::bind(address).unwrap());
+    eventually("the repair", || {
+        !gateway
+            .api("problems")
+            .to_string()
+            .contains("EndpointUnhealthy")
+    });
+}
+
+#[test]
+fn a_port_forwarder_without_its_server_is_no_repair() {
+    let address = refusing_address();
+    let gateway = Setup::new()
+        .service("web", &[address])
+        .ingress(&site("shop", "web"))
+        .start();
+    assert_eq!(gateway.client().get("shop.test.example", "/").status, 502);
+
+    // A second probe only follows if the first has failed.
+    let forwarder = TcpListener::bind(address).unwrap();
+    forwarder.set_nonblocking(true).unwrap();
+    for _ in 0..2 {
+        eventually("a probe", || forwarder.accept().is_ok());
+    }
+    assert_eq!(host(&gateway, "shop")["state"], "fails");
+}
+
+#[test]
+fn a_hold_names_its_deadline_and_outlasts_the_previous_certificate() {
+    let (backend, authority) = (Backend::echo(), Authority::new("root"));
+    let now = clock::now();
+    let previous = authority
+        .leaf(&["shop.test.example"])
+        .valid(now - 60, now + 8);
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .named("tls.yaml", &secret("tls", &previous.issue()))
+        .ingress(&site("shop", "web").tls("tls"))
+        .start();
+
+    let wrong = authority.leaf(&["other.example"]).issue();
+    gateway.write("tls.yaml", &secret("tls", &wrong));
+    let why = "it covers other.example; the previous certificate stays in use (valid until 2";
+    eventually("the hold", || message(&gateway, "shop").contains(why));
+
+    eventually("the expiry", || host(&gateway, "shop")["state"] == "fails");
+    let text = message(&gateway, "shop");
+    assert!(
+        text.starts_with("The previous certificate expired on") && text.contains(why),
+        "{text}"
+    );
+}
+
+#[test]
+fn maintenance_is_no_error_and_ends_without_a_warning() {
+    let backend = Backend::echo();
+    let fixed = |name, status| site(name, "web").own_annotation("fixed-response-status", status);
+    let both = fixed("shop", "503").yaml() + &fixed("hidden", "403").yaml();
+    let gateway = Setup::new()
+        .service("web", &[backend.address()])
+        .named("sites.yaml", &both)
+        .start();
+
+    for _ in 0..20 {
+        assert_eq!(gateway.client().get("shop.test.example", "/").status, 503);
+    }
+    let verdict = eventually("the sample", || {
+        Some(host(&gateway, "shop")).filter(|verdict| verdict["rate"] != 0.0)
+    });
+    assert_eq!(verdict["error_rate"], 0.0);
+    assert_eq!(verdict["state"], "works");
+
+    let both = site("shop", "web").yaml() + &site("hidden", "web").yaml();
+    gateway.write("sites.yaml", &both);
+    let warnings = eventually("the warning", || {
+        let all = gateway.api("problems")["diagnostics"].as_array().cloned();
+        all.filter(|all| !all.is_empty())
+    });
+    let objects: Vec<_> = warnings
+        .iter()
+        .map(|found| &found["object"]["name"])
+        .collect();
+    assert_eq!(objects, ["hidden"]);
+}
+
+#[test]
+fn merged_hosts_share_their_advice() {
+    let backend = Backend::echo();
+    let mut setup = Setup::new().service("web", &[backend.address()]);
+    for (name, host) in [
+        ("a", "a.example.com"),
+        ("b", "b.example.com"),
+        ("c", "c.localhost"),
+    ] {
+        let entry = format!("{{hosts: [{host}]}}");
+        setup = setup.manifest(crate::fixtures::site::ingress(name, host, &[&entry]));
+    }
+    let gateway = setup.start();
+
+    let answer = gateway.api("problems");
+    let advice = |hosts: Value| {
+        let mut rows = answer["problems"].as_array().unwrap().iter();
+        let row = rows.find(|row| row["hosts"] == hosts);
+        row.unwrap_or_else(|| panic!("{answer}"))["repair"].to_string()
+    };
+    assert!(advice(json!(["a.example.com", "b.example.com"])).contains("--acme-email"));
+    assert!(advice(json!(["c.localhost"])).contains("--local-ca"));
+}
