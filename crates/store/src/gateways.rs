@@ -24,6 +24,7 @@ use super::objects::{
     ReferenceGrant,
 };
 use super::table::{IndexUpdate, ObjectTable};
+use crate::near_misses::words::nearest;
 use crate::routes::RouteSet;
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
@@ -355,13 +356,17 @@ impl GatewayObjects {
         self.mesh_routes.iter().filter_map(|key| self.route(key))
     }
 
-    /// Returns the routes that refer to a parent by one of `names`, without specifying its
-    /// namespace.
+    /// Returns the routes with a reference that may mean a parent with one of `names`, but omits its
+    /// namespace or misspells it.
     pub fn routes_naming(&self, names: &BTreeSet<&str>) -> impl Iterator<Item = ObjectKey> {
         let all = self.routes.values().flat_map(ObjectTable::values);
         all.filter(|route| {
-            let mut local = route.parents.iter().filter(|to| to.namespace.is_none());
-            local.any(|to| names.contains(&*to.name))
+            let parents = route.parents.iter().filter_map(|to| route.parent_key(to));
+            let mut missing = parents
+                .filter(|(kind, name)| *kind == Kind::Gateway && self.gateway(name).is_none());
+            missing.any(|(_, name)| {
+                names.contains(&*name.name) || nearest(&name.name, names.iter().copied()).is_some()
+            })
         })
         .map(|route| route.key())
     }

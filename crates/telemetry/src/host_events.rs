@@ -40,14 +40,6 @@ impl HostErrorEvent {
             && self.status.is_some_and(|status| status.is_server_error())
     }
 
-    /// Returns whether the configuration asks for this 5xx response, as for a maintenance page.
-    pub fn is_configured(&self) -> bool {
-        use crate::reasons::Reason::{FixedResponse, Snippet};
-
-        matches!(self.cause, HostErrorCause::Refusal(FixedResponse | Snippet))
-            && self.status.is_some_and(|status| status.is_server_error())
-    }
-
     pub fn new(cause: HostErrorCause, status: Option<StatusCode>) -> Self {
         Self {
             cause,

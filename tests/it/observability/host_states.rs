@@ -198,8 +198,8 @@ fn merged_hosts_share_their_advice() {
     let backend = Backend::echo();
     let mut setup = Setup::new().service("web", &[backend.address()]);
     for (name, host) in [
-        ("a", "a.example.com"),
-        ("b", "b.example.com"),
+        ("a", "a.portcullis.dev"),
+        ("b", "b.portcullis.dev"),
         ("c", "c.localhost"),
     ] {
         let entry = format!("{{hosts: [{host}]}}");
@@ -213,6 +213,6 @@ fn merged_hosts_share_their_advice() {
         let row = rows.find(|row| row["hosts"] == hosts);
         row.unwrap_or_else(|| panic!("{answer}"))["repair"].to_string()
     };
-    assert!(advice(json!(["a.example.com", "b.example.com"])).contains("--acme-email"));
+    assert!(advice(json!(["a.portcullis.dev", "b.portcullis.dev"])).contains("--acme-email"));
     assert!(advice(json!(["c.localhost"])).contains("--local-ca"));
 }

@@ -415,6 +415,11 @@ fn commands_print_each_cause_once_and_watch_it() {
         "{problems}"
     );
 
+    assert!(
+        problems.contains("# This is for b.test.example. Adapt it"),
+        "{problems}"
+    );
+
     let arguments = [
         "problems",
         "--watch",

@@ -69,8 +69,7 @@ impl<'a> ProblemJson<'a> {
         if scope.has_own_repairs
             && let Some(first) = hosts.first()
         {
-            let note = format!("This is the fix for {first}; repeat it for each host. ");
-            repair.text.insert_str(0, &note);
+            repair.code += &format!("\n# This is for {first}. Adapt it for the other hosts.");
         }
 
         Self {

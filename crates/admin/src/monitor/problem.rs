@@ -64,7 +64,9 @@ impl ServingProblem {
         // A Gateway or an Ingress can have several Secrets, each with its own missed renewal.
         let is_about_secret = self.reason == Reason::RenewalMissed || self.symptom == NO_SPARE;
         let repair = is_about_secret.then_some(&self.repair);
-        let advice = (&self.repair.text, repair);
+        // Without an object in common, only the kind of fix shows that a cause is the same.
+        let kind_of_fix = self.object.is_none().then_some(&self.repair.text);
+        let advice = (kind_of_fix, repair);
         (self.state, self.reason, &self.object, self.symptom, advice)
     }
 

@@ -370,8 +370,8 @@ impl GatewayCompiler<'_> {
         }
         self.state.track_shadowed_hosts(&before, &changed, dirty);
 
-        // The warning about a route that omits a namespace names the Gateway that it may mean, so
-        // it changes when Gateways are added or removed.
+        // The warning about a route that omits a namespace or misspells a name depends on the
+        // Gateway that it may mean, so it changes when Gateways are added or removed.
         let added_or_removed: BTreeSet<&str> = changed
             .iter()
             .filter(|&key| before.contains_key(key) != self.state.parents.contains_key(key))

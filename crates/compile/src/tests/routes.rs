@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use portcullis_base::diagnostics::Severity;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::passwords::Users;
 use portcullis_snapshot::routing::hosts::HttpsRedirect;
@@ -508,6 +509,19 @@ fn the_class_decides_what_is_served() {
     };
     assert_eq!(about(&cluster, "IngressClassNotFound"), ["unknown"]);
     assert_eq!(about(&cluster, "NoIngressClass"), ["none"]);
+
+    // Only a misspelling of our class is a mistake in a cluster.
+    let mut with_typo = World::in_cluster(objects());
+    with_typo.apply([ingress("typo")
+        .class("portculis")
+        .path("typo.test", "/", "web")
+        .object()]);
+    for (name, expected) in [("typo", Severity::Warning), ("unknown", Severity::Info)] {
+        let set = with_typo.store.routes_of(&metadata(name).name).unwrap();
+        let classes = crate::routing::classes::Classes::new(&with_typo.store, &with_typo.settings);
+        assert_eq!(classes.diagnose(set).unwrap().severity, expected, "{name}");
+    }
+
     assert_eq!(about(&cluster, "OtherIngressClass"), [""; 0]);
     assert_eq!(
         about(&directory, "OtherIngressClass"),

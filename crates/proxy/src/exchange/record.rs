@@ -444,8 +444,6 @@ impl RequestRecord {
         if let Some(route) = &self.route {
             if error.is_limited() {
                 route.request_stats().observe_limited();
-            } else if error.is_configured() {
-                route.request_stats().observe_configured();
             }
             self.journal
                 .host_events()

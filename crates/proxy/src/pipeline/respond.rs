@@ -70,6 +70,14 @@ pub fn refuse(
         counts::count_refusal(&context.record, context.recipient.address, &refusal);
     }
 
+    // A maintenance page has a 5xx status, but is no failure.
+    if matches!(refusal.reason, Reason::FixedResponse | Reason::Snippet)
+        && refusal.status().is_server_error()
+        && let Some(route) = &context.record.route
+    {
+        route.request_stats().observe_configured();
+    }
+
     context.record.set_reason(refusal.reason.name());
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);

@@ -113,7 +113,7 @@ impl HostChecks<'_> {
         }
 
         // The problem names the route with the most 5xx responses, and the latest cause. Responses
-        // from rate limits and fixed responses are intended, so they are no cause.
+        // from rate limits are intended, so they are no cause.
         let route = route_with_most(host, RouteCounters::server_errors)?;
         let known = history.errors.of(&host.pattern).iter();
         let known = known.filter(|entry| {
@@ -122,7 +122,6 @@ impl HostChecks<'_> {
                 .status
                 .is_some_and(|status| status.is_server_error())
                 && !entry.error.is_limited()
-                && !entry.error.is_configured()
         });
         let cause = known
             .max_by_key(|entry| (entry.last, entry.count))
