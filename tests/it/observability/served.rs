@@ -191,6 +191,9 @@ fn a_udp_service_fails_while_its_endpoint_refuses_datagrams() {
         "{problems}"
     );
 
+    gateway.hand_over();
+    assert_eq!(port(&gateway, "default/dns")["state"], "fails");
+
     let backend = UdpSocket::bind(endpoint).unwrap();
     backend
         .set_read_timeout(Some(Duration::from_millis(200)))

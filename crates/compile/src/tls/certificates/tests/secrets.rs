@@ -43,7 +43,7 @@ fn an_invalid_secret_name_keeps_the_last_good_certificate() {
             (Severity::Error, "spec.tls[0].secretName")
         );
         assert!(
-            diagnostic.message().ends_with("stays in use"),
+            diagnostic.message().contains("stays in use (valid until 2"),
             "{diagnostic}"
         );
         world.after(GRACE * 2).expect(&["01"], &["SecretNotFound"]);
