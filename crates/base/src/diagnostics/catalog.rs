@@ -449,7 +449,7 @@ topics! {
         OverlappingHostnames: "The hostnames of two TLS listeners overlap, so some requests get 421.",
             "Use distinct hostnames, or accept that clients reconnect.";
         ParentNotAccepted: "A ListenerSet's parent Gateway is not accepted.", "Fix the Gateway's errors.";
-        ParentNotServed: "A route omits its Gateway's namespace, or is in a folder and refers to a Gateway that is missing or belongs to another controller.",
+        ParentNotServed: "A route misspells its Gateway or omits its namespace, or is in a folder and refers to a Gateway that is missing or belongs to another controller.",
             "Fix `parentRefs`, or add the Gateway and its GatewayClass.";
         Pending: "The object is not programmed yet.", "Wait.";
         PortUnavailable: "A port can't be opened.", "Free it, or choose another.";
