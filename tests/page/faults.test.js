@@ -150,7 +150,8 @@ test("the keyboard reaches a failing host and explains a URL", async () => {
   await page.keyboard.press("/");
   await page.keyboard.insertText("http://shop.example.com/cart");
   await shows(page, ".explained", "308 Permanent Redirect to https://shop.example.com/cart");
-  for (const key of ["Enter", "Enter"]) await page.keyboard.press(key);
+  await page.keyboard.press("Enter");
+  await shows(page, "h1", /^shop\.example\.com$/);
   await page.getByLabel("URL", { exact: true }).fill("https://shpo.example.com/");
   await page.keyboard.press("Enter");
   await shows(page, ".explained", "No Ingress or route has the host shpo.example.com", "404 Not Found");

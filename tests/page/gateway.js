@@ -19,7 +19,9 @@ export class Gateway {
   /** @type {import("node:child_process").ChildProcess | undefined} */
   #process;
 
+  /** @param {Record<string, unknown>} settings */
   constructor(settings = {}) {
+    /** @type {Record<string, unknown>} */
     this.settings = { ...SETTINGS, ...settings };
     fs.mkdirSync(path.join(this.folder, "site"));
   }
@@ -30,19 +32,29 @@ export class Gateway {
 
   /** @param {string[]} more flags */
   async start(...more) {
+    await this.#spawn(["--manifests=site", ...more], (response) => response.ok);
+  }
+
+  /** Does not wait for a configuration. The settings must name its source. */
+  async startUnready() {
+    await this.#spawn([], (response) => response.status === 503);
+  }
+
+  /** @type {(more: string[], isAwaited: (readiness: Response) => boolean) => Promise<void>} */
+  async #spawn(more, isAwaited) {
     this.ports = { http: await reservePort(), https: await reservePort(), admin: await reservePort() };
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`);
     fs.writeFileSync(path.join(this.folder, "settings.yaml"), JSON.stringify(this.settings));
-    const flags = ["--manifests=site", "--settings=settings.yaml", "--bind-address=127.0.0.1"];
+    const flags = ["--settings=settings.yaml", "--bind-address=127.0.0.1"];
     const log = path.join(this.folder, "log");
     const program = path.resolve(process.env.PORTCULLIS ?? "../../target/debug/portcullis");
     this.#process = spawn(program, ["serve", ...flags, ...ports, ...more], {
       cwd: this.folder,
       stdio: ["ignore", "ignore", fs.openSync(log, "w")],
     });
-    await eventually("the gateway is ready", async () => {
+    await eventually("the gateway starts", async () => {
       if (this.#process?.exitCode !== null) throw new Error(fs.readFileSync(log, "utf8"));
-      return (await fetch(`${this.url}readyz`).catch(() => null))?.ok;
+      return fetch(`${this.url}readyz`).then(isAwaited, () => false);
     });
   }
 

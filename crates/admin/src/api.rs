@@ -30,7 +30,7 @@ use portcullis_telemetry::version;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::Serialize;
 
-use self::certificates::{CertificateJson, served};
+use self::certificates::{CertificateJson, served, served_to_hosts};
 use self::expiry::{OtherJson, others};
 use self::policies::{PoliciesResponse, Summary};
 use super::rfc3339::Rfc3339Time;
@@ -40,7 +40,7 @@ use crate::monitor::hosts::{BackendShare, served_hosts};
 
 /// Renders `/api/v1/certificates`. With `secret` (namespace/name), lists only that Secret's
 /// certificates.
-pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
+pub fn certificates(state: &AdminState, secret: Option<&str>, now: Timestamp) -> String {
     #[derive(Serialize)]
     struct DiagnosticsResponse<'a> {
         certificates: Vec<CertificateJson<'a>>,
@@ -48,7 +48,7 @@ pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
     }
 
     let snapshot = state.shared.load();
-    let mut all = served(&snapshot);
+    let mut all = served_to_hosts(&state.monitor.observe(now).survey);
     if let Some(wanted) = secret {
         all.retain(|served| {
             served

@@ -67,8 +67,8 @@ pub(super) const API: [(&str, Render); 16] = [
     ("/api/v1/status", |state, _, now| {
         Ok(api::status(state, now))
     }),
-    ("/api/v1/certificates", |state, query, _| {
-        Ok(api::certificates(state, query.get("secret")))
+    ("/api/v1/certificates", |state, query, now| {
+        Ok(api::certificates(state, query.get("secret"), now))
     }),
     ("/api/v1/hosts", |state, query, _| {
         Ok(routes::hosts(state, query))

@@ -195,10 +195,7 @@ async fn certificates_have_the_documented_shape() {
         shop["names"],
         json!(["shop.example.com", "*.shop.example.com"])
     );
-    assert_eq!(
-        shop["hosts"],
-        json!(["shop.example.com", "*.shop.example.com"])
-    );
+    assert_eq!(shop["hosts"], json!(["shop.example.com"]));
     assert_eq!(
         (&shop["algorithm"], &rows[1]["algorithm"]),
         (&json!("ECDSA P-256"), &json!("RSA"))
@@ -238,6 +235,8 @@ async fn equal_certificates_from_two_secrets_have_two_rows() {
         enable_ocsp: false,
         ..Settings::default()
     });
+    gateway.route("a.example.com", "/", "a/web");
+    gateway.route("b.example.com", "/", "b/web");
     gateway.certificate("a/tls", &["a.example.com"], KeyPairAlgorithm::EcdsaP256);
     let name = HostName::new("a.example.com").unwrap();
     let first = gateway

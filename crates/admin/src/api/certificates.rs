@@ -19,6 +19,8 @@ use serde::Serialize;
 use x509_parser::public_key::PublicKey;
 
 use crate::monitor::affected::listener_hosts;
+use crate::monitor::checks::certificates::TlsState;
+use crate::monitor::health_report::HealthReport;
 use crate::rfc3339::Rfc3339Time;
 use crate::view::{FallbackStatus, View};
 
@@ -99,6 +101,44 @@ pub fn served(snapshot: &Snapshot) -> Vec<CertificateInUse> {
         served.hosts.dedup();
     }
     all.sort_by(|a, b| order(a).cmp(&order(b)));
+    all
+}
+
+/// Like [`served`], but lists the configured hosts that get each certificate in place of the server
+/// names that select it. A wildcard name can stand for many hosts, and a name can have none.
+pub fn served_to_hosts(survey: &HealthReport) -> Vec<CertificateInUse> {
+    let mut hosts = HashMap::<_, Vec<_>>::new();
+    for verdict in &survey.verdicts {
+        if verdict.tls == TlsState::Plain {
+            continue;
+        }
+        for certificate in &verdict.presented {
+            let key = (certificate.secret.clone(), certificate.pair.digest);
+            hosts
+                .entry(key)
+                .or_default()
+                .push(verdict.host.pattern.clone());
+        }
+    }
+
+    let is_host = |name: &HostPattern| survey.find(name).is_some();
+    let mut all = served(&survey.configuration.snapshot);
+    for row in &mut all {
+        let key = (row.certificate.secret.clone(), row.certificate.pair.digest);
+        let mut found = hosts.remove(&key).unwrap_or_default();
+
+        // A name under a wildcard host can have a certificate of its own.
+        let other_names = row.hosts.iter().filter(|name| !is_host(name));
+        found.extend(
+            other_names
+                .filter_map(HostPattern::wildcard)
+                .filter(is_host),
+        );
+
+        found.sort();
+        found.dedup();
+        row.hosts = found;
+    }
     all
 }
 

@@ -8,7 +8,7 @@ use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::Snapshot;
 use serde::{Serialize, Serializer};
 
-use super::certificates::{CertificateInUse, CertificateJson, served};
+use super::certificates::{CertificateInUse, CertificateJson, served_to_hosts};
 use super::query::{ApiRejection, Query, SearchTerm};
 use crate::monitor::checks::certificates::TlsState;
 use crate::rfc3339::Rfc3339Time;
@@ -137,7 +137,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
     let state_of = |served: &CertificateInUse| {
         TlsState::of(&served.certificate, &HostPattern::Any, &snapshot, now)
     };
-    let mut all = served(&snapshot);
+    let mut all = served_to_hosts(&state.monitor.observe(now).survey);
     all.retain(|served| matches(served, &search));
     all.sort_by_cached_key(|served| {
         // Certificates that are already invalid come first. Then come the fallbacks, which differ
@@ -184,7 +184,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<Strin
 fn matches(served: &CertificateInUse, search: &SearchTerm) -> bool {
     let ServedCertificate { secret, pair, .. } = &*served.certificate;
     let mut names = pair.names.iter().chain(&served.hosts);
-    names.any(|name| search.finds(name))
+    names.any(|name| search.finds_host(name))
         || pair.addresses.iter().any(|address| search.finds(address))
         || secret.as_ref().is_some_and(|secret| search.finds(secret))
         || search.finds(&pair.serial)

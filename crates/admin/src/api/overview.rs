@@ -1,6 +1,7 @@
 //! `/api/v1/overview`: the state of the gateway in one sentence, with its traffic and last changes.
 
 use std::collections::HashSet;
+use std::iter::repeat;
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Reason, Severity};
@@ -45,6 +46,9 @@ pub fn overview(state: &AdminState, now: Timestamp) -> String {
     #[derive(Serialize)]
     struct OverviewResponse<'a> {
         now: Rfc3339Time,
+        /// No configuration is served yet, so the lists are empty.
+        starting: bool,
+        not_ready_because: Option<String>,
         sentence: Vec<SummaryClause>,
         counts: HostCounts,
         newest: Option<VerdictJson<'a>>,
@@ -81,6 +85,8 @@ pub fn overview(state: &AdminState, now: Timestamp) -> String {
     expiring.truncate(EXPIRING);
     to_json(&OverviewResponse {
         now: Rfc3339Time(now),
+        starting: !survey.configuration.is_served,
+        not_ready_because: view.unready(),
         sentence,
         counts,
         newest: newest.map(|verdict| VerdictJson::new(verdict, &observed)),
@@ -282,7 +288,7 @@ fn expiring(survey: &HealthReport) -> Vec<Expiring<'_>> {
         .iter()
         .filter(|verdict| verdict.tls == TlsState::Valid);
     let mut all: Vec<_> = valid
-        .filter_map(|verdict| Some((&verdict.host.pattern, verdict.certificate.as_ref()?)))
+        .flat_map(|verdict| repeat(&verdict.host.pattern).zip(verdict.certificates()))
         .filter(|(_, certificate)| seen.insert((&certificate.secret, certificate.pair.digest)))
         .map(|(host, certificate)| Expiring {
             host,

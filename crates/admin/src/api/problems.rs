@@ -95,13 +95,15 @@ impl<'a> ProblemJson<'a> {
     }
 }
 
-/// Lists the current problems and diagnostics. The `limit` parameter applies to each of the two
-/// lists.
+/// Lists the current problems and diagnostics. The `offset` and `limit` parameters apply to each of
+/// the two lists.
 pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
     #[derive(Serialize)]
     struct ProblemsResponse<'a> {
         problems: Vec<ProblemJson<'a>>,
         diagnostics: Vec<Cow<'a, Diagnostic>>,
+        /// The length of the longer list.
+        rows: usize,
         /// The number of entries that the limit has cut from both lists.
         more: usize,
         not_ready_because: Option<String>,
@@ -109,6 +111,7 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
 
     let view = state.view();
     let observed = state.monitor.observe(now);
+    let offset = query.offset()?;
     let limit = query.limit()?;
     let mut causes = causes(&observed.survey);
 
@@ -128,21 +131,27 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     let search = query.search();
     causes.retain(|(problem, reach)| matches(problem, reach, &search));
     diagnostics.retain(|diagnostic| search.finds(diagnostic));
-    let mut diagnostics = watches::merge(diagnostics);
-    let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
-    diagnostics.truncate(limit);
+    let diagnostics = watches::merge(diagnostics);
+    let rows = causes.len().max(diagnostics.len());
+    let end = offset.saturating_add(limit);
+    let more = causes.len().saturating_sub(end) + diagnostics.len().saturating_sub(end);
 
     let log = state.monitor.changes();
-    let problems = causes.iter().take(limit).map(|(problem, reach)| {
-        ProblemJson::new(
-            problem,
-            reach,
-            preceding_change(&log, problem, &reach.hosts),
-        )
-    });
+    let problems = causes
+        .iter()
+        .skip(offset)
+        .take(limit)
+        .map(|(problem, reach)| {
+            ProblemJson::new(
+                problem,
+                reach,
+                preceding_change(&log, problem, &reach.hosts),
+            )
+        });
     Ok(to_json(&ProblemsResponse {
         problems: problems.collect(),
-        diagnostics,
+        diagnostics: diagnostics.into_iter().skip(offset).take(limit).collect(),
+        rows,
         more,
         not_ready_because: view.unready(),
     }))
@@ -234,6 +243,6 @@ fn matches(
 ) -> bool {
     search.finds(problem.cause())
         || search.finds(&problem.message)
-        || hosts.iter().any(|host| search.finds(host))
+        || hosts.iter().any(|host| search.finds_host(host))
         || ports.iter().any(|port| search.finds(port))
 }

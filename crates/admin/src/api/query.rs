@@ -5,6 +5,7 @@ use std::str::FromStr;
 use http::StatusCode;
 use percent_encoding::percent_decode_str;
 use portcullis_base::diagnostics::quoted;
+use portcullis_base::names::HostPattern;
 
 /// The decoded parameters of a request, in their order.
 pub struct Query(Vec<(String, String)>);
@@ -85,6 +86,11 @@ impl Query {
 impl SearchTerm {
     pub fn finds(&self, text: impl ToString) -> bool {
         self.0.is_empty() || text.to_string().to_lowercase().contains(&self.0)
+    }
+
+    /// Also finds a wildcard by a name that it covers.
+    pub fn finds_host(&self, host: &HostPattern) -> bool {
+        self.finds(host) || matches!(host, HostPattern::Wildcard(_)) && host.matches(&self.0)
     }
 }
 

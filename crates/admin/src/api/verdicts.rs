@@ -8,9 +8,12 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
+use portcullis_certs::map::ServedCertificate;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use serde::Serialize;
 
 use super::access::RouteAccess;
+use super::certificates::served_to_hosts;
 use super::charts::rounded;
 use super::endpoint_counts::{EndpointCounter, EndpointCounts};
 use super::ports::{self, PortJson};
@@ -18,7 +21,7 @@ use super::query::{ApiRejection, Query, SearchTerm};
 use crate::monitor::MonitorResults;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
-use crate::monitor::health_report::HostVerdict;
+use crate::monitor::health_report::{HealthReport, HostVerdict};
 use crate::monitor::history::TrafficHistory;
 use crate::monitor::problem::{ServingProblem, ServingState};
 use crate::monitor::relays::RelayedPort;
@@ -141,6 +144,8 @@ pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     struct VerdictsResponse<'a> {
         counts: HostCounts,
         rows: usize,
+        /// The host that serves the name in `q`.
+        named: Option<&'a HostPattern>,
         hosts: Vec<VerdictJson<'a>>,
         services: Vec<PortJson<'a>>,
         more_services: usize,
@@ -159,7 +164,16 @@ pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     let configuration = &observed.survey.configuration;
 
     let mut found: Vec<_> = observed.survey.verdicts.iter().collect();
-    found.retain(|verdict| matches(verdict, &search, configuration));
+    let named = query
+        .get("q")
+        .and_then(|name| serving_host(&observed.survey, name));
+    found.retain(|verdict| {
+        named == Some(&verdict.host.pattern) || matches(verdict, &search, configuration)
+    });
+    let certified = certified_hosts(&observed.survey, query);
+    if let Some(hosts) = &certified {
+        found.retain(|verdict| hosts.contains(&verdict.host.pattern));
+    }
     found.retain(|verdict| has_cause(&verdict.problems, cause));
     if only_broken {
         found.retain(|verdict| verdict.state() != ServingState::Works);
@@ -185,16 +199,49 @@ pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
     });
 
     let is_listed = |relay: &RelayedPort| {
-        (!only_broken || relay.state() != ServingState::Works) && has_cause(&relay.problems, cause)
+        certified.is_none()
+            && (!only_broken || relay.state() != ServingState::Works)
+            && has_cause(&relay.problems, cause)
     };
     let (services, more_services) = ports::services(&observed.survey, query, is_listed)?;
     Ok(to_json(&VerdictsResponse {
         counts,
         rows: rows.len(),
+        named,
         hosts: hosts.collect(),
         services,
         more_services,
     }))
+}
+
+/// Returns the host that is `name`, or else a wildcard host that serves it on some port.
+fn serving_host<'a>(survey: &'a HealthReport, name: &str) -> Option<&'a HostPattern> {
+    let name = HostPattern::parse(name).ok()?;
+    if let Some(verdict) = survey.find(&name) {
+        return Some(&verdict.host.pattern);
+    }
+
+    let snapshot = &survey.configuration.snapshot;
+    let name = name.to_string();
+    let sites = snapshot.gateways.0.keys().copied();
+    sites
+        .chain([SiteKey::Https, SiteKey::Http])
+        .filter_map(|site| snapshot.host_pattern(site, Some(&name)))
+        .find(|host| matches!(host, HostPattern::Wildcard(_)))
+}
+
+/// Returns the hosts of the certificate in the `secret` and `serial` parameters, if there are any.
+fn certified_hosts(survey: &HealthReport, query: &Query) -> Option<BTreeSet<HostPattern>> {
+    let wanted = query.get("secret")?;
+    let serial = query.get("serial");
+    let rows = served_to_hosts(survey).into_iter().filter(|row| {
+        let ServedCertificate { secret, pair, .. } = &*row.certificate;
+        secret
+            .as_ref()
+            .is_some_and(|secret| secret.to_string() == wanted)
+            && serial.is_none_or(|serial| *pair.serial == *serial)
+    });
+    Some(rows.flat_map(|row| row.hosts).collect())
 }
 
 fn has_cause(problems: &[Arc<ServingProblem>], wanted: Option<&str>) -> bool {

@@ -55,7 +55,7 @@ pub struct HostVerdict {
     other_certificates: Box<[Arc<ServedCertificate>]>,
     /// The certificates whose rotations are watched. For a wildcard host, this includes the
     /// certificates of the names that it covers.
-    presented: SmallVec<Arc<ServedCertificate>, 1>,
+    pub presented: SmallVec<Arc<ServedCertificate>, 1>,
     /// One problem per cause, worst first. Equal problems are shared between hosts.
     pub problems: Box<[Arc<ServingProblem>]>,
     /// Until this time, traffic errors are attributed to a known problem.

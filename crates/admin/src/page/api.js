@@ -4,6 +4,8 @@ import { withPlainTimes } from "./format.js";
 import { queryString } from "./place.js";
 
 const TIMEOUT_MS = 15_000;
+/** With the pause between probes, a frozen gateway shows within 4 s. */
+const PROBE_TIMEOUT_MS = 3000;
 /** The fields that hold sentences. */
 const PROSE = ["message", "text", "detail"];
 
@@ -19,9 +21,18 @@ export class Rejection extends Error {}
 export async function read(path, query = {}) {
   const response = await fetch(`api/v1/${path}${queryString(query)}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   if (response.ok) return JSON.parse(await response.text(), reviveProse);
-  if ([400, 404].includes(response.status) || (["explain", "issuance"].includes(path) && response.status === 503))
+  if (
+    [400, 404].includes(response.status) ||
+    (["explain", "host", "issuance"].includes(path) && response.status === 503)
+  )
     throw new Rejection(await response.text());
   throw new Error(`status ${response.status}`);
+}
+
+/** The readiness probe costs the gateway next to nothing, and does not queue behind slow requests to the API. */
+export async function isReady() {
+  const response = await fetch("readyz", { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+  return (await response.text()).trim() === "ready";
 }
 
 /** @type {(field: string, value: unknown) => unknown} */

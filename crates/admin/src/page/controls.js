@@ -1,18 +1,15 @@
-// Buttons, the search field and the keyboard. They change the URL; main.js then shows the view for it.
+// Buttons and the keyboard. They change the URL; main.js then shows the view for it.
 
 import { announce, byId } from "./dom.js";
-import { hostLink, link, place } from "./place.js";
+import { link, place } from "./place.js";
+import { clearSearch, openBestResult, search, showsResults } from "./search.js";
 
-const TYPING_MS = 150;
-
-export const search = /** @type {HTMLInputElement} */ (byId("search"));
 export const tabs = [...byId("nav").querySelectorAll("a")];
 const help = /** @type {HTMLDialogElement} */ (byId("keys"));
 const singleKeys = /** @type {HTMLInputElement} */ (byId("letters"));
 
 /** The last list of hosts, with its filters. */
 let hostList = link("");
-let typing = 0;
 
 /**
  * By the attribute `data-do` of a button.
@@ -57,27 +54,20 @@ function moveRow(by) {
 }
 
 function goBack() {
-  clearTimeout(typing);
-  search.value = "";
-  search.blur();
-  location.hash = place().view ? hostList : link("");
-}
-
-function find() {
-  const target = link("", { q: search.value.trim() });
-  // One entry in the browser's history for a search, not one for each letter.
-  if (place().query.q) location.replace(target);
-  else location.hash = target;
+  const { view, query } = place();
+  clearSearch();
+  location.hash = view ? hostList : link("", { sort: query.q && query.sort });
 }
 
 /** @param {KeyboardEvent} event */
 function actionOf({ key, target, ctrlKey, metaKey, altKey }) {
   if (ctrlKey || metaKey || altKey || help.open || !(target instanceof HTMLElement)) return undefined;
   if (key === "Escape") return goBack;
-  if (target === search && (key === "ArrowDown" || key === "Enter")) return () => moveRow(1);
+  if (target === search && key === "Enter") return openBestResult;
+  if (target === search && key === "ArrowDown") return () => showsResults() && moveRow(1);
   if (target.dataset.row && key === "ArrowDown") return () => moveRow(1);
   if (target.dataset.row && key === "ArrowUp") return () => moveRow(-1);
-  return singleKeys.checked && !(target instanceof HTMLInputElement) ? SINGLE_KEYS[key] : undefined;
+  return singleKeys.checked && !target.matches("input, textarea") ? SINGLE_KEYS[key] : undefined;
 }
 
 /** @param {MouseEvent} event */
@@ -96,14 +86,6 @@ export function listenForControls() {
     if (!action) return;
     event.preventDefault();
     action();
-  });
-  byId("main").addEventListener("submit", (event) => {
-    event.preventDefault();
-    location.hash = hostLink(place().name, { url: byId("explain").querySelector("input")?.value.trim() });
-  });
-  search.addEventListener("input", () => {
-    clearTimeout(typing);
-    typing = window.setTimeout(find, TYPING_MS);
   });
   addEventListener("hashchange", () => {
     if (!place().view) hostList = location.hash;

@@ -1,19 +1,24 @@
 // Shows the view for the current URL and refreshes it. A view is a function from answers of the API to elements.
 
-import { read, rejection } from "./api.js";
-import { listenForControls, search, tabs } from "./controls.js";
-import { announce, byId, h, patch } from "./dom.js";
-import { exactClock, now, setNow } from "./format.js";
+import { isReady, read, rejection } from "./api.js";
+import { listenForControls, tabs } from "./controls.js";
+import { byId, h, patch } from "./dom.js";
+import { setNow } from "./format.js";
 import { listenForCursor } from "./parts/charts.js";
 import { empty } from "./parts/common.js";
+import { listenForQuestions } from "./parts/explain.js";
 import { hostLink, link, place } from "./place.js";
-import { gatewayView } from "./views/gateway.js";
+import { listenForSearch, search } from "./search.js";
+import { showOutage, showStatus } from "./status.js";
+import { gatewayView, startingView } from "./views/gateway.js";
 import { home } from "./views/home.js";
 import { hostView } from "./views/host.js";
 import { certificatesView, changesView, portsView, problemsView, tlsView } from "./views/lists.js";
 
 const REFRESH_MS = 5000;
-const ICON_COLORS = { fails: "#d92d20", degraded: "#d98e1f", works: "#888" };
+const PROBE_MS = 1000;
+/** These views say what a starting gateway waits for. The others would only be empty. */
+const DURING_STARTUP = ["gateway", "problems"];
 const VIEWS = new Map(
   Object.entries({
     host: hostView,
@@ -30,7 +35,6 @@ const VIEWS = new Map(
 let latest = 0;
 let timer = 0;
 let shown = /** @type {Place | null} */ (null);
-let spoken = "";
 
 async function refresh() {
   const number = ++latest;
@@ -39,22 +43,39 @@ async function refresh() {
   try {
     const overview = await read("overview");
     setNow(overview.now);
-    const view = VIEWS.get(here.view) ?? home;
+    const isEarly = overview.starting && !DURING_STARTUP.includes(here.view);
+    const view = isEarly ? startingView : (VIEWS.get(here.view) ?? home);
     const content = await view(here, overview).catch((error) => [
       h("h1", {}, "Not found"),
       empty(rejection(error).message),
     ]);
     if (number !== latest) return;
     showView(here, content);
-    showState(overview.sentence);
-    showNotice("");
+    showStatus(overview);
   } catch (error) {
     if (number !== latest) return;
-    const last = shown ? ` Showing data from ${exactClock(now)} UTC.` : "";
-    showNotice(`The gateway is not responding (${error instanceof Error ? error.message : error}).${last} Retrying.`);
+    showOutage(error);
   }
   // Continues in a hidden tab, whose icon shows the state.
   timer = window.setTimeout(refresh, REFRESH_MS);
+}
+
+/**
+ * Notices between refreshes that the gateway stops, freezes or becomes ready.
+ * @param {boolean | null} wasReady null if the last probe got no response
+ */
+async function watch(wasReady) {
+  let ready = null;
+  try {
+    ready = await isReady();
+    if (ready !== wasReady) refresh();
+  } catch (error) {
+    // A refresh that is under way must not remove the notice. The next response to a probe starts another.
+    latest++;
+    clearTimeout(timer);
+    showOutage(error);
+  }
+  setTimeout(() => watch(ready), PROBE_MS);
 }
 
 /** @type {(here: Place, content: Child) => void} */
@@ -63,7 +84,7 @@ function showView(here, content) {
   const focused = document.activeElement?.getAttribute("href");
   /** @param {string} href */
   const row = (href) => [...main.querySelectorAll("a")].find((anchor) => anchor.dataset.row && anchor.hash === href);
-  patch(main, h("main", { id: "main", tabindex: -1 }, content));
+  patch(main, h("main", { id: "main", tabindex: -1, "data-search": here.query.q ?? "" }, content));
 
   if (shown && (shown.view !== here.view || shown.name !== here.name || shown.query.offset !== here.query.offset)) {
     const origin = row(hostLink(shown.name));
@@ -75,38 +96,15 @@ function showView(here, content) {
   }
   shown = here;
 
-  document.title = `${main.querySelector("h1")?.textContent} · Portcullis`;
   const current = tabs.find((tab) => tab.hash === link(here.view)) ?? tabs[0];
   for (const tab of tabs) tab.ariaCurrent = tab === current ? "page" : null;
   if (document.activeElement !== search) search.value = here.query.q ?? "";
 }
 
-/**
- * Reports the state to screen readers when it changes, and as a dot in the tab.
- * @param {Clause[]} sentence
- */
-function showState(sentence) {
-  const text = sentence.map((clause) => clause.text).join(", ");
-  if (text === spoken) return;
-  if (spoken) announce(text);
-  spoken = text;
-  const color = ICON_COLORS[sentence.find((clause) => clause.state !== "works")?.state ?? "works"];
-  const dot = h("svg", { viewBox: "0 0 2 2" }, h("circle", { cx: 1, cy: 1, r: 0.8, fill: color }));
-  const image = encodeURIComponent(new XMLSerializer().serializeToString(dot));
-  byId("icon").setAttribute("href", `data:image/svg+xml,${image}`);
-}
-
-/** @param {string} text empty while the gateway responds */
-function showNotice(text) {
-  const notice = byId("notice");
-  document.body.classList.toggle("away", text !== "");
-  notice.hidden = text === "";
-  if (notice.textContent !== text) notice.textContent = text;
-  byId("clock").textContent = text ? "No response" : `${exactClock(now)} UTC`;
-}
-
 listenForControls();
 listenForCursor();
+listenForQuestions(refresh);
+listenForSearch();
 addEventListener("hashchange", refresh);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());
-refresh();
+watch(null);

@@ -8,11 +8,13 @@ export function place() {
 }
 
 /**
- * Leaves out empty values.
+ * Leaves out empty values, and repeats the parameter for each item of a list.
  * @param {Query} query
  */
 export function queryString(query) {
-  const pairs = Object.entries(query).flatMap(([name, value]) => (value ? [[name, String(value)]] : []));
+  const pairs = Object.entries(query).flatMap(([name, values]) =>
+    [values].flat().flatMap((value) => (value ? [[name, String(value)]] : [])),
+  );
   return pairs.length > 0 ? `?${new URLSearchParams(pairs)}` : "";
 }
 
@@ -21,3 +23,9 @@ export const link = (path, query = {}) => `#/${path}${queryString(query)}`;
 
 /** @type {(host: string, query?: Query) => string} */
 export const hostLink = (host, query) => link(`host/${host}`, query);
+
+/**
+ * Removes a typed URL's user name and password, which must not reach the page's own URL or the browser's history.
+ * @param {string} url
+ */
+export const withoutCredentials = (url) => url.trim().replace(/^(?:(\w+:\/\/)[^/]*|[^/:]*:[^/]*)@/, "$1");

@@ -3,7 +3,7 @@
 /** RFC 3339, in UTC. */
 type Time = string;
 type State = "fails" | "degraded" | "works";
-type Query = Record<string, string | number | boolean | null | undefined>;
+type Query = Record<string, string | string[] | number | boolean | null | undefined>;
 
 /** Content of an element. Strings become text; `false` and missing values are left out. */
 type Child = Node | string | false | null | undefined | Child[];
@@ -17,6 +17,8 @@ interface Place {
 
 interface Overview {
   now: Time;
+  starting: boolean;
+  not_ready_because: string | null;
   sentence: Clause[];
   counts: Record<State, number>;
   newest: Verdict | null;
@@ -167,6 +169,7 @@ interface Route extends Weighted {
   site?: string;
   kind?: string;
   backend: string | null;
+  status?: number;
   protocol: string;
   canary?: true;
   canary_by?: string[];
@@ -231,6 +234,7 @@ interface Certificate {
 
 interface Explanation {
   url: string;
+  client: string;
   host: string | null;
   steps: { stage: string; state: State; text: string; object: string | null; file?: string; repair: Repair | null }[];
 }
@@ -257,10 +261,23 @@ interface Status {
 /** By path below `/api/v1`. */
 interface Answers {
   overview: Overview;
-  verdicts: { counts: Record<State, number>; rows: number; hosts: Verdict[]; services: Port[]; more_services: number };
+  verdicts: {
+    counts: Record<State, number>;
+    rows: number;
+    named: string | null;
+    hosts: Verdict[];
+    services: Port[];
+    more_services: number;
+  };
   ports: { bind_addresses: string[]; rows: number; ports: Port[] };
   host: Host;
-  problems: { problems: Problem[]; diagnostics: Diagnostic[]; more: number; not_ready_because: string | null };
+  problems: {
+    problems: Problem[];
+    diagnostics: Diagnostic[];
+    rows: number;
+    more: number;
+    not_ready_because: string | null;
+  };
   explain: Explanation;
   issuance: { served: boolean; state: string; message: string };
   changes: { changes: Change[] };

@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 import { DAY_MS, distance, isoDate, now, whole, words } from "../format.js";
-import { hostLink } from "../place.js";
+import { hostLink, link } from "../place.js";
 import { code, facts, headCells, rowGroup, small } from "./common.js";
 
 const FALLBACKS = { held: "Renewal held", completed: "Chain completed", deleted: "Source deleted" };
@@ -67,9 +67,10 @@ function term(certificate) {
 
 /** @param {Certificate} certificate */
 function certificateRow(certificate) {
-  const { hosts, algorithm, secret, chain, expires } = certificate;
+  const { hosts, algorithm, secret, serial, chain, expires } = certificate;
   const names = namesOf(certificate);
   const name = names[0] ?? "No name";
+  const target = hosts.length === 1 ? hostLink(hosts[0]) : link("", { secret, serial });
   return h(
     "tr",
     {},
@@ -77,7 +78,7 @@ function certificateRow(certificate) {
     h(
       "th",
       { scope: "row", class: "host" },
-      hosts.length > 0 ? h("a", { href: hostLink(hosts[0]), "data-row": true }, name) : name,
+      hosts.length > 0 ? h("a", { href: target, "data-row": true }, name) : name,
       names.length > 1 && small(` and ${names.length - 1} more`),
       h("p", { class: "phone" }, algorithm),
       certificate.fallback && h("div", {}, fallbackNote(certificate)),
@@ -86,9 +87,15 @@ function certificateRow(certificate) {
     h("td", { class: "wide faint secret" }, sourceOf(certificate)),
     h("td", { class: "wide" }, chain[0]?.issuer),
     h("td", { class: "wide" }, revocation(certificate)),
-    h("td", { class: "wide number" }, certificate.default ? "all other names" : whole(hosts.length)),
+    h("td", { class: "wide number" }, hostCount(certificate)),
     h("td", { class: "wide number" }, h("time", { datetime: expires }, isoDate(expires))),
   );
+}
+
+/** @param {Certificate} certificate */
+function hostCount({ hosts, default: isDefault }) {
+  if (!isDefault) return whole(hosts.length);
+  return hosts.length > 0 ? [whole(hosts.length), small("and all other names")] : "all other names";
 }
 
 /** @param {Pick<Certificate, "not_before" | "expires" | "soon">} certificate */

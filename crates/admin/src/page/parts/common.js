@@ -1,7 +1,7 @@
 // Small elements that several views use.
 
 import { h } from "../dom.js";
-import { clock, isoDate, now, whole } from "../format.js";
+import { clock, isoDate, now, plural, whole } from "../format.js";
 import { hostLink, link } from "../place.js";
 
 /** Long tables have pages instead of a virtual list, so that browser search and screen readers work. */
@@ -96,6 +96,11 @@ export function pages({ view, query }, rows) {
   /** @type {(text: string, offset: number) => Element} */
   const turn = (text, offset) => h("a", { href: link(view, { ...query, offset }) }, text);
   if (first === 0 && rows <= ROWS) return null;
+  if (first >= rows) {
+    const last = Math.max(0, Math.ceil(rows / ROWS) - 1) * ROWS;
+    const end = h("span", {}, `This list has only ${plural(rows, "row")}.`);
+    return h("nav", { class: "pages", "aria-label": "Pages" }, end, turn("Last page", last));
+  }
   return h(
     "nav",
     { class: "pages", "aria-label": "Pages" },

@@ -13,6 +13,8 @@ const GROUPS = [
   ["works", "Working"],
 ];
 
+const ORDERS = { "": "State", host: "Name", requests: "Requests", errors: "Errors" };
+
 const COLUMNS = [
   { title: "Host", style: "host", sort: "host", order: "ascending" },
   { title: "Clients see", style: "sees" },
@@ -40,21 +42,40 @@ export function hostTable({ hosts, counts, rows }, place) {
       hosts.filter((host) => host.state === state).map(hostRow),
     );
   const sorted = () => [h("thead", {}, h("tr", {}, sortableHeads(query))), h("tbody", {}, hosts.map(hostRow))];
-  const title = counted(query.cause ? `Hosts with ${query.cause}` : "Hosts", broken + counts.works);
+  const title = counted(listTitle(query), broken + counts.works);
   return h(
     "section",
     { id: "hosts" },
     titleBar(title, (broken > 0 || query.broken) && filter),
+    rows > 1 && sortBar(query),
     rows > 0 ? h("table", {}, query.sort ? sorted() : GROUPS.map(group)) : noHosts(query),
     pages(place, rows),
   );
 }
 
 /** @param {Place["query"]} query */
-function noHosts({ q, broken, cause }) {
+function listTitle({ cause, serial }) {
+  if (serial) return `Hosts with certificate ${serial}`;
+  return cause ? `Hosts with ${cause}` : "Hosts";
+}
+
+/**
+ * A phone does not show the columns whose heads sort the table.
+ * @param {Place["query"]} query
+ */
+function sortBar(query) {
+  const links = Object.entries(ORDERS).map(([sort, title]) =>
+    h("a", { href: link("", { ...query, offset: 0, sort }), "aria-current": sort === (query.sort ?? "") }, title),
+  );
+  return h("nav", { class: "kinds orders", "aria-label": "Sort by" }, h("span", {}, "Sort by"), links);
+}
+
+/** @param {Place["query"]} query */
+function noHosts({ q, broken, cause, serial }) {
   if (q) return empty(`No host matches “${q}”.`);
   if (cause) return empty("No hosts have this problem right now.");
   if (broken) return empty("No broken hosts.");
+  if (serial) return empty("No host gets this certificate any more.");
   const fields = ["ingressClassName", "parentRefs", "--watch-namespace"].map(code);
   return empty("No site, Ingress or route belongs to this gateway. In a cluster, check ", commas(fields), ".");
 }

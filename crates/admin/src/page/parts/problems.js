@@ -1,10 +1,9 @@
-// Problems and diagnostics with their repairs, and the steps of an explained URL.
+// Problems and diagnostics with their repairs.
 
-import { Rejection } from "../api.js";
 import { h } from "../dom.js";
 import { plural } from "../format.js";
 import { link } from "../place.js";
-import { commas, empty, faint, hostName, mark, when } from "./common.js";
+import { commas, faint, hostName, mark, when } from "./common.js";
 
 /** @param {Repair} repair */
 export function repairBox({ text, code }) {
@@ -63,19 +62,4 @@ export function diagnosticArticle({ severity, message, file, object, field, reas
   const name = object && !isPem && objectName(object);
   const title = h("h3", {}, mark(severity === "error" ? "fails" : "degraded"), message);
   return h("article", { class: "problem" }, title, faint(commas([file, name, field, reason])));
-}
-
-/**
- * @param {Explanation | Rejection} explanation
- * @param {Problem[]} [shown] their repairs are on the page already
- */
-export function explainedSteps(explanation, shown = []) {
-  if (explanation instanceof Rejection) return empty(explanation.message);
-  const steps = explanation.steps.map(({ state, stage, text, object, file, repair }) => {
-    const source = file ?? object;
-    const isNew = repair && shown.every((problem) => problem.repair.code !== repair.code);
-    const details = h("div", {}, text, source && !text.includes(source) && faint(source), isNew && repairBox(repair));
-    return h("li", {}, mark(state), h("span", { class: "faint" }, stage), details);
-  });
-  return h("ol", { class: "explained", "aria-label": `What happens to ${explanation.url}` }, steps);
 }

@@ -39,11 +39,17 @@ function routeItem(route, index, all) {
     "li",
     { class: isShare && "continued" },
     h("div", {}, !isShare && path),
-    h("div", {}, share(route), backend ?? (unavailable ? "No backend" : "Redirect"), small(notes)),
+    h("div", {}, share(route), destination(route), small(notes)),
     (backend || unavailable) &&
       h("div", {}, unavailable && h("p", { class: "bad" }, unavailable), endpoints(addresses)),
     isLast && accessRules(route.access_rules),
   );
+}
+
+/** @param {Route} route */
+function destination({ backend, status }) {
+  if (!status) return backend ?? "No backend";
+  return `${status >= 300 && status < 400 ? "Redirect" : "Fixed response"} ${status}`;
 }
 
 /** @type {(route: Route, other: Route | undefined) => boolean} */

@@ -3,7 +3,24 @@
 import { read } from "../api.js";
 import { h } from "../dom.js";
 import { distance, plural, whole } from "../format.js";
-import { commas, facts, mark, section, small, when } from "../parts/common.js";
+import { commas, empty, facts, mark, section, small, when } from "../parts/common.js";
+import { link } from "../place.js";
+
+/** @returns {Promise<Child>} */
+export async function startingView() {
+  const sources = h("a", { href: link("gateway") }, "its sources");
+  const problems = h("a", { href: link("problems") }, "problems");
+  return [
+    h("h1", {}, "The gateway is starting"),
+    empty(
+      "This view appears when the configuration is loaded. If that takes long, check ",
+      sources,
+      " and ",
+      problems,
+      ".",
+    ),
+  ];
+}
 
 /** @returns {Promise<Child>} */
 export async function gatewayView() {

@@ -7,22 +7,22 @@ import { certificateTable } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
 import { ROWS, TONES, columns, counted, hostName, section, titleBar } from "../parts/common.js";
+import { explain } from "../parts/explain.js";
 import { hostTable } from "../parts/hosts.js";
 import { portTable } from "../parts/ports.js";
-import { diagnosticArticle, explainedSteps, problemArticle } from "../parts/problems.js";
+import { diagnosticArticle, problemArticle } from "../parts/problems.js";
 import { hostLink, link } from "../place.js";
+import { LOOKS_LIKE_URL } from "../search.js";
 
 const RESULTS = 20;
 const SERVICES = 10;
-/** A scheme, or a name with a dot before a slash; `shop/web` is the name of an object. */
-const LOOKS_LIKE_URL = /^(https?:\/\/|[^\s/]+\.[^\s/]+\/)/i;
 const LOOKS_LIKE_NAME = /^(\*\.)?[\w-]+(\.[\w-]+)+$/;
 
 /** @type {(place: Place, overview: Overview) => Promise<Child>} */
 export async function home(place, overview) {
   const { q } = place.query;
   if (q) {
-    const results = await (LOOKS_LIKE_URL.test(q) ? explainUrl(q) : search(place));
+    const results = await (LOOKS_LIKE_URL.test(q) ? explainUrl(q, place.query) : search(place));
     return [h("div", { class: "lead found" }, sentence(overview)), results];
   }
   const { newest, changes, expiring } = overview;
@@ -55,11 +55,11 @@ function sentence({ sentence: clauses, newest }) {
 
 /** @param {Place} place */
 async function hosts(place) {
-  const { q, cause, sort } = place.query;
-  const answer = await read("verdicts", { ...place.query, group: !q && !cause && !sort, limit: ROWS });
+  const { q, cause, serial, sort } = place.query;
+  const answer = await read("verdicts", { ...place.query, group: !q && !cause && !serial && !sort, limit: ROWS });
   const { services, more_services: more } = answer;
   const title = counted("TCP and UDP services", services.length + more);
-  const relayed = services.length > 0 && excerpt(title, "ports", portTable(services.slice(0, SERVICES)));
+  const relayed = services.length > 0 && excerpt(title, "ports", portTable(services.slice(0, SERVICES)), q);
   // A broken service must not stand below a hundred hosts that work.
   const isUrgent = services.some(({ state }) => state !== "works");
   return [
@@ -69,9 +69,10 @@ async function hosts(place) {
   ];
 }
 
-/** @type {(title: Child, view: string, list: Element) => Element} */
-function excerpt(title, view, list) {
-  return h("section", {}, titleBar(title, h("a", { href: link(view), "aria-label": `All ${view}` }, "All")), list);
+/** @type {(title: Child, view: string, list: Child, q?: string) => Element} */
+function excerpt(title, view, list, q) {
+  const all = h("a", { href: link(view, { q }), "aria-label": `All ${view}` }, "All");
+  return h("section", {}, titleBar(title, all), list);
 }
 
 /** @param {Overview["expiring"]} expiring */
@@ -82,12 +83,11 @@ function expiringList(expiring) {
   return h("ol", { class: "next" }, items);
 }
 
-/** @param {string} url */
-async function explainUrl(url) {
-  const explanation = await read("explain", { url }).catch(rejection);
-  const host = !(explanation instanceof Rejection) && explanation.host;
-  const details = host && h("a", { href: hostLink(host, { url }), "data-row": true }, `Open ${host}`);
-  return h("section", {}, titleBar("What happens to this URL", details), explainedSteps(explanation));
+/** @type {(url: string, query: Place["query"]) => Promise<Child>} */
+async function explainUrl(url, { client, method }) {
+  const { host, content } = await explain(url, { client, method });
+  const details = host && h("a", { href: hostLink(host, { url, client, method }), "data-row": true }, `Open ${host}`);
+  return h("section", {}, titleBar("What happens to this URL", details), content);
 }
 
 /** Says which certificate a name has, or why it has none. */
@@ -100,7 +100,7 @@ async function certificateOf(name = "") {
 /** @param {Place} place */
 async function search(place) {
   const query = { q: place.query.q, limit: RESULTS };
-  const [table, certificate, { problems, diagnostics }, { certificates, rows }, { changes }] = await Promise.all([
+  const [table, certificate, { problems, diagnostics, more }, { certificates, rows }, { changes }] = await Promise.all([
     hosts(place),
     certificateOf(query.q),
     read("problems", query),
@@ -111,8 +111,8 @@ async function search(place) {
   return [
     table,
     certificate,
-    articles.length > 0 && section("Problems", articles),
-    rows > 0 && section(counted("Certificates", rows), certificateTable(certificates)),
-    changes.length > 0 && section("Changes", changeList(changes, { full: true })),
+    articles.length > 0 && excerpt(counted("Problems", articles.length + more), "problems", articles, query.q),
+    rows > 0 && excerpt(counted("Certificates", rows), "certificates", certificateTable(certificates), query.q),
+    changes.length > 0 && excerpt("Changes", "changes", changeList(changes, { full: true }), query.q),
   ];
 }

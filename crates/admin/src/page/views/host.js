@@ -1,14 +1,15 @@
 // One host: its verdict and repair first, then the evidence.
 
-import { read, rejection } from "../api.js";
+import { Rejection, read, rejection } from "../api.js";
 import { h } from "../dom.js";
 import { distance } from "../format.js";
 import { certificateDetails } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { charts } from "../parts/charts.js";
 import { columns, empty, faint, mark, section, small, when } from "../parts/common.js";
+import { explain } from "../parts/explain.js";
 import { countedSince, negotiatedTable } from "../parts/handshakes.js";
-import { diagnosticArticle, explainedSteps, precedingChange, problemArticle, repairBox } from "../parts/problems.js";
+import { diagnosticArticle, precedingChange, problemArticle, repairBox } from "../parts/problems.js";
 import { errorTable, routeList } from "../parts/routes.js";
 
 /** Changes beside a repair; more would push the charts out of sight. */
@@ -16,16 +17,17 @@ const BESIDE_REPAIR = 4;
 
 /** @type {(place: Place) => Promise<Child>} */
 export async function hostView({ name, query }) {
-  const host = await read("host", { name });
-  const url = query.url ?? exampleUrl(host);
-  const explanation = await read("explain", { url }).catch(rejection);
+  const host = await read("host", { name }).catch(rejection);
+  if (host instanceof Rejection) return unknownHost(name, host.message);
+
+  const explanation = await explain(query.url ?? exampleUrl(host), query, host.problems);
   const { problems, diagnostics, errors, denied, certificates, negotiated } = host;
   const [worst, ...others] = problems;
   const recent = worst ? host.changes.slice(0, BESIDE_REPAIR) : host.changes;
   const changes = section("Changes", changeList(recent, { withoutHosts: true }));
   const listeners = host.listeners.length > 0 && faint(`Listeners: ${host.listeners.join(", ")}`);
   const evidence = [
-    section("What happens to a URL", urlForm(url), explainedSteps(explanation, problems)),
+    section("What happens to a URL", explanation.content),
     section("Routes", routeList(host.routes), listeners),
     section("Recent errors", errors.length > 0 ? errorTable(errors) : empty("No recent errors.")),
     section("Denied clients", denied.length > 0 ? errorTable(denied) : empty("No recent denials.")),
@@ -41,6 +43,16 @@ export async function hostView({ name, query }) {
     charts(host.traffic),
     columns(evidence, [certificates.map(certificateSection), !worst && changes]),
   ];
+}
+
+/**
+ * Changes and shared links can name a host that has been removed since.
+ * @type {(name: string, reason: string) => Promise<Child>}
+ */
+async function unknownHost(name, reason) {
+  const { changes } = await read("changes", { q: name });
+  const lead = h("div", { class: "lead" }, h("h1", {}, name), h("p", {}, reason));
+  return [lead, changes.length > 0 && section("Changes", changeList(changes, { full: true }))];
 }
 
 /** @param {Certificate} certificate */
@@ -64,10 +76,4 @@ function exampleUrl({ host, routes, tls }) {
   const broken = plain.find((route) => route.unavailable || route.addresses.some(({ state }) => state !== "ready"));
   const path = (broken ?? plain.at(-1))?.path ?? "/";
   return `${tls === "plain" ? "http" : "https"}://${host.replace("*", "any")}${path}`;
-}
-
-/** @param {string} url */
-function urlForm(url) {
-  const input = h("input", { name: "url", inputmode: "url", value: url, "aria-label": "URL", spellcheck: "false" });
-  return h("form", { id: "explain" }, input, h("button", {}, "Explain"));
 }

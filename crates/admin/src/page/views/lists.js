@@ -2,7 +2,7 @@
 
 import { read } from "../api.js";
 import { h } from "../dom.js";
-import { isoDate, whole } from "../format.js";
+import { isoDate } from "../format.js";
 import { certificateTable, otherTable, weekHistogram } from "../parts/certificates.js";
 import { changeList } from "../parts/changes.js";
 import { ROWS, columns, empty, faint, pages, section } from "../parts/common.js";
@@ -21,45 +21,50 @@ const KINDS = {
   generation: "Restarts",
 };
 
+/** @param {Place} place */
+const pageOf = ({ query }) => ({ q: query.q, offset: query.offset, limit: ROWS });
+
+/** @type {(title: string, place: Place) => Element} */
+const heading = (title, { query }) => h("h1", {}, query.q ? `${title} that match “${query.q}”` : title);
+
 /** @type {(place: Place) => Promise<Child>} */
 export async function portsView(place) {
-  const { bind_addresses: addresses, ports, rows } = await read("ports", { offset: place.query.offset, limit: ROWS });
+  const { bind_addresses: addresses, ports, rows } = await read("ports", pageOf(place));
   const bound = addresses.map((address) => (address === "::" ? "all addresses" : address)).join(", ");
   const note = faint(`Ports without their own address listen on ${bound}.`);
-  return [h("h1", {}, "Ports"), h("section", {}, portTable(ports), pages(place, rows), note)];
+  return [heading("Ports", place), h("section", {}, portTable(ports), pages(place, rows), note)];
 }
 
-/** @returns {Promise<Child>} */
-export async function problemsView() {
-  const { problems, diagnostics, more, not_ready_because: unready } = await read("problems", { limit: ROWS });
+/** @type {(place: Place) => Promise<Child>} */
+export async function problemsView(place) {
+  const { problems, diagnostics, rows, not_ready_because: unready } = await read("problems", pageOf(place));
   return [
-    h("h1", {}, "Problems"),
-    unready && empty(`The gateway is not ready: ${unready}.`),
-    !unready && problems.length + diagnostics.length === 0 && empty("No problems."),
+    heading("Problems", place),
+    !unready && rows === 0 && empty("No problems."),
     problems.length > 0 && section("Host and port problems", problems.map(problemArticle)),
     diagnostics.length > 0 && section("Other errors and warnings", diagnostics.map(diagnosticArticle)),
-    more > 0 && empty(`${whole(more)} more. Search to find one.`),
+    pages(place, rows),
   ];
 }
 
 /** @type {(place: Place) => Promise<Child>} */
 export async function certificatesView(place) {
-  const query = { offset: place.query.offset, limit: ROWS };
-  const { weeks, weeks_soon, certificates, rows, others } = await read("expiry", query);
+  const { weeks, weeks_soon, certificates, rows, others } = await read("expiry", pageOf(place));
   const histogram = section("Valid certificates by expiry week, counted from now", weekHistogram(weeks, weeks_soon));
   const rest = others.length > 0 && otherTable(others);
-  return [h("h1", {}, "Certificates"), histogram, certificateTable(certificates), pages(place, rows), rest];
+  return [heading("Certificates", place), histogram, certificateTable(certificates), pages(place, rows), rest];
 }
 
 /** @type {(place: Place) => Promise<Child>} */
-export async function changesView({ query }) {
-  const { changes } = await read("changes", { kind: query.kind });
+export async function changesView(place) {
+  const { query } = place;
+  const { changes } = await read("changes", { q: query.q, kind: query.kind });
   const tabs = Object.entries(KINDS).map(([kind, title]) =>
-    h("a", { href: link("changes", { kind }), "aria-current": (query.kind ?? "") === kind }, title),
+    h("a", { href: link("changes", { q: query.q, kind }), "aria-current": (query.kind ?? "") === kind }, title),
   );
   const days = [...Map.groupBy(changes, (change) => isoDate(change.at))];
   return [
-    h("h1", {}, "Changes"),
+    heading("Changes", place),
     h("nav", { class: "kinds", "aria-label": "Kinds of changes" }, tabs),
     days.map(([day, list]) => section(day, changeList(list, { full: true }))),
     days.length === 0 && empty("No changes of this kind since the gateway started."),
