@@ -35,13 +35,13 @@ export class Authority {
   }
 
   /**
-   * Data of a Secret with a certificate for 90 days, of which `secondsLeft` remain. `host` can be an IP address.
-   * @type {(host: string, secondsLeft: number, newKey?: string) => Record<string, string>}
+   * Data of a Secret with a certificate of whose lifetime `secondsLeft` remain. `host` can be an IP address.
+   * @type {(host: string, secondsLeft: number, options?: { newKey?: string, lifetime?: number }) => Record<string, string>}
    */
-  issue(host, secondsLeft, newKey = NEW_KEY) {
+  issue(host, secondsLeft, { newKey = NEW_KEY, lifetime = 90 * DAY } = {}) {
     /** @param {number} seconds */
     const after = (seconds) => new Date(Date.now() + seconds * 1000).toISOString().replace(/[-:T]|\.\d+/g, "");
-    const validity = `-startdate ${after(secondsLeft - 90 * DAY)} -enddate ${after(secondsLeft)}`;
+    const validity = `-startdate ${after(secondsLeft - lifetime)} -enddate ${after(secondsLeft)}`;
     const [subject, name] = isIP(host) ? ["An address", `IP:${host}`] : [host, `DNS:${host}`];
     this.#openssl(`req ${newKey} -keyout tls.key -out tls.csr -addext subjectAltName=${name} -subj`, `/CN=${subject}`);
     const issuer = "-config ca.conf -cert ca.crt -keyfile ca.key";

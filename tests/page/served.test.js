@@ -133,7 +133,7 @@ test("the counts of handshakes show what Chromium and an old client have negotia
 
 test("a host shows each of its certificates, and the list their key types and addresses", async () => {
   const host = "blog.example.com";
-  const rsa = secret("blog", authority.issue(host, 30 * DAY, NEW_RSA_KEY));
+  const rsa = secret("blog", authority.issue(host, 30 * DAY, { newKey: NEW_RSA_KEY }));
   gateway.write("blog-service", [
     secret("blog", authority.issue(host, 60 * DAY)),
     { ...rsa, metadata: { namespace: "blog", name: "rsa" } },
@@ -151,6 +151,9 @@ test("a host shows each of its certificates, and the list their key types and ad
   await shows(page, ".changes li", "Certificate added", "blog/rsa: RSA");
   await shows(page, "main", /29 days left.*Certificate RSA.*blog\/rsa.*Certificate ECDSA P-256.*blog\/tls/);
   await assertAccessibleEverywhere("two-certificates");
+  /** @type {Overview} */
+  const { expiring } = await gateway.api("overview");
+  assert.equal(expiring.filter((certificate) => certificate.host === host).length, 2);
 
   await page.goto(`${gateway.url}#/certificates`);
   await shows(page, "section", /^Valid certificates by expiry week/);

@@ -14,9 +14,9 @@ export async function startSite() {
   const backend = await startBackend((_, response) => setTimeout(() => response.end("ok"), 8 / (Math.random() + 0.05)));
   const searchBackend = await startBackend();
 
-  /** @type {(name: string, secondsLeft: number) => void} */
-  const certify = (name, secondsLeft) =>
-    gateway.write(`${name}-tls`, [secret(name, authority.issue(`${name}.example.com`, secondsLeft))]);
+  /** @type {(name: string, secondsLeft: number, lifetime?: number) => void} */
+  const certify = (name, secondsLeft, lifetime) =>
+    gateway.write(`${name}-tls`, [secret(name, authority.issue(`${name}.example.com`, secondsLeft, { lifetime }))]);
 
   for (const [name, days] of Object.entries(DAYS_LEFT)) {
     const host = `${name}.example.com`;
@@ -37,9 +37,9 @@ export async function startSite() {
 
   /** @param {string} name */
   async function expire(name) {
-    // The gateway does not replace a valid certificate with one that has expired on the way.
+    // The gateway does not replace a valid certificate with one that has expired on the way, or that is older.
     await eventually("the short-lived certificate is in use", async () => {
-      certify(name, 3);
+      certify(name, 3, DAY);
       await sleep(1000);
       return Date.parse((await gateway.api(`host?name=${name}.example.com`)).expires) < Date.now() + 3000;
     });
