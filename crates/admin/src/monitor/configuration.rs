@@ -144,8 +144,11 @@ impl Configuration {
         let about_leaf = self
             .report
             .about(&ReportSubject::Staple(certificate.pair.fingerprint));
+        // `Flaw::Outdated` shares its reason with the ordinary expiry warning, and clients accept
+        // both certificates.
         about_leaf.iter().find(|diagnostic| {
             diagnostic.object == object
+                && diagnostic.reason != Reason::CertificateExpiring
                 && Flaw::ALL
                     .iter()
                     .any(|flaw| flaw.reason() == diagnostic.reason)
