@@ -10,6 +10,7 @@
 use portcullis_settings::Settings;
 
 use crate::Store;
+use crate::near_misses::words::nearest;
 use crate::routes::Class;
 
 /// Decides whether the gateway serves an Ingress, based on its class.
@@ -49,6 +50,14 @@ impl<'a> ClassFilter<'a> {
         match class {
             Class::Named(class) => self.check_class_name(class),
             Class::Annotated(class) if **class == *self.settings.ingress_class => None,
+            // No object lists the valid values of the annotation, so only a near miss of this
+            // gateway's class counts as unknown.
+            Class::Annotated(class)
+                if nearest(class, [&*self.settings.ingress_class]).is_some()
+                    && self.store.ingress_class(class).is_none() =>
+            {
+                Some(NotServed::Unknown)
+            }
             Class::Annotated(_) => Some(NotServed::Foreign),
             Class::None if self.serve_classless => None,
             Class::None => Some(NotServed::Classless),

@@ -48,9 +48,16 @@ fn a_host_with_a_mistyped_class_fails() {
     assert_eq!(gateway.api("verdicts?q=shop")["hosts"][0]["cause"], cause);
     assert_eq!(host(&gateway, "shop")["problems"][0]["cause"], cause);
     assert_eq!(gateway.api("problems")["diagnostics"], json!([]));
+    let explained = gateway.api("explain?url=https://shop.test.example/");
+    assert_eq!(explained["steps"][0]["object"], "Ingress default/shop");
+    assert!(!explained.to_string().contains("issuer"), "{explained}");
 
     gateway.write("shop.yaml", &site("shop", "web").yaml());
     eventually("the fix", || headline() == "All 2 hosts work");
+
+    let annotated = site("shop", "web").annotation("kubernetes.io/ingress.class", "portculis");
+    gateway.write("shop.yaml", &annotated.yaml());
+    eventually("the outage", || headline() == "shop.test.example fails");
 }
 
 #[test]

@@ -113,6 +113,7 @@ fn simulate<'a>(
         host,
         listener.unwrap_or(&snapshot.ingresses),
     );
+    steps.explain_removal();
     steps.status = match run {
         // The dry run does not check the scheme, but a real connection would fail before routing.
         _ if question.has_wrong_scheme(snapshot, site) => steps.explain_wrong_scheme(),

@@ -35,7 +35,7 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
     let snapshot = state.shared.load();
     let mut all = served_hosts(&snapshot);
     let search = query.search();
-    all.retain(|host| search.finds(&host.pattern));
+    all.retain(|host| search.finds_host(&host.pattern));
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
 
     // Hosts are serialized one at a time, because the values take more memory than their text.

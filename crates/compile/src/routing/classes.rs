@@ -7,6 +7,8 @@ use portcullis_store::classes::{ClassFilter, NotServed};
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::{Class, RouteSet};
 
+const CLASS_ANNOTATION_FIELD: &str = r#"metadata.annotations["kubernetes.io/ingress.class"]"#;
+
 /// Decides whether the gateway serves an Ingress, based on its class.
 pub(crate) struct Classes<'a> {
     settings: &'a Settings,
@@ -39,26 +41,22 @@ impl<'a> Classes<'a> {
     /// Returns whether no controller can be expected to serve a set, because its class is missing
     /// or misspelled.
     pub fn has_no_controller(&self, set: &RouteSet) -> bool {
-        match (self.filter.refusal(&set.class), &set.class) {
-            (None, _) => false,
-            (Some(NotServed::Unknown), _) => true,
-            (Some(NotServed::Classless), _) => !self.has_default_class,
-            // No object lists the valid values of the annotation, so only a near miss of this
-            // gateway's class counts.
-            (Some(NotServed::Foreign), Class::Annotated(class)) => {
-                nearest(class, [&*self.settings.ingress_class]).is_some()
-            }
-            (Some(NotServed::Foreign), _) => false,
+        match self.filter.refusal(&set.class) {
+            None | Some(NotServed::Foreign) => false,
+            Some(NotServed::Unknown) => true,
+            Some(NotServed::Classless) => !self.has_default_class,
         }
     }
 
     /// Reports why a set is not served. In a cluster, other controllers' classes are normal and are
     /// not reported.
     pub fn diagnose(&self, set: &RouteSet) -> Option<Diagnostic> {
-        let class = match &set.class {
-            Class::Named(class) | Class::Annotated(class) => quoted(class),
-            Class::None => String::new(),
+        let (name, field) = match &set.class {
+            Class::Named(name) => (&**name, "spec.ingressClassName"),
+            Class::Annotated(name) => (&**name, CLASS_ANNOTATION_FIELD),
+            Class::None => ("", "spec.ingressClassName"),
         };
+        let class = quoted(name);
         let ours = &self.settings.ingress_class;
 
         // Only a Kubernetes source is `shared` with other controllers.
@@ -79,12 +77,10 @@ impl<'a> Classes<'a> {
                 // A class that is misspelled was probably meant for this gateway, and in a manifest
                 // folder so was one that is copied from an example. Any other name may belong to
                 // another controller, or to a second gateway that reads the same folder.
-                let is_mistake = match &set.class {
-                    Class::Named(class) if is_cluster => {
-                        self.knows_classes && nearest(class, [&**ours]).is_some()
-                    }
-                    Class::Named(class) => is_copied_or_misspelled(class, ours),
-                    Class::Annotated(_) | Class::None => false,
+                let is_mistake = if is_cluster {
+                    self.knows_classes && nearest(name, [&**ours]).is_some()
+                } else {
+                    is_copied_or_misspelled(name, ours)
                 };
                 if is_mistake {
                     message += if is_cluster {
@@ -104,11 +100,7 @@ impl<'a> Classes<'a> {
                 Finding::info(Reason::NoIngressClass, message)
             }
         };
-        Some(
-            finding
-                .with_effect(Effect::Ignored)
-                .at(set.object(), "spec.ingressClassName"),
-        )
+        Some(finding.with_effect(Effect::Ignored).at(set.object(), field))
     }
 }
 

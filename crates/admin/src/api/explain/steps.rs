@@ -103,6 +103,21 @@ impl<'a> Steps<'a> {
         }
     }
 
+    /// Reports the mistake that has removed the name's own host. The next steps show who answers
+    /// in its place.
+    pub fn explain_removal(&mut self) {
+        self.add_problem(ExplainStage::Route, self.removal());
+    }
+
+    fn removal(&self) -> Option<ServingProblem> {
+        let name = HostPattern::Exact(self.question.host.clone());
+        let verdict = match self.survey.find(&name) {
+            None if self.host.is_none() => self.survey.find(&name.wildcard()?),
+            exact => exact,
+        };
+        self.checks.check_removed(&verdict?.host)
+    }
+
     /// Describes everything after the handshake. Returns the status, if the gateway determines it.
     pub fn explain_request(&mut self, routing: &Routing) -> Option<StatusCode> {
         if routing.is_for_solver
@@ -405,6 +420,7 @@ impl<'a> Steps<'a> {
                     paths.join(", ")
                 )
             }
+            None if self.removal().is_some() => format!("No other rule has the host {host}."),
             None if self.survey.configuration.has_only_sites() => format!(
                 "No site has the host {host} on this port. Check its spelling. portcullis hosts \
                  lists the hosts that are served."

@@ -35,7 +35,7 @@ function requestForm(url, client, method) {
     { id: "explain", autocomplete: "off", autocapitalize: "off", spellcheck: "false" },
     field("URL", h("input", { name: "url", inputmode: "url", value: url })),
     field("Method", h("input", { name: "verb", value: method, placeholder: "GET" })),
-    field("Client address", h("input", { name: "client", value: client, placeholder: "Your address" })),
+    field("Client address", h("input", { name: "client", value: client, placeholder: "Automatic" })),
     field("Headers", h("textarea", { name: "headers", rows: 1, placeholder: example }, headers.join("\n"))),
     h("button", {}, "Explain"),
   );

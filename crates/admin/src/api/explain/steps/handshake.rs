@@ -225,6 +225,11 @@ impl Steps<'_> {
 
     /// Appends to the last step why no issuer has provided a certificate for the name.
     fn explain_issuance(&mut self, name: &HostPattern) {
+        // The certificate has gone with its host, so no issuer is to blame.
+        if self.removal().is_some() {
+            return;
+        }
+
         let status = self.checks.name_status(name, self.listener);
         let why = match self.checks.order_status(name, self.listener) {
             // The step already describes these states.
