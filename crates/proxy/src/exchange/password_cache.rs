@@ -5,8 +5,8 @@
 //! Each entry is a keyed hash of the password and its hash in the Secret, so the cache contains no
 //! passwords.
 
-use std::collections::HashSet;
-use std::sync::OnceLock;
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::{hmac, rand};
@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::text::SecretText;
 use portcullis_snapshot::access::passwords::PasswordHash;
+use tokio::sync::OnceCell;
 use zeroize::Zeroizing;
 
 const MAX_ENTRIES: usize = 4096;
@@ -27,7 +28,11 @@ pub struct PasswordCache {
     /// nothing is cached.
     key: OnceLock<Option<CacheHmacKey>>,
     entries: ArcSwap<HashSet<PasswordDigest>>,
+    pending: Mutex<PendingChecks>,
 }
+
+/// The results that requests wait for, by password and user name.
+type PendingChecks = HashMap<(PasswordDigest, Vec<u8>), Weak<OnceCell<bool>>>;
 
 /// The keyed hash of a password together with its hash in the Secret.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -83,6 +88,7 @@ impl PasswordCache {
         Self {
             key: OnceLock::from(Some(CacheHmacKey::new(*key))),
             entries: ArcSwap::from_pointee(entries.iter().copied().map(PasswordDigest).collect()),
+            pending: Mutex::default(),
         }
     }
 
@@ -109,6 +115,22 @@ impl PasswordCache {
 
     pub fn contains(&self, entry: &PasswordDigest) -> bool {
         self.entries.load().contains(entry)
+    }
+
+    /// Returns the place for the result of a check, which all requests with these credentials
+    /// share while they wait. The name is part of the key because unknown users have the same decoy
+    /// hash, and would reveal themselves by finishing together.
+    pub fn pending_result(&self, entry: PasswordDigest, name: &[u8]) -> Arc<OnceCell<bool>> {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (entry, name.to_vec());
+        if let Some(result) = pending.get(&key).and_then(Weak::upgrade) {
+            return result;
+        }
+
+        pending.retain(|_, result| result.strong_count() > 0);
+        let result = Arc::default();
+        pending.insert(key, Arc::downgrade(&result));
+        result
     }
 
     /// Adds an entry. This copies the whole set, which is still much faster than a password check.

@@ -330,7 +330,6 @@ async fn authenticate(
     context: &mut RequestContext<'_>,
 ) -> Result<AccessProof, Box<Refusal>> {
     let policy = &matched.route.policy;
-    let namespace = &matched.route.owner.namespace;
     let mut tally = RuleTally::new(policy.satisfy);
     let mut session = None;
     let mut claims = None;
@@ -346,7 +345,7 @@ async fn authenticate(
             AuthRule::ApiKey(_) => RuleOutcome::Challenge(take(&mut key_challenge)),
             AuthRule::Token(auth) => token::check(request, auth, &mut accepted.claims).await,
             AuthRule::Password(auth) => {
-                match Box::pin(password::check(request, auth, namespace)).await {
+                match Box::pin(password::check(request, auth, &matched.route)).await {
                     Ok(user) => {
                         accepted.user = Some(user);
                         RuleOutcome::allow()

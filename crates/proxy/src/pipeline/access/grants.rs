@@ -15,7 +15,7 @@ use portcullis_tls::client_auth::{ChainError, ChainTrust};
 use tokio::task::yield_now;
 
 use super::identities::AcceptedCredentials;
-use super::password_checks::PasswordCheck;
+use super::password_checks::{Asker, PasswordCheck};
 use crate::exchange::guards::{CredentialGrant, OpenGrant, UserCredentials};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::route::matched::MatchedRoute;
@@ -201,6 +201,6 @@ async fn is_password_valid(
 
     // A different hash need not mean a different password: Helm's `htpasswd` uses a new salt at
     // each upgrade.
-    let namespace = &grant.route.owner.namespace;
-    pipeline.passwords.check(&auth.users, user, namespace).await == PasswordCheck::Valid
+    let asker = Asker::from(&*grant.route);
+    pipeline.passwords.check(&auth.users, user, asker).await == PasswordCheck::Valid
 }

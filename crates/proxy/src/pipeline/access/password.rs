@@ -1,8 +1,7 @@
 //! Basic and digest authentication.
 
-use std::sync::Arc;
-
 use portcullis_snapshot::access::passwords::PasswordAuth;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use super::digest;
@@ -27,7 +26,7 @@ pub fn presented(request: &ClientRequest<'_>, auth: &PasswordAuth) -> Option<Use
 pub async fn check(
     request: &ClientRequest<'_>,
     auth: &PasswordAuth,
-    namespace: &Arc<str>,
+    route: &Route,
 ) -> Result<UserCredentials, RuleOutcome> {
     let challenge = |reason| {
         RuleOutcome::Challenge(AuthChallenge {
@@ -46,7 +45,10 @@ pub async fn check(
 
     let credentials = presented(request, auth).ok_or_else(|| challenge(None))?;
     let passwords = &request.visitor().connection.pipeline.passwords;
-    match passwords.check(&auth.users, &credentials, namespace).await {
+    match passwords
+        .check(&auth.users, &credentials, route.into())
+        .await
+    {
         PasswordCheck::Valid => Ok(credentials),
         PasswordCheck::Invalid => Err(challenge(Some(Reason::PasswordInvalid))),
         PasswordCheck::Busy => Err(RuleOutcome::Unavailable(Refusal::new(
