@@ -60,7 +60,9 @@ def rules(n: int) -> list[Json]:
 def ingress(
     rules: list[Json], annotations: dict[str, str] | None = None, name: str = "i", namespace: str = "a", **spec: object
 ) -> Json:
-    prefixed = {f"nginx.ingress.kubernetes.io/{key}": value for key, value in (annotations or {}).items()}
+    prefixed = {
+        key if "/" in key else f"nginx.ingress.kubernetes.io/{key}": value for key, value in (annotations or {}).items()
+    }
     metadata = {"namespace": namespace, "annotations": prefixed}
     return manifest("networking.k8s.io/v1", "Ingress", name, metadata, spec={"rules": rules} | spec)
 

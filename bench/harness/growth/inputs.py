@@ -61,6 +61,8 @@ def write(index: int, n: int, folder: Path) -> None:
         (folder / name).mkdir(exist_ok=True)
         (folder / name / "input.yaml").write_text(KINDS[index].text(size))
         (folder / name / "headers.json").write_text(json.dumps(config_map("all", {"x-all": "1"})))
+    if edit := KINDS[index].edit:
+        (folder / "edited.yaml").write_text(KINDS[index].text(n).replace(*edit, 1))
 
 
 def largest(index: int) -> int:
@@ -85,13 +87,13 @@ class CappedGateway:
     def pids(self) -> list[int]:
         return system.descendants(self.supervisor.pid)
 
-    def add(self, file: Path) -> Duration:
-        """Adds a file, then an Ingress of another namespace. Returns the time until that Ingress is served."""
+    def add(self, file: Path, name: str) -> Duration:
+        """Adds a file as `name`, then an Ingress of another namespace. Returns the time until that is served."""
         host = f"after-{file.stem}.example"
         other = file.with_name("other")
         other.write_text(json.dumps(ingress([rule([path("/")], host)], name=file.stem, namespace="other")))
         start = self.now()
-        file.rename(self.manifests / file.name)
+        file.rename(self.manifests / name)
         other.rename(self.manifests / f"{host}.json")
         return self.wait_for(f"/api/v1/host?name={host}", start=start)
 
@@ -155,7 +157,9 @@ class Runner:
         gateway = CappedGateway(process, ports["admin"], self.folder / "served")
         try:
             gateway.wait_for("/readyz")
-            steps = [gateway.add(self.folder / "new" / name) for name in ["input.yaml", "headers.json"]]
+            steps = [gateway.add(self.folder / "new" / name, name) for name in ["input.yaml", "headers.json"]]
+            if (edited := self.folder / "edited.yaml").exists():
+                steps.append(gateway.add(edited, "input.yaml"))
             steps += [gateway.wait_for(f"/api/v1/{name}", (200, 404)) for name in ADMIN_LISTS]
             return max(steps), system.peak_kib(gateway.pids()), False
         except TimeoutError:

@@ -41,6 +41,8 @@ class Kind:
     usual: int
     generate: Generator
     opens_ports: bool
+    edit: tuple[str, str] | None
+    """A text and its replacement, which `serve` applies once to the running gateway's file."""
 
     def text(self, n: int) -> str:
         """Objects are compact JSON, as in the API server."""
@@ -51,9 +53,11 @@ class Kind:
 KINDS: list[Kind] = []
 
 
-def kind(name: str, usual: int, opens_ports: bool = False) -> Callable[[Generator], Generator]:
+def kind(
+    name: str, usual: int, opens_ports: bool = False, edit: tuple[str, str] | None = None
+) -> Callable[[Generator], Generator]:
     def register(generate: Generator) -> Generator:
-        KINDS.append(Kind(name, usual, generate, opens_ports))
+        KINDS.append(Kind(name, usual, generate, opens_ports, edit))
         return generate
 
     return register
@@ -286,7 +290,7 @@ def ingress_misplaced(n: int) -> Manifests:
     return [misplaced]
 
 
-@kind("Ingresses of one host", 100)
+@kind("Ingresses of one host", 500)
 def ingresses(n: int) -> Manifests:
     return [ingress([rule([path(f"/{i}")])], name=f"i{i}", namespace=f"n{i}") for i in range(n)]
 
@@ -301,6 +305,24 @@ def header_fields(n: int) -> Manifests:
 def users_in_file(n: int) -> Manifests:
     users = secret("u", {"auth": "".join(f"u{i}:{SHA1}\n" for i in range(n))})
     return [users, ingress(rules(1), {"auth-type": "basic", "auth-secret": "u"})]
+
+
+@kind("Secret: users × hosts", 200, edit=('"u1"', '"v1"'))
+def users_of_hosts(n: int) -> Manifests:
+    users = secret("u", {f"u{i}": SHA1 for i in range(10 * n)})
+    guard = {"auth-type": "basic", "auth-secret": "u", "auth-secret-type": "auth-map"}
+    return [users, *(ingress([it], guard, f"i{i}") for i, it in enumerate(rules(n)))]
+
+
+@kind("Secret: API keys × hosts", 200, edit=('"k1"', '"l1"'))
+def keys_of_hosts(n: int) -> Manifests:
+    keys = secret("k", {f"k{i}": f"{i:032}" for i in range(10 * n)})
+    return [keys, *(ingress([it], {"portcullis.dev/api-key-secret": "k"}, f"i{i}") for i, it in enumerate(rules(n)))]
+
+
+@kind("Sites: unknown options of one site", 800)
+def site_options(n: int) -> Manifests:
+    return ["kind: Sites\nsites:\n  h0.test:\n    to: 3000\n" + "".join(f"    o{i}: v\n" for i in range(n))]
 
 
 @kind("Secret: keys", 100)

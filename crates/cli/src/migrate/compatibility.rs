@@ -11,7 +11,7 @@ use portcullis_store::routes::{Class, RouteSet};
 use serde::Serialize;
 
 use super::controller::NginxController;
-use super::differences::{INGRESS_DIFFERENCES, IngressCase};
+use super::differences::{HostIngresses, INGRESS_DIFFERENCES, IngressCase};
 use super::examples::losses::LossesByIngress;
 use super::fail_closed::{BlockReason, RoutedPaths, drops_route};
 use super::same_in_nginx::{is_same_in_nginx, repeated_path_diagnostics};
@@ -79,6 +79,7 @@ impl<'a> CompatibilityChecker<'a> {
         let snapshot = &self.examined.compiled.snapshot;
         let served = IngressRoute::by_ingress(snapshot);
         let paths = RoutedPaths::new(served.values().flatten(), snapshot);
+        let hosts = HostIngresses::by_host(store, &snapshot.settings);
 
         let mut reports = Vec::new();
         let mut skipped = Vec::new();
@@ -103,6 +104,7 @@ impl<'a> CompatibilityChecker<'a> {
                 ingress,
                 set,
                 routes,
+                hosts: &hosts,
                 store,
                 clusters: &snapshot.clusters,
                 settings: &snapshot.settings,

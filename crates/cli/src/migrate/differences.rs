@@ -10,12 +10,14 @@ mod access;
 mod backends;
 mod case;
 mod general;
+mod hosts;
 mod snippets;
 mod tls;
 mod urls;
 
 pub(super) use case::IngressCase;
 pub(super) use general::{GENERAL, GeneralDifference};
+pub(super) use hosts::HostIngresses;
 
 /// A difference that affects only some Ingresses.
 pub(super) struct KnownDifference {

@@ -1,6 +1,6 @@
 //! API keys (`api-key-secret`). Each key has a name, which the backend receives instead of the key.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
@@ -50,11 +50,14 @@ impl ApiKeyAuth {
 
 /// The names of API keys, by salted digest. The lookup time does not depend on how much of a key is
 /// correct.
-#[derive(Default, PartialEq, Eq)]
+#[derive(Default)]
 pub struct ApiKeys {
     names: HashMap<Sha256, HeaderValue>,
     /// The number of values that are not valid keys, or have several names.
     pub unusable: usize,
+    /// A digest of the keys and their names. After a change, each route compares its keys with the
+    /// previous ones, which must not take longer for a long list.
+    content: [u8; 32],
 }
 
 /// Identifies a key in all Secrets, within one process.
@@ -66,7 +69,7 @@ impl ApiKeys {
     /// trailing newline, is ignored.
     pub fn new<'a>(entries: impl ExactSizeIterator<Item = (&'a str, &'a [u8])>) -> Self {
         let count = entries.len();
-        let mut names = HashMap::new();
+        let mut names = BTreeMap::new();
         for (name, key) in entries.map(|(name, key)| (name, key.trim_ascii())) {
             if !is_valid_key(key) {
                 continue;
@@ -79,13 +82,21 @@ impl ApiKeys {
                 .or_insert(name_as_value(name));
         }
 
-        let names: HashMap<_, _> = names
-            .into_iter()
-            .filter_map(|(digest, name)| Some((digest, name?)))
-            .collect();
+        let mut usable = HashMap::new();
+        let mut content = Context::new(&SHA256);
+        for (digest, name) in names {
+            if let Some(name) = name {
+                // No name contains a line break.
+                for part in [digest.as_bytes(), name.as_bytes(), b"\n"] {
+                    content.update(part);
+                }
+                usable.insert(digest, name);
+            }
+        }
         Self {
-            unusable: count - names.len(),
-            names,
+            unusable: count - usable.len(),
+            names: usable,
+            content: Sha256::from_output(content.finish()).0,
         }
     }
 
@@ -106,6 +117,14 @@ impl ApiKeys {
         self.names.contains_key(&key.0)
     }
 }
+
+impl PartialEq for ApiKeys {
+    fn eq(&self, other: &Self) -> bool {
+        (self.content, self.unusable) == (other.content, other.unusable)
+    }
+}
+
+impl Eq for ApiKeys {}
 
 impl fmt::Debug for ApiKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,10 +7,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, SHA256};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
+use portcullis_base::digests::Sha256;
 use sha_crypt::{PasswordVerifier, ShaCrypt};
 
 use self::md5_crypt::{md5_crypt, md5_parts};
@@ -26,7 +27,7 @@ pub struct PasswordAuth {
 }
 
 /// The users of one Secret.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct Users {
     by_name: HashMap<Box<[u8]>, Arc<PasswordHash>>,
     /// By realm and user name.
@@ -36,6 +37,9 @@ pub struct Users {
     decoy: Option<Arc<PasswordHash>>,
     /// Number of entries with an invalid or unsupported hash.
     pub unusable: usize,
+    /// A digest of the usable entries. After a change, each route compares its users with the
+    /// previous ones, which must not take longer for a long list.
+    content: [u8; 32],
 }
 
 /// MD5 of `user:realm:password` in lower-case hexadecimal digits. It is sufficient to log in.
@@ -99,18 +103,27 @@ impl Users {
                 .or_default()
                 .entry(name.into())
                 .or_insert(secret);
-            return;
+            return self.note(name, entry.trim_ascii());
         }
 
         let hash = entry.split(|byte| *byte == b':').next().unwrap_or_default();
         match PasswordHash::parse(hash.trim_ascii()) {
             Some(hash) if !name.is_empty() => {
+                self.note(name, hash.identity());
                 let hash = Arc::new(hash);
                 self.decoy.get_or_insert_with(|| hash.clone());
                 self.by_name.entry(name.into()).or_insert(hash);
             }
             _ => self.unusable += 1,
         }
+    }
+
+    fn note(&mut self, name: &[u8], entry: &[u8]) {
+        let mut context = Context::new(&SHA256);
+        for part in [&self.content[..], &name.len().to_le_bytes(), name, entry] {
+            context.update(part);
+        }
+        self.content = Sha256::from_output(context.finish()).0;
     }
 
     pub fn has_realm(&self, realm: &str) -> bool {
@@ -187,6 +200,22 @@ impl PasswordHash {
         context.update(password);
         context.update(&salt);
         verify_slices_are_equal(context.finish().as_ref(), &digest).is_ok()
+    }
+}
+
+impl PartialEq for Users {
+    fn eq(&self, other: &Self) -> bool {
+        (self.content, self.unusable) == (other.content, other.unusable)
+    }
+}
+
+impl Eq for Users {}
+
+impl fmt::Debug for Users {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Users")
+            .field("count", &self.by_name.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -345,6 +374,26 @@ mod tests {
             "checked, but never enough"
         );
         assert!(Users::of_file(b"x:y").is_empty() && Users::default().find(b"x").is_none());
+    }
+
+    #[test]
+    fn lists_are_equal_unless_an_entry_differs() {
+        let digest = "0123456789abcdef0123456789abcdef";
+        let file = format!("ann:{APR1}\nben:{MD5}\ncy:shop:{digest}\n");
+        let users = Users::of_file(file.as_bytes());
+        let tidied = format!("# users\r\n{}", file.replace('\n', "\r\n"));
+        assert_eq!(users, Users::of_file(tidied.as_bytes()));
+
+        for (from, to) in [
+            (APR1, BCRYPT),
+            ("ben", "bea"),
+            ("ben", "#"),
+            ("shop", "mail"),
+            ("cdef\n", "cdee\n"),
+        ] {
+            let changed = Users::of_file(file.replace(from, to).as_bytes());
+            assert_ne!(users, changed, "{from} to {to}");
+        }
     }
 
     proptest! {

@@ -199,9 +199,10 @@ impl<'a> SitesReader<'a> {
             }
             target => vec![("to", target)],
         };
+        let nested = self.nested_lines(line);
         for (key, value) in options {
             let name = option_name(key);
-            let line = self.line_of_option(key, line);
+            let line = nested.get(key).copied().unwrap_or(line);
             let text = option_text(name, value).unwrap_or_else(|(reason, message)| {
                 let mistake = entry.mistake(name, reason, message);
                 self.entries.mistakes.push(SiteMistake { line, ..mistake });
@@ -232,15 +233,17 @@ impl<'a> SitesReader<'a> {
         self.first_line + index.copied().unwrap_or_default() as u64
     }
 
-    /// Returns the line number of an option among the lines nested under `entry`, or else the
-    /// entry's own.
-    fn line_of_option(&self, key: &str, entry: u64) -> u64 {
+    /// Returns the first line number of each key that is nested under the line `entry`.
+    fn nested_lines(&self, entry: u64) -> AHashMap<&'a str, u64> {
         let mut lines = self.lines.iter().skip((entry - self.first_line) as usize);
         let depth = lines.next().map_or(0, |line| indentation(line));
-        let mut nested =
-            lines.take_while(|line| indentation(line) > depth || line.trim().is_empty());
-        let position = nested.position(|line| leading_key(line) == key);
-        position.map_or(entry, |position| entry + 1 + position as u64)
+        let nested = lines.take_while(|line| indentation(line) > depth || line.trim().is_empty());
+
+        let mut numbers = AHashMap::new();
+        for (line, number) in nested.zip(entry + 1..) {
+            numbers.entry(leading_key(line)).or_insert(number);
+        }
+        numbers
     }
 }
 

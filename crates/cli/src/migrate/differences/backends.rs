@@ -1,6 +1,6 @@
 //! Conditions for the differences in canaries, sessions and failing backends.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use portcullis_compile::is_served;
@@ -36,11 +36,12 @@ pub fn canary_balanced_like_main(case: &IngressCase<'_>) -> Option<String> {
 
 pub fn canary_of_other_path_type(case: &IngressCase<'_>) -> Option<String> {
     let differs = |canary: &HostRules| {
-        let mains = case.served_sets(&canary.host);
-        let rules = mains.iter().flat_map(|set| set.rules_of(&canary.host));
-        let types: HashSet<_> = rules.map(|rule| (&rule.path, rule.path_type)).collect();
         canary.rules.iter().any(|rule| {
-            let has = |kind| types.contains(&(&rule.path, kind));
+            let has = |kind| {
+                case.host_is(&canary.host, |main| {
+                    main.paths.contains(&(&*rule.path, kind))
+                })
+            };
             let others = [PathType::Prefix, PathType::ImplementationSpecific];
             rule.path_type != PathType::Exact && !has(rule.path_type) && others.into_iter().any(has)
         })

@@ -1,9 +1,8 @@
 //! The input of a condition, and searches for an affected request.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 
 use portcullis_base::names::HostPattern;
-use portcullis_compile::is_served;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::ClusterMap;
 use portcullis_snippets::request_text::split_name;
@@ -11,6 +10,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::Ingress;
 use portcullis_store::routes::RouteSet;
 
+use super::HostIngresses;
 use crate::migrate::controller::NginxController;
 use crate::migrate::served::{IngressRoute, annotation, url};
 
@@ -21,6 +21,7 @@ pub struct IngressCase<'a> {
     /// missing from the input.
     pub set: &'a RouteSet,
     pub routes: &'a [IngressRoute<'a>],
+    pub hosts: &'a HashMap<HostPattern, HostIngresses<'a>>,
     pub store: &'a Store,
     pub clusters: &'a ClusterMap,
     pub settings: &'a Settings,
@@ -72,13 +73,9 @@ impl IngressCase<'_> {
         variables.any(|text| split_name(text).0.eq_ignore_ascii_case(name))
     }
 
-    /// Returns a URL on the first host whose served Ingresses, oldest first, satisfy
-    /// `are_affected`.
-    pub(super) fn on_host(
-        &self,
-        are_affected: impl Fn(&[&Arc<RouteSet>]) -> bool,
-    ) -> Option<String> {
-        self.find_host(|served| are_affected(&self.served_sets(&served.host.pattern)))
+    /// Returns a URL on the first host whose Ingresses satisfy `are_affected`.
+    pub(super) fn on_host(&self, are_affected: fn(&HostIngresses<'_>) -> bool) -> Option<String> {
+        self.find_host(|served| self.host_is(&served.host.pattern, are_affected))
     }
 
     /// Works like [`find`](Self::find), but checks only the first route of each host.
@@ -95,9 +92,11 @@ impl IngressCase<'_> {
             .map(IngressRoute::own_url)
     }
 
-    pub(super) fn served_sets(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
-        let mut sets = self.store.routes_for(host);
-        sets.retain(|set| !set.is_canary() && is_served(self.store, self.settings, set));
-        sets
+    pub(super) fn host_is(
+        &self,
+        host: &HostPattern,
+        condition: impl Fn(&HostIngresses<'_>) -> bool,
+    ) -> bool {
+        self.hosts.get(host).is_some_and(condition)
     }
 }

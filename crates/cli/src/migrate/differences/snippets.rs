@@ -12,14 +12,7 @@ use crate::migrate::served::IngressRoute;
 
 pub fn all_server_snippets(case: &IngressCase<'_>) -> Option<String> {
     case.find(|served| served.host.snippet.is_some())?;
-    case.on_host(|sets| {
-        let mut snippets = sets
-            .iter()
-            .filter_map(|set| set.host_effects.snippet.as_ref());
-        snippets
-            .next()
-            .is_some_and(|first| snippets.any(|other| other != first))
-    })
+    case.on_host(|host| host.has_different_snippets)
 }
 
 pub fn server_header_rules(case: &IngressCase<'_>) -> Option<String> {

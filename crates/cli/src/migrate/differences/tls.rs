@@ -1,12 +1,12 @@
 //! Conditions for the differences in TLS with clients and backends.
 
-use portcullis_base::cipher_suites::SuiteSet;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, HttpsRedirect};
 use portcullis_store::routes::RouteSet;
 
 use super::IngressCase;
+use super::hosts::{has_backend_secret, narrows_tls13};
 use crate::examine::stricter;
 use crate::migrate::served::IngressRoute;
 
@@ -54,33 +54,9 @@ pub fn cipher_groups(case: &IngressCase<'_>) -> Option<String> {
 
 /// Finds a host on which the gateway enforces TLS restrictions that ingress-nginx ignores.
 pub fn stricter_tls(case: &IngressCase<'_>) -> Option<String> {
-    // ingress-nginx ignores TLS 1.3 names in a cipher list, which matters if the list has only some
-    // of them.
-    let is_ignored = |list: &[String]| {
-        let named = SuiteSet::of_names(list).and(SuiteSet::TLS13);
-        !named.is_empty() && named != SuiteSet::TLS13
-    };
-
-    case.find_host(|served| {
-        let sets = case.served_sets(&served.host.pattern);
-        let mut first_list = None;
-        let mut is_stricter = served.host.has_tls && is_ignored(&case.settings.ssl_ciphers);
-        for options in sets.iter().flat_map(|set| &set.host_effects.tls_options) {
-            is_stricter |= is_ignored(&options.suites);
-
-            // ingress-nginx ignores the `ssl-protocols` annotation.
-            is_stricter |= options
-                .versions
-                .is_some_and(|suites| suites != SuiteSet::ALL);
-
-            // ingress-nginx uses only the host's first cipher list, so a later list matters if it
-            // lacks one of those suites.
-            let listed = SuiteSet::of_names(&options.suites).and(SuiteSet::TLS12);
-            if !listed.is_empty() {
-                is_stricter |= !first_list.get_or_insert(listed).is_within(listed);
-            }
-        }
-        is_stricter
+    case.find_host(|&IngressRoute { host, .. }| {
+        host.has_tls && narrows_tls13(&case.settings.ssl_ciphers)
+            || case.host_is(&host.pattern, |host| host.has_stricter_tls)
     })
 }
 
@@ -91,17 +67,10 @@ pub fn verified_without_secret(case: &IngressCase<'_>) -> Option<String> {
 }
 
 pub fn backend_tls_of_own_paths(case: &IngressCase<'_>) -> Option<String> {
-    let has_secret = |set: &RouteSet| {
-        set.effects
-            .backend
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.secret.is_some())
-    };
-    if !has_backend_tls(case.set) || has_secret(case.set) {
+    if !has_backend_tls(case.set) || has_backend_secret(case.set) {
         return None;
     }
-    case.on_host(|sets| sets.iter().any(|set| has_secret(set)))
+    case.on_host(|host| host.has_backend_secret)
 }
 
 fn has_backend_tls(set: &RouteSet) -> bool {

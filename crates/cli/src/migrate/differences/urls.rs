@@ -101,11 +101,7 @@ pub fn temporal_redirect_code(case: &IngressCase<'_>) -> Option<String> {
 
 pub fn www_beside_rules(case: &IngressCase<'_>) -> Option<String> {
     let redirected = &case.set.host_effects.redirected;
-    let has_rules = |host: &HostPattern| {
-        case.served_sets(host)
-            .iter()
-            .any(|set| !set.index.has_only_challenges)
-    };
+    let has_rules = |host: &HostPattern| case.host_is(host, |host| host.has_rules);
     case.find(|served| redirected.contains(&served.host.pattern) && has_rules(&served.host.pattern))
 }
 
@@ -113,8 +109,7 @@ pub fn no_redirect_by_wildcard(case: &IngressCase<'_>) -> Option<String> {
     case.find(|served| {
         served.route.policy.redirect == HttpsRedirect::IfTls && !served.host.has_tls
     })?;
-    let has_certificate =
-        |host: &HostPattern| case.served_sets(host).iter().any(|set| !set.tls.is_empty());
+    let has_certificate = |host: &HostPattern| case.host_is(host, |host| host.has_certificate);
     case.find_host(|&IngressRoute { host, .. }| {
         !host.has_tls
             && host
