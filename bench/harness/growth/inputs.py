@@ -61,6 +61,7 @@ def write(index: int, n: int, folder: Path) -> None:
         (folder / name).mkdir(exist_ok=True)
         (folder / name / "input.yaml").write_text(KINDS[index].text(size))
         (folder / name / "headers.json").write_text(json.dumps(config_map("all", {"x-all": "1"})))
+    (folder / "edited.yaml").unlink(missing_ok=True)
     if edit := KINDS[index].edit:
         (folder / "edited.yaml").write_text(KINDS[index].text(n).replace(*edit, 1))
 

@@ -55,8 +55,9 @@ fn a_host_with_a_mistyped_class_fails() {
     gateway.write("shop.yaml", &site("shop", "web").yaml());
     eventually("the fix", || headline() == "All 2 hosts work");
 
-    let annotated = site("shop", "web").annotation("kubernetes.io/ingress.class", "portculis");
-    gateway.write("shop.yaml", &annotated.yaml());
+    let annotation = "  annotations: {kubernetes.io/ingress.class: portculis}\nspec:\n";
+    let annotated = site("shop", "web").yaml().replace("spec:\n", annotation);
+    gateway.write("shop.yaml", &annotated);
     eventually("the outage", || headline() == "shop.test.example fails");
 }
 

@@ -31,7 +31,7 @@ use crate::api::routes::{condition_names, describe_backend};
 use crate::monitor::checks::HostChecks;
 use crate::monitor::health_report::{HealthReport, HostVerdict};
 use crate::monitor::hosts::{BackendShare, ServedRoute};
-use crate::monitor::problem::{Instructions, ServingState, plural, sentence};
+use crate::monitor::problem::{Instructions, ServingProblem, ServingState, plural, sentence};
 
 const NAMED_PATHS: usize = 10;
 const NAMED_BACKENDS: usize = 16;

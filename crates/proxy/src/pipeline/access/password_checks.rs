@@ -363,6 +363,7 @@ mod tests {
         let passwords = Passwords::new(Arc::default());
         let users = Users::of_file(SLOW.as_bytes());
         let flooded = Site::new("default", "a.test");
+        let (neighbor, tenant) = (Site::new("default", "b.test"), Site::new("other", "a.test"));
         let right = credentials("ann:secret");
         let check = |credentials| passwords.check(&users, credentials, flooded.asker());
         assert_eq!(check(&right).await, PasswordCheck::Valid);
@@ -374,7 +375,6 @@ mod tests {
         // Cached passwords do not wait.
         assert_eq!(check(&right).await, PasswordCheck::Valid);
 
-        let (neighbor, tenant) = (Site::new("default", "b.test"), Site::new("other", "a.test"));
         let mut of_neighbor = queue(&passwords, &users, &guesses[65..66], &neighbor).await;
         let mut of_tenant = queue(&passwords, &users, &guesses[66..], &tenant).await;
         drop(permit);
