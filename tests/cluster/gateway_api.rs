@@ -311,6 +311,15 @@ fn listeners_get_their_certificates_through_http01_challenges() {
         gateway.reasons("default", "typo") == ["ParentNotServed"]
     });
 
+    let listeners = "listeners: [{name: http, port: 80, protocol: HTTP}]";
+    let classless = format!("gatewayClassName: portculis, {listeners}");
+    plane.apply(&object("Gateway", "side, namespace: default", &classless));
+    let route = "parentRefs: [{name: side}]";
+    plane.apply(&object("HTTPRoute", "side, namespace: default", route));
+    eventually("a warning about the misspelled class", || {
+        gateway.reasons("default", "side") == ["ParentNotServed"]
+    });
+
     plane.expect("default", "listenerset", "team", PROGRAMMED, "Programmed");
     plane.delete("default", "gateway", "edge");
     plane.expect("default", "listenerset", "team", PROGRAMMED, "Pending");

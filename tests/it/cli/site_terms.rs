@@ -198,3 +198,53 @@ fn explain_agrees_with_a_client_and_names_the_networks() {
         "192.0.2.1"
     );
 }
+
+#[test]
+fn changes_searches_and_fixes_name_targets_and_files() {
+    let (first, second) = (Backend::echo(), Backend::echo());
+    let (first, second) = (first.address(), second.address());
+    let sites = |target| {
+        format!(
+            "  app.localhost: '{target}'\n  \
+               nas.localhost: {{to: 'https://127.0.0.1:1', target-ca: none.pem}}\n"
+        )
+    };
+    let gateway = serving(&sites(first));
+
+    let found = gateway.api(&format!("verdicts?q={first}"));
+    assert_eq!(found["hosts"][0]["host"], "app.localhost");
+    let page = gateway
+        .tls_client("nas.localhost")
+        .get("nas.localhost", "/");
+    assert!(page.text().contains("a TLS option for its site's target"));
+    let problems = run(gateway.admin, &["problems"]);
+    assert!(problems.contains("Provide none.pem,"), "{problems}");
+
+    gateway.write(
+        "sites.yaml",
+        &format!("kind: Sites\nsites:\n{}", sites(second)),
+    );
+    let change = format!("/ to {second}, was {first}");
+    eventually(&change, || {
+        run(gateway.admin, &["changes"]).contains(&change)
+    });
+}
+
+#[test]
+fn explain_takes_a_host_header_and_credentials_like_curl() {
+    let backend = Backend::echo();
+    let port = backend.address().port();
+    let gateway = serving(&format!(
+        "  app.localhost: {port}\n  staff.localhost: {{to: {port}, auth-secret: staff.htpasswd}}\n"
+    ));
+    gateway.write("staff.htpasswd", "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n");
+    let status = |query: &str| gateway.api(&format!("explain?url={query}"))["status"].clone();
+
+    eventually("the password", || status("staff.localhost") == 401);
+    assert_eq!(status("ann:secret@staff.localhost"), Value::Null);
+    assert_eq!(
+        status("app.localhost&header=Host:app.localhost"),
+        Value::Null
+    );
+    assert_eq!(status("http://127.0.0.1&header=Host:app.localhost"), 308);
+}

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::verdicts::{GATEWAY_API, site};
 use crate::fixtures::gateway::{Gateway, Setup};
-use crate::fixtures::manifests::secret;
+use crate::fixtures::manifests::{Ingress, secret};
 
 fn host(gateway: &Gateway, name: &str) -> Value {
     gateway.api(&format!("host?name={name}.test.example"))
@@ -59,6 +59,12 @@ fn a_host_with_a_mistyped_class_fails() {
     let annotated = site("shop", "web").yaml().replace("spec:\n", annotation);
     gateway.write("shop.yaml", &annotated);
     eventually("the outage", || headline() == "shop.test.example fails");
+
+    let api = Ingress::new("api", "shop.test.example").path("Prefix", "/api", "web");
+    gateway.write("api.yaml", &api.yaml());
+    eventually("the other Ingress", || {
+        host(&gateway, "shop")["symptom"] == "Partly served"
+    });
 }
 
 #[test]
@@ -161,7 +167,10 @@ fn a_hold_names_its_deadline_and_outlasts_the_previous_certificate() {
     let why = "it covers other.example; the previous certificate stays in use (valid until 2";
     eventually("the hold", || message(&gateway, "shop").contains(why));
 
-    eventually("the expiry", || host(&gateway, "shop")["state"] == "fails");
+    eventually("the expiry", || {
+        let diagnostics = gateway.api("diagnostics").to_string();
+        diagnostics.contains("CertificateExpired") && host(&gateway, "shop")["state"] == "fails"
+    });
     let text = message(&gateway, "shop");
     assert!(
         text.starts_with("The previous certificate expired on") && text.contains(why),

@@ -23,7 +23,6 @@ use crate::monitor::health_report::HealthReport;
 use crate::monitor::preceding::preceding_change;
 use crate::monitor::problem::{Instructions, ServingProblem, ServingState, is_underlying};
 use crate::monitor::relays::ListeningPort;
-use crate::monitor::repairs::Mode;
 use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
@@ -121,8 +120,8 @@ pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<Str
         .iter()
         .chain(other_diagnostics(&observed.survey, &view.diagnostics))
         .collect();
-    let mode = Mode::of(&observed.survey.configuration.snapshot.settings);
-    let exceeded = exceeded::diagnostics(&observed.history.errors, mode, now);
+    let configuration = &observed.survey.configuration;
+    let exceeded = exceeded::diagnostics(&observed.history.errors, configuration, now);
     diagnostics.extend(&exceeded);
 
     // Underlying causes come before their symptoms.

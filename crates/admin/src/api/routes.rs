@@ -19,7 +19,9 @@ use super::access::{RouteAccess, RuleJson};
 use super::query::Query;
 use crate::monitor::checks::policies::denial;
 use crate::monitor::configuration::Configuration;
-use crate::monitor::hosts::{BackendShare, ServedHost, ServedRoute, Weight, served_hosts};
+use crate::monitor::hosts::{
+    BackendShare, ServedHost, ServedRoute, Weight, describe_backend, served_hosts,
+};
 use crate::rfc3339::Rfc3339Time;
 use crate::{AdminState, to_json};
 
@@ -200,21 +202,6 @@ impl<'a> RouteJson<'a> {
             requests: classes().flatten().sum(),
             failed: classes().map(|[.., failed]| failed).sum(),
         }
-    }
-}
-
-/// Names a backend as its author wrote it: a Service with its port, or the targets of a site.
-pub fn describe_backend(key: &ClusterKey, clusters: &ClusterMap) -> String {
-    const NAMED_TARGETS: usize = 4;
-
-    let Some(cluster) = clusters.get(key).filter(|_| key.service.site().is_some()) else {
-        return key.to_string();
-    };
-    let named = cluster.endpoints.iter().take(NAMED_TARGETS);
-    let named = Vec::from_iter(named.map(ToString::to_string)).join(", ");
-    match cluster.endpoints.len().saturating_sub(NAMED_TARGETS) {
-        0 => named,
-        more => format!("{named} and {more} more"),
     }
 }
 

@@ -23,6 +23,7 @@ use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::health_report::{HealthReport, HostVerdict};
 use crate::monitor::history::TrafficHistory;
+use crate::monitor::hosts::describe_backend;
 use crate::monitor::problem::{ServingProblem, ServingState};
 use crate::monitor::relays::RelayedPort;
 use crate::monitor::series::{Minute, TrafficSeries};
@@ -312,4 +313,8 @@ fn matches(verdict: &HostVerdict, search: &SearchTerm, configuration: &Configura
             .objects(configuration)
             .iter()
             .any(|object| search.finds(object))
+        || verdict.host.backends().iter().any(|key| {
+            let is_site = key.service.site().is_some();
+            is_site && search.finds(describe_backend(key, &configuration.snapshot.clusters))
+        })
 }

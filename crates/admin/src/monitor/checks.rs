@@ -59,10 +59,15 @@ impl<'a> HostChecks<'a> {
         }
     }
 
-    /// Reports the mistake that has removed the host.
+    /// Reports the mistake that has removed the host, or some of its routes.
     pub fn check_removed(&self, host: &ServedHost) -> Option<ServingProblem> {
         let found = host.removed_by.as_deref()?;
-        Some(self.object_problem(found, found.object.as_ref()?, "Not served"))
+        let object = found.object.as_ref()?;
+        Some(if host.routes.is_empty() {
+            self.object_problem(found, object, "Not served")
+        } else {
+            self.problem_from(found, object, ServingState::Degraded, "Partly served")
+        })
     }
 
     /// Returns the problems that clients encounter after the handshake.

@@ -109,7 +109,7 @@ impl Configuration {
         all.take_while(|found| found.severity > Severity::Info)
             .filter(|found| found.effect == Effect::Ignored)
             .filter(|found| {
-                found.field == "spec.ingressClassName"
+                found.reason == Reason::IngressClassNotFound
                     || found.field.starts_with("spec.parentRefs")
                     || (found.reason, found.field.as_str()) == (Reason::MissingField, "spec")
             })

@@ -9,12 +9,12 @@ use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::ServedCertificate;
-use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap};
 use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 
 use super::changes::{ChangeKind, RecentChange};
 use super::health_report::{HealthReport, HostVerdict, secret_of};
-use super::hosts::{ServedRoute, positions};
+use super::hosts::{ServedRoute, describe_backend, positions};
 use super::problem::{ServingState, date, plural};
 use super::relays::RelayedPort;
 use super::rotations::similarity;
@@ -228,18 +228,13 @@ impl<'a> Differences<'a> {
 
         // A changed default alters the options of all routes, but is only listed once, as a
         // setting.
-        let [before, after] =
-            [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
-        let has_same_defaults = Arc::ptr_eq(before, after);
+        let [before, after] = [self.before, self.after].map(|it| &it.configuration.snapshot);
+        let has_same_defaults = Arc::ptr_eq(&before.settings, &after.settings);
         // The cache is moved out while `add` borrows `self`.
         let mut equal = std::mem::take(&mut self.equal_policies);
 
-        let mut add = |text, route: &ServedRoute, rest: &str| {
-            let detail = format!(
-                "{} to {}{rest}",
-                Short(&route.route.path),
-                destination(route)
-            );
+        let mut add = |text, route: &ServedRoute, destination: String| {
+            let detail = format!("{} to {destination}", Short(&route.route.path));
             let change = self.add((ChangeKind::Route, text, Some(route.owner())), host, detail);
 
             // Several routes can share one entry, which names the first backend among them. A
@@ -251,33 +246,27 @@ impl<'a> Differences<'a> {
             }
         };
         for (route, position) in new.iter().zip(positions(new, old)) {
-            match position.and_then(|position| old.get(position)) {
-                None => add("Route added", route, ""),
-                Some(old) if destination(old) != destination(route) => {
-                    add(
-                        "Route changed",
-                        route,
-                        &format!(", was {}", destination(old)),
-                    );
-                }
+            let to = destination(route, &after.clusters);
+            let Some(old) = position.and_then(|position| old.get(position)) else {
+                add("Route added", route, to);
+                continue;
+            };
+
+            let was = destination(old, &before.clusters);
+            if was != to {
+                add("Route changed", route, format!("{to}, was {was}"));
+            } else if old.weight != route.weight && share(old) != share(route) {
                 // Weights that change but keep their proportion are not listed.
-                Some(old) if old.weight != route.weight && share(old) != share(route) => {
-                    add(
-                        "Route changed",
-                        route,
-                        &format!(" gets {}, was {}", share(route), share(old)),
-                    );
-                }
-                Some(old) if has_same_defaults && !has_same_options(old, route, &mut equal) => {
-                    add("Route changed", route, " has new options");
-                }
-                Some(_) => {}
+                let detail = format!("{to} gets {}, was {}", share(route), share(old));
+                add("Route changed", route, detail);
+            } else if has_same_defaults && !has_same_options(old, route, &mut equal) {
+                add("Route changed", route, format!("{to} has new options"));
             }
         }
 
         for (route, position) in old.iter().zip(positions(old, new)) {
             if position.is_none() {
-                add("Route removed", route, "");
+                add("Route removed", route, destination(route, &before.clusters));
             }
         }
         self.equal_policies = equal;
@@ -375,9 +364,9 @@ fn share(route: &ServedRoute) -> String {
         .map_or("100%".into(), |weight| weight.to_string())
 }
 
-fn destination(route: &ServedRoute) -> String {
+fn destination(route: &ServedRoute, clusters: &ClusterMap) -> String {
     match &route.route.action {
-        RouteAction::Forward(key) => key.to_string(),
+        RouteAction::Forward(key) => describe_backend(key, clusters),
         RouteAction::Redirect(_) => "a redirect".into(),
         RouteAction::Respond(_) => "a fixed response".into(),
         _ => "no backend".into(),

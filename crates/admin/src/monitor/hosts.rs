@@ -7,11 +7,11 @@ use std::iter::{once, successors};
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Short};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
 use portcullis_snapshot::mesh::edge::BackendLink;
 use portcullis_snapshot::routing::conditions::Conditions;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey};
@@ -49,7 +49,7 @@ pub struct ServedHost {
     /// The host has a `server-snippet` that does more than set header fields.
     pub has_snippet: bool,
     pub routes: Vec<ServedRoute>,
-    /// The mistake because of which the host has no routes at all.
+    /// The mistake that has removed one of the host's objects, and maybe all of its routes.
     pub removed_by: Option<Box<Diagnostic>>,
 }
 
@@ -161,18 +161,48 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
 pub(super) fn intended_hosts(configuration: &Configuration, wanted: &Affected) -> Vec<ServedHost> {
     let mut hosts = served_hosts_among(&configuration.snapshot, wanted);
 
-    let mut removed = configuration.hosts_of_unserved_objects();
-    removed.retain(|pattern, _| {
+    let mut removed = Vec::new();
+    for (pattern, found) in configuration.hosts_of_unserved_objects() {
+        if !wanted.contains(pattern) {
+            continue;
+        }
         let served = hosts.binary_search_by(|host| host.pattern.cmp(pattern));
-        wanted.contains(pattern) && served.is_err()
-    });
+        match served.ok().and_then(|at| hosts.get_mut(at)) {
+            None => removed.push(ServedHost {
+                removed_by: Some(Box::new(found.clone())),
+                ..ServedHost::new(pattern)
+            }),
+            // After other mistakes, the route may still be attached to a second parent.
+            Some(host)
+                if matches!(
+                    found.reason,
+                    Reason::IngressClassNotFound | Reason::ParentNotServed
+                ) =>
+            {
+                host.removed_by = Some(Box::new(found.clone()));
+            }
+            Some(_) => {}
+        }
+    }
 
-    hosts.extend(removed.into_iter().map(|(pattern, found)| ServedHost {
-        removed_by: Some(Box::new(found.clone())),
-        ..ServedHost::new(pattern)
-    }));
+    hosts.extend(removed);
     hosts.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
     hosts
+}
+
+/// Names a backend as its author wrote it: a Service with its port, or the targets of a site.
+pub fn describe_backend(key: &ClusterKey, clusters: &ClusterMap) -> String {
+    const NAMED_TARGETS: usize = 4;
+
+    let Some(cluster) = clusters.get(key).filter(|_| key.service.site().is_some()) else {
+        return key.to_string();
+    };
+    let named = cluster.endpoints.iter().take(NAMED_TARGETS);
+    let named = Vec::from_iter(named.map(ToString::to_string)).join(", ");
+    match cluster.endpoints.len().saturating_sub(NAMED_TARGETS) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
 }
 
 /// Returns the `hosts` that no Ingress or listener has any more.

@@ -40,6 +40,11 @@ impl<'a> Repairs<'a> {
     /// the reference.
     pub fn of(self, found: &Diagnostic, object: &ObjectRef) -> Instructions {
         match &found.repair {
+            // A site names a file where an Ingress names a Secret.
+            Repair::Create(missing) if object.site().is_some() => self.edit(
+                object,
+                &format!("Provide {}, or correct the name", missing.name),
+            ),
             Repair::Create(missing) => self.edit(
                 object,
                 &format!("Provide {missing}, or correct the reference"),

@@ -94,6 +94,10 @@ impl fmt::Display for FailClosed {
             FailClosedCause::Annotation(name) if is_site && name.contains('/') => {
                 f.write_str("its site has an unknown option")
             }
+            // A site may have written these as `target-ca` and the like.
+            FailClosedCause::Annotation(name) if is_site && name.starts_with("proxy-ssl-") => {
+                f.write_str("a TLS option for its site's target is invalid, or its file is missing")
+            }
             FailClosedCause::Annotation(name) => {
                 let fault = match (name.ends_with("-secret"), is_site) {
                     (true, true) => "names a file or a Secret that is missing or cannot be used",

@@ -76,8 +76,16 @@ impl<'a> Judge<'a> {
                 add(*site, found);
             }
         }
-        for host in self.verdicts.keys() {
-            assert!(sites_by_host.contains_key(host), "no object has {host}");
+
+        // Any other host belongs to a route that could not attach.
+        let objects = round.sites.iter().flat_map(|site| &site.objects);
+        let hostnames = objects.filter_map(|object| object["spec"]["hostnames"].as_array());
+        let of_routes: BTreeSet<_> = hostnames.flatten().filter_map(Value::as_str).collect();
+        for (host, row) in &self.verdicts {
+            if !sites_by_host.contains_key(host) {
+                assert!(of_routes.contains(host.as_str()), "no object has {host}");
+                assert_eq!(row["symptom"], "Not served", "{row}");
+            }
         }
     }
 

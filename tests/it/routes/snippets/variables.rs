@@ -194,10 +194,14 @@ fn the_log_lists_each_backend() {
         .setting("log-format-upstream: '<$ingress_name $upstream_status|$upstream_response_length|$upstream_addr>'")
         .start();
     let [backend, pages, silent] = [&backend, &pages, &silent].map(Backend::address);
+    let thrice = format!("{silent}, {silent}, {silent}");
     for (name, expected) in [
         ("replaced", format!("404 : 200|0 : 4|{backend} : {pages}")),
-        ("failed", format!("502|0|{silent}")),
-        ("both", format!("502 : 200|0 : 4|{silent} : {pages}")),
+        ("failed", format!("502, 502, 502|0, 0, 0|{thrice}")),
+        (
+            "both",
+            format!("502, 502, 502 : 200|0, 0, 0 : 4|{thrice} : {pages}"),
+        ),
         ("idle", "-|-|-".into()),
     ] {
         answer(&gateway, &format!("{name}.example"), "/", "");

@@ -3,9 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use http::header::{HOST, USER_AGENT};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::header::{AUTHORIZATION, HOST, USER_AGENT};
 use http::{HeaderName, HeaderValue, Request, StatusCode, Uri};
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use portcullis_base::names::domains::is_within;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_settings::Settings;
@@ -45,16 +47,30 @@ impl ExplainRequest {
             .parse("method", "a method such as POST")?
             .unwrap_or_default();
 
-        let headers = question.request.headers_mut();
         for line in query.all("header") {
-            let (name, value) =
-                header(line).ok_or_else(|| ApiRejection::invalid("header", line, "NAME: VALUE"))?;
-            headers.append(name, value);
+            let invalid = || ApiRejection::invalid("header", line, "NAME: VALUE");
+            let (name, value) = header(line).ok_or_else(invalid)?;
+            if name == HOST {
+                question.replace_host(value).ok_or_else(invalid)?;
+            } else {
+                question.request.headers_mut().append(name, value);
+            }
         }
+
+        let headers = question.request.headers_mut();
         headers
             .entry(USER_AGENT)
             .or_insert(HeaderValue::from_static("Mozilla/5.0"));
         Ok(question)
+    }
+
+    /// As in curl, the header replaces the URL's host in the request, but not in the handshake.
+    fn replace_host(&mut self, value: HeaderValue) -> Option<()> {
+        if !self.is_tls {
+            self.host = HostName::new(value.to_str().ok()?).ok()?;
+        }
+        self.request.headers_mut().insert(HOST, value);
+        Some(())
     }
 
     /// Returns a client on this machine if no other can send the request, and else a remote one.
@@ -90,8 +106,16 @@ impl ExplainRequest {
             .scheme_str()
             .filter(|scheme| matches!(*scheme, "http" | "https"))?;
         let is_tls = scheme == "https";
-        // Credentials are dropped, because the response repeats the URL.
-        let authority = uri.authority()?.as_str().rsplit('@').next()?;
+
+        // Credentials move to their header, because the response repeats the URL.
+        let mut request = Request::builder();
+        let mut authority = uri.authority()?.as_str();
+        if let Some((credentials, host)) = authority.rsplit_once('@') {
+            let encoded = STANDARD.encode(Vec::from_iter(percent_decode_str(credentials)));
+            request = request.header(AUTHORIZATION, format!("Basic {encoded}"));
+            authority = host;
+        }
+
         let target = uri.query().map_or(uri.path().to_owned(), |query| {
             format!("{}?{query}", uri.path())
         });
@@ -101,7 +125,7 @@ impl ExplainRequest {
             host: HostName::new(authority).ok()?,
             port: uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 }),
             client: REMOTE_CLIENT.into(),
-            request: Request::get(target).header(HOST, authority).body(()).ok()?,
+            request: request.uri(target).header(HOST, authority).body(()).ok()?,
         })
     }
 

@@ -27,10 +27,10 @@ use serde::Serialize;
 use super::limits;
 use super::question::ExplainRequest;
 use crate::api::access::{describe_addresses, describe_rule};
-use crate::api::routes::{condition_names, describe_backend};
+use crate::api::routes::condition_names;
 use crate::monitor::checks::HostChecks;
 use crate::monitor::health_report::{HealthReport, HostVerdict};
-use crate::monitor::hosts::{BackendShare, ServedRoute};
+use crate::monitor::hosts::{BackendShare, ServedRoute, describe_backend};
 use crate::monitor::problem::{Instructions, ServingProblem, ServingState, plural, sentence};
 
 const NAMED_PATHS: usize = 10;
@@ -115,7 +115,8 @@ impl<'a> Steps<'a> {
             None if self.host.is_none() => self.survey.find(&name.wildcard()?),
             exact => exact,
         };
-        self.checks.check_removed(&verdict?.host)
+        let problem = self.checks.check_removed(&verdict?.host);
+        problem.filter(|problem| problem.state == ServingState::Fails)
     }
 
     /// Describes everything after the handshake. Returns the status, if the gateway determines it.

@@ -9,6 +9,7 @@ use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_telemetry::reasons::HostErrorCause;
 
+use crate::monitor::configuration::Configuration;
 use crate::monitor::errors::RecentErrors;
 use crate::monitor::reasons::describe;
 use crate::monitor::repairs::Mode;
@@ -18,7 +19,12 @@ const RECENT: i64 = 300;
 const NAMED_HOSTS: usize = 5;
 
 /// Returns one warning for each status and cause, which names the first affected hosts.
-pub fn diagnostics(errors: &RecentErrors, mode: Mode, now: Timestamp) -> Vec<Diagnostic> {
+pub fn diagnostics(
+    errors: &RecentErrors,
+    configuration: &Configuration,
+    now: Timestamp,
+) -> Vec<Diagnostic> {
+    let mode = Mode::of(&configuration.snapshot.settings);
     let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
     for (host, counted) in errors.all() {
         let cause = counted.error.cause;
@@ -33,7 +39,9 @@ pub fn diagnostics(errors: &RecentErrors, mode: Mode, now: Timestamp) -> Vec<Dia
                 // `portcullis proxy` has flags instead of annotations, so it needs different
                 // advice.
                 Mode::Proxy => repair_for_proxy(reason, cause).unwrap_or(general),
-                _ => general,
+                _ => repair_for_site(cause)
+                    .filter(|_| configuration.has_only_sites())
+                    .unwrap_or(general),
             };
             hosts
                 .entry((status.as_u16(), describe(cause), (reason, repair)))
@@ -119,6 +127,19 @@ fn advice(status: StatusCode, cause: HostErrorCause) -> Option<(Reason, &'static
         )),
         _ => None,
     }
+}
+
+/// Returns the fix for a site, if its option has another name than the annotation.
+fn repair_for_site(cause: HostErrorCause) -> Option<&'static str> {
+    Some(match cause.name() {
+        "upstream_cert_unknown_ca" => "Set target-ca to a file with its CA or its certificate.",
+        "upstream_cert_wrong_name" => "Set target-name to a name that the certificate covers.",
+        "upstream_cert_not_pinned" => {
+            "If you have replaced the certificate, copy its fingerprint from the log to \
+             target-fingerprint."
+        }
+        _ => return None,
+    })
 }
 
 /// Returns the fix for `portcullis proxy`, which has no annotations or objects to refer to. `None`

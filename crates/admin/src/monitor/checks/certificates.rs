@@ -289,7 +289,15 @@ impl HostChecks<'_> {
         let snapshot = &self.configuration.snapshot;
         let entry = snapshot.certificates_for(listener, &host.to_string())?;
         let mut held = entry.iter().filter(|bound| bound.hold.is_some());
-        held.find(|bound| Arc::ptr_eq(&bound.certificate, certificate))?;
+        let has_hold = held.any(|bound| Arc::ptr_eq(&bound.certificate, certificate));
+
+        // The expiry ends the hold, but the certificate stays if its replacement is unusable.
+        let is_kept = self.about_reference(host, listener).is_some_and(|found| {
+            found.effect == Effect::KeptPrevious && found.reason != Reason::SecretNotFound
+        });
+        if !has_hold && !is_kept {
+            return None;
+        }
 
         let hold = self
             .unusable_secret(state, host, listener)

@@ -44,7 +44,8 @@ function requestForm(url, client, method) {
 /** @type {(explanation: Explanation, shown: Problem[]) => Element} */
 function steps(explanation, shown) {
   const items = explanation.steps.map(({ state, stage, text, object, file, repair }) => {
-    const source = file ?? object;
+    // Nobody has written an object for an issued certificate.
+    const source = file ?? (object?.startsWith("issued:") ? null : object);
     const isNew = repair && shown.every((problem) => problem.repair.code !== repair.code);
     const details = h("div", {}, text, source && !text.includes(source) && faint(source), isNew && repairBox(repair));
     return h("li", {}, mark(state), h("span", { class: "faint" }, stage), details);

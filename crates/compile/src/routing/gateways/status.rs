@@ -341,8 +341,8 @@ impl GatewayCompiler<'_> {
         Some(found.with_effect(Effect::Ignored))
     }
 
-    /// Whether the route's first parent does not exist, and is spelled almost like one of this
-    /// controller's Gateways.
+    /// Whether the route's first parent, or else that Gateway's class, does not exist and is
+    /// spelled almost like one of this controller's.
     fn misspells_parent(&self, store: &Store, route: &GatewayRoute) -> bool {
         let mut parents = route.parents.iter();
         let Some((Kind::Gateway, given)) = parents.find_map(|parent| route.parent_key(parent))
@@ -350,11 +350,22 @@ impl GatewayCompiler<'_> {
             return false;
         };
 
+        let objects = store.gateways();
+        if let Some(gateway) = objects.gateway(&given) {
+            let controller = &self.snapshot.settings.gateway_controller;
+            let ours = objects
+                .classes()
+                .filter(|it| *it.controller == **controller);
+            let names = ours.map(|class| &*class.metadata.name.name);
+            return objects.class(&gateway.class).is_none()
+                && nearest(&gateway.class, names).is_some();
+        }
+
         let ours = self.state.parents.keys();
         let names = ours
             .filter(|(kind, name)| *kind == Kind::Gateway && name.namespace == given.namespace)
             .map(|(_, name)| &*name.name);
-        store.gateways().gateway(&given).is_none() && nearest(&given.name, names).is_some()
+        nearest(&given.name, names).is_some()
     }
 
     fn report_missing_parent(

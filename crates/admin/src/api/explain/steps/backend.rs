@@ -8,8 +8,8 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
 
 use super::{ExplainStage, Steps};
-use crate::api::routes::describe_backend;
 use crate::monitor::hosts::ServedRoute;
+use crate::monitor::hosts::describe_backend;
 use crate::monitor::problem::{ServingProblem, ServingState, plural};
 use crate::monitor::relays::PortTransport;
 
