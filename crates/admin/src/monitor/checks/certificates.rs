@@ -623,9 +623,11 @@ impl HostChecks<'_> {
         if diagnostics.is_empty() && entry.iter().any(|bound| bound.hold.is_some()) {
             diagnostics = configuration.report.about(&provider_subject);
         }
+
+        // If a previous certificate has expired, the cause is what has kept it in service.
         diagnostics
             .iter()
-            .max_by_key(|diagnostic| diagnostic.severity)
+            .max_by_key(|found| (found.severity, found.effect == Effect::KeptPrevious))
     }
 
     /// Returns the error of a mounted file whose previous certificate the listener presents for
