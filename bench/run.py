@@ -73,7 +73,7 @@ def samples(
     site, folder = scenario.site, system.SCRATCH / "run" / options.out.stem / name / scenario.name
     index = rounds.start
     try:
-        with Server(TARGETS[name](name, site, options.workers, backend.ports[site.backend], folder)) as server:
+        with Server(TARGETS[name](name, site, options.workers, backend.ports[site.backend_listener], folder)) as server:
             trial = Trial(server, backend, SLOW_WINDOW_SECONDS if scenario.slow else options.seconds)
             with closing(scenario.measure(trial)) as measurement:
                 for index in rounds:
@@ -86,7 +86,8 @@ def samples(
 
 
 def run(scenario: Scenario, backend: Backend, options: argparse.Namespace) -> list[Sample]:
-    names = [name for name in options.targets if scenario.requires in (None, *TARGETS[name].features)]
+    required = scenario.requires or scenario.site.option
+    names = [name for name in options.targets if required in (None, *TARGETS[name].features)]
     taken: list[Sample] = []
     if scenario.slow:
         for index in range(1, options.slow_rounds + 1):

@@ -26,7 +26,7 @@ class Certificate:
 
 
 def generated_folder(count: int, rsa: bool) -> Path:
-    folder = SCRATCH / "certificates" / f"{'rsa' if rsa else 'ecdsa'}-{count}"
+    folder = SCRATCH / "chains" / f"{'rsa' if rsa else 'ecdsa'}-{count}"
     if not folder.exists():
         partial = folder.with_suffix(".partial")
         options = {"folder": str(partial), "count": count, "rsa": rsa, "renewals": 0 if rsa else RENEWALS}
@@ -46,6 +46,16 @@ def find(folder: Path, pattern: str) -> tuple[Certificate, ...]:
 def generate(count: int, rsa: bool = False) -> tuple[Certificate, ...]:
     """Certificates of the first `count` hosts."""
     return find(generated_folder(count, rsa), "*.pem")
+
+
+def identity() -> Certificate:
+    """The certificate of backends and clients. Its key also signs tokens."""
+    return generate(1)[0]
+
+
+def root() -> Path:
+    """The CA that verifies `identity()`."""
+    return generated_folder(1, rsa=False) / "root.crt"
 
 
 def renewals(count: int) -> tuple[Certificate, ...]:

@@ -31,10 +31,15 @@ class Load:
         "http3",
         "browser-http1",
         "browser-http2",
+        "password",
+        "token",
+        "new-tokens",
+        "gzip",
+        "brotli",
     ]
     connections: int = 32
     streams: int = 1
-    key_exchange: Literal["x25519", "mlkem", "resumed"] = "x25519"
+    key_exchange: Literal["x25519", "mlkem", "resumed", "chrome", "openssl", "java"] = "x25519"
     messages: int = 1
     hosts: int = 1
     rate: float | None = None
@@ -49,6 +54,7 @@ class Window:
     seconds: float
     server_cpu_seconds: float
     foreign_cores: float
+    quantity: int = 0  # the sum of `Client::quantity` in loadgen/src/client/mod.rs
 
 
 class Loadgen:
@@ -76,14 +82,14 @@ class Loadgen:
 
 class Backend(Loadgen):
     def __init__(self, endpoints: int = 1) -> None:
-        certificate = certificates.generate(1)[0].chain_and_key
+        certificate = certificates.identity().chain_and_key
         super().__init__("backend", {"certificate": str(certificate), "aliases": ENDPOINTS[1:endpoints]})
         self.ports: dict[str, int] = json.loads(self.receive())
 
 
 class Clients(Loadgen):
     def __init__(self, load: Load, port: int, server_cpu: Callable[[], float], backend: Backend) -> None:
-        super().__init__("load", {"port": port, **asdict(load)})
+        super().__init__("load", {"port": port, "identity": str(certificates.identity().chain_and_key), **asdict(load)})
         self.server_cpu = server_cpu
         self.own_pids = [os.getpid(), self.process.pid, backend.process.pid]
         self.receive()

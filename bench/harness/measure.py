@@ -97,12 +97,17 @@ def cpu_beside(load: Load, reference: Load) -> Measurement:
     return measure
 
 
-def cpu_of_each(*loads: Load) -> Measurement:
+def cpu_of_each(*loads: Load, quantities: bool = False) -> Measurement:
+    """With `quantities`, each CPU time is followed by the mean quantity of an operation."""
+
+    def values(window: Window) -> list[float]:
+        return [micros_per_operation(window), *([window.quantity / window.operations] if quantities else [])]
+
     def measure(trial: Trial) -> Rounds:
         with ExitStack() as stack:
             connected = [stack.enter_context(trial.clients(load)) for load in loads]
             while True:
-                yield [micros_per_operation(trial.window(clients)) for clients in connected]
+                yield [value for clients in connected for value in values(trial.window(clients))]
 
     return measure
 

@@ -25,6 +25,12 @@ def many_endpoints(count: int) -> Scenario:
 HTTP2 = Load("http2", 10, streams=10)
 HTTP3 = Load("http3", 10, streams=10)
 BROWSERS = cpu_of_each(Load("browser-http1", hosts=1000), Load("browser-http2", 10, streams=10, hosts=1000))
+REAL_CLIENTS = cpu_of_each(
+    Load("handshake", key_exchange="chrome"),
+    Load("handshake", key_exchange="openssl"),
+    Load("handshake", key_exchange="java"),
+    quantities=True,
+)
 GRPC = Site(backend="grpc")
 GRPC_WEB = Site(backend="grpc", grpc_web=True)
 PASSTHROUGH = Site(backend="tls")
@@ -34,6 +40,12 @@ SCENARIOS = [
     Scenario("mlkem", ["with ML-KEM, µs"], cpu(Load("handshake", key_exchange="mlkem")), requires="mlkem"),
     Scenario("rsa", ["with RSA, µs"], cpu(Load("handshake")), Site(rsa=True)),
     Scenario("resumption", ["resumed, µs"], cpu(Load("handshake", key_exchange="resumed"))),
+    Scenario(
+        "hellos",
+        ["Hello of Chrome, µs", "round trips", "of OpenSSL 3.0, µs", "round trips", "of Java, µs", "round trips"],
+        REAL_CLIENTS,
+        Site(default_groups=True),
+    ),
     Scenario("http1", ["HTTP/1.1, µs"], cpu(Load("http1"))),
     Scenario("http2", ["HTTP/2, µs"], cpu(HTTP2)),
     Scenario("http3", ["HTTP/3, µs", "of own HTTP/2, %"], cpu_beside(HTTP3, HTTP2), Site(http3=True), "http3"),
@@ -46,6 +58,19 @@ SCENARIOS = [
     Scenario("download", ["Download, ms/GiB"], cpu_per_gib(Load("download", 8))),
     Scenario("upload", ["Upload, ms/GiB"], cpu_per_gib(Load("upload", 8))),
     many_endpoints(1000),
+    Scenario("basic-auth", ["Basic auth, µs"], cpu(Load("password")), Site(option="basic-auth")),
+    Scenario(
+        "jwt", ["JWT: first, µs", "repeated, µs"], cpu_of_each(Load("new-tokens"), Load("token")), Site(option="jwt")
+    ),
+    Scenario("external-auth", ["External auth, µs"], cpu(Load("password")), Site(option="external-auth")),
+    Scenario("backend-tls", ["TLS to the backend, µs"], cpu(Load("http1")), Site(option="backend-tls")),
+    Scenario(
+        "client-certificate", ["Client certificate, µs"], cpu(Load("handshake")), Site(option="client-certificate")
+    ),
+    Scenario("gzip", ["gzip, µs", "size, bytes"], cpu_of_each(Load("gzip"), quantities=True), Site(option="gzip")),
+    Scenario(
+        "brotli", ["Brotli, µs", "size, bytes"], cpu_of_each(Load("brotli"), quantities=True), Site(option="brotli")
+    ),
     Scenario("passthrough", ["Pass-through, µs"], cpu(Load("handshake")), PASSTHROUGH, "passthrough"),
     Scenario(
         "passthrough-bulk", ["Pass-through, ms/GiB"], cpu_per_gib(Load("download", 8)), PASSTHROUGH, "passthrough"

@@ -72,6 +72,7 @@ class Server:
 
     def probe(self, host: str) -> tuple[int, bytes | None] | None:
         """Status and certificate of a request on a new connection."""
+        leaf = None
         try:
             with socket.create_connection((self.target.site.ip, self.target.port), timeout=10) as tcp:
                 tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
@@ -81,12 +82,16 @@ class Server:
                     response.begin()
                     response.read()
                     return response.status, leaf
-        except (OSError, HTTPException):
+        except (OSError, HTTPException) as error:
+            # Some servers reject a client without a certificate by an alert instead of a response.
+            if isinstance(error, ssl.SSLError) and error.reason == "TLSV13_ALERT_CERTIFICATE_REQUIRED":
+                return 400, leaf
             return None
 
     def wait_for(self, certificate: Certificate, timeout: float = 15) -> None:
         leaf, start = certificate.leaf(), time.monotonic()
-        while self.probe(certificate.host) != (200, leaf):
+        expected = [(status, leaf) for status in self.target.site.anonymous_statuses]
+        while self.probe(certificate.host) not in expected:
             waited = time.monotonic() - start
             if self.process.poll() is not None:
                 raise BenchError(f"exit code {self.process.returncode}, see {self.log}")

@@ -1,5 +1,6 @@
 """The interface between scenarios and the configuration of a server."""
 
+import os
 import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -11,11 +12,14 @@ from . import certificates, system
 from .certificates import Certificate
 from .loadgen import ENDPOINTS
 
-Feature = Literal["mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes"]
+Option = Literal["basic-auth", "jwt", "external-auth", "backend-tls", "client-certificate", "gzip", "brotli"]
+Feature = Literal["mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes"] | Option
 Arguments = Sequence[str | Path]
 
 MAX_CONNECTIONS = min(60_000, system.OPEN_FILES)
 POOL_SIZE = 4096  # idle backend connections
+# An openssl.cnf on the machine could replace the default groups and cipher suites.
+OPENSSL_DEFAULTS = {"OPENSSL_CONF": os.devnull}
 
 
 @dataclass(frozen=True)
@@ -29,9 +33,22 @@ class Site:
     endpoints: int = 1
     http3: bool = False
     grpc_web: bool = False
+    option: Option | None = None
+    default_groups: bool = False  # even if they lack ML-KEM
     access_log: bool = False  # in the default format, to standard output, which is a file
     ip: str = "127.0.0.1"  # of the listener
     certificate: Certificate | None = None  # of the only host, in place of a generated one
+
+    @property
+    def backend_listener(self) -> str:
+        return "tls" if self.option == "backend-tls" else self.backend
+
+    @property
+    def anonymous_statuses(self) -> tuple[int, ...]:
+        """The correct responses to a request without credentials."""
+        if self.option == "client-certificate":
+            return (400, 403)
+        return (401,) if self.option in ("basic-auth", "jwt", "external-auth") else (200,)
 
 
 class Target(ABC):

@@ -4,13 +4,24 @@ import json
 from contextlib import closing
 from http.client import HTTPConnection
 
+from .. import certificates, credentials
 from ..certificates import Certificate
+from ..objects import Json
 from ..system import BenchError
 from ..target import POOL_SIZE, Arguments, Target
 
 
 class Caddy(Target):
-    features = ("mlkem", "http3", "rotation")
+    features = (
+        "mlkem",
+        "http3",
+        "rotation",
+        "basic-auth",
+        "external-auth",
+        "backend-tls",
+        "client-certificate",
+        "gzip",
+    )
     version_argument = "version"
 
     def configure(self) -> Arguments:
@@ -20,7 +31,10 @@ class Caddy(Target):
         return {"GOMAXPROCS": str(self.workers), "XDG_DATA_HOME": str(self.folder), "XDG_CONFIG_HOME": str(self.folder)}
 
     def config(self) -> str:
-        proxy = {
+        ca = {"provider": "file", "pem_files": [str(certificates.root())]}
+        backend_tls = {"ca": ca, "server_name": certificates.identity().host}
+        verify = {"client_authentication": {"ca": ca, "mode": "require_and_verify"}}
+        proxy: Json = {
             "handler": "reverse_proxy",
             "upstreams": [{"dial": address} for address in self.endpoints],
             "load_balancing": {"selection_policy": {"policy": "round_robin"}},
@@ -29,14 +43,15 @@ class Caddy(Target):
                 "versions": ["h2c"] if self.site.backend == "grpc" else ["1.1"],
                 "compression": False,
                 "keep_alive": {"max_idle_conns_per_host": POOL_SIZE},
+                "tls": backend_tls if self.site.option == "backend-tls" else None,
             },
         }
         server: dict[str, object] = {
             "listen": [self.address],
             "protocols": ["h1", "h2", "h3"] if self.site.http3 else ["h1", "h2"],
             "automatic_https": {"disable": True},
-            "tls_connection_policies": [{}],
-            "routes": [{"handle": [proxy]}],
+            "tls_connection_policies": [verify if self.site.option == "client-certificate" else {}],
+            "routes": [{"handle": [*self.option(proxy), proxy]}],
             "logs": {} if self.site.access_log else None,
         }
         files = [{"certificate": str(c.chain), "key": str(c.key)} for c in self.certificates]
@@ -49,6 +64,21 @@ class Caddy(Target):
             },
         }
         return json.dumps(config)
+
+    def option(self, proxy: Json) -> list[Json]:
+        match self.site.option:
+            case "basic-auth":
+                account = {"username": credentials.USER, "password": credentials.PASSWORD_HASH}
+                basic = {"accounts": [account], "hash": {"algorithm": "bcrypt"}, "hash_cache": {}}
+                return [{"handler": "authentication", "providers": {"http_basic": basic}}]
+            case "external-auth":
+                # This is the expansion of the Caddyfile's `forward_auth`.
+                allow = {"match": {"status_code": [2]}, "routes": [{"handle": [{"handler": "vars"}]}]}
+                return [proxy | {"rewrite": {"method": "GET", "uri": "/auth"}, "handle_response": [allow]}]
+            case "gzip":
+                return [{"handler": "encode", "encodings": {"gzip": {"level": 5}}}]
+            case _:
+                return []
 
     def rotate(self, certificate: Certificate) -> None:
         self.certificates[0] = certificate

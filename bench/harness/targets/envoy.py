@@ -1,8 +1,10 @@
 """Envoy with a filter chain for each host. Files for SDS and RDS replace certificates and routes."""
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 
+from .. import certificates, credentials
 from ..certificates import Certificate
 from ..target import MAX_CONNECTIONS, Arguments, Target
 
@@ -26,15 +28,22 @@ def key_pair(certificate: Certificate) -> Message:
     }
 
 
+def trust() -> Message:
+    return {"validation_context": {"trusted_ca": {"filename": str(certificates.root())}}}
+
+
+def compressor(library: Message) -> Message:
+    return extension("filters.http.compressor.v3.Compressor", compressor_library=library)
+
+
 def routes(prefix: str) -> Message:
     route = {"match": {"prefix": prefix}, "route": {"cluster": "service", "timeout": "0s"}}
     return {"virtual_hosts": [{"name": "all", "domains": ["*"], "routes": [route]}]}
 
 
 def connection_manager(
-    codec: str, access_log: bool = False, rds: Message | None = None, grpc_web: bool = False
+    codec: str, access_log: bool = False, rds: Message | None = None, filters: Sequence[Message] = ()
 ) -> Message:
-    filters = [extension("filters.http.grpc_web.v3.GrpcWeb")] if grpc_web else []
     return extension(
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix="gateway",
@@ -48,7 +57,20 @@ def connection_manager(
 
 
 class Envoy(Target):
-    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes")
+    features = (
+        "mlkem",
+        "http3",
+        "grpc-web",
+        "passthrough",
+        "rotation",
+        "routes",
+        "jwt",
+        "external-auth",
+        "backend-tls",
+        "client-certificate",
+        "gzip",
+        "brotli",
+    )
 
     def configure(self) -> Arguments:
         listeners = [self.tcp_listener(), *([self.quic_listener()] if self.site.http3 else [])]
@@ -73,10 +95,10 @@ class Envoy(Target):
         if self.site.backend == "tls":
             proxy = extension("filters.network.tcp_proxy.v3.TcpProxy", stat_prefix="gateway", cluster="service")
             return {"filters": [proxy]}
-        tls: Message = {
-            "alpn_protocols": ["h2", "http/1.1"],
-            "tls_params": {"ecdh_curves": ["X25519MLKEM768", "X25519", "P-256"]},
-        }
+        verify = self.site.option == "client-certificate"
+        tls: Message = {"alpn_protocols": ["h2", "http/1.1"], **(trust() if verify else {})}
+        if not self.site.default_groups:
+            tls["tls_params"] = {"ecdh_curves": ["X25519MLKEM768", "X25519", "P-256"]}
         # Only the rotated host uses SDS: each file takes an inotify instance, of which Linux allows 128.
         if certificate is self.certificates[0]:
             source = {"path_config_source": {"path": str(self.write_secret(certificate))}}
@@ -88,9 +110,41 @@ class Envoy(Target):
             source = {"path_config_source": {"path": str(self.write_routes(certificate.host, "/"))}}
             rds = {"route_config_name": certificate.host, "config_source": source}
         return {
-            "filters": [connection_manager("AUTO", self.site.access_log, rds, self.site.grpc_web)],
-            "transport_socket": extension("transport_sockets.tls.v3.DownstreamTlsContext", common_tls_context=tls),
+            "filters": [connection_manager("AUTO", self.site.access_log, rds, self.http_filters())],
+            "transport_socket": extension(
+                "transport_sockets.tls.v3.DownstreamTlsContext",
+                common_tls_context=tls,
+                require_client_certificate=verify,
+            ),
         }
+
+    def http_filters(self) -> list[Message]:
+        match self.site.option:
+            case "jwt":
+                provider = {
+                    "issuer": credentials.ISSUER,
+                    "audiences": [credentials.AUDIENCE],
+                    "local_jwks": {"inline_string": credentials.key_set()},
+                    "forward": True,
+                    "jwt_cache_config": {},
+                }
+                rule = {"match": {"prefix": "/"}, "requires": {"provider_name": "only"}}
+                return [
+                    extension("filters.http.jwt_authn.v3.JwtAuthentication", providers={"only": provider}, rules=[rule])
+                ]
+            case "external-auth":
+                server = {"uri": "http://service", "cluster": "service", "timeout": "10s"}
+                service = {"server_uri": server, "path_prefix": "/auth"}
+                return [extension("filters.http.ext_authz.v3.ExtAuthz", http_service=service)]
+            case "gzip":
+                kind = "compression.gzip.compressor.v3.Gzip"
+                return [
+                    compressor(extension(kind, compression_level=3, window_bits=15, memory_level=8, chunk_size=16384))
+                ]
+            case "brotli":
+                return [compressor(extension("compression.brotli.compressor.v3.Brotli", quality=5, chunk_size=16384))]
+            case _:
+                return [extension("filters.http.grpc_web.v3.GrpcWeb")] if self.site.grpc_web else []
 
     def quic_listener(self) -> Message:
         tls = {"common_tls_context": {"tls_certificates": [key_pair(self.certificates[0])]}}
@@ -105,8 +159,12 @@ class Envoy(Target):
         endpoints = [{"endpoint": {"address": address(ip, self.backend_port)}} for ip in self.backend_ips]
         kind = "upstreams.http.v3.HttpProtocolOptions"
         protocol = "http2_protocol_options" if self.site.backend == "grpc" else "http_protocol_options"
+        # Envoy's default for backends is TLS 1.2.
+        context = {"tls_params": {"tls_maximum_protocol_version": "TLSv1_3"}, **trust()}
+        tls = extension("transport_sockets.tls.v3.UpstreamTlsContext", common_tls_context=context)
         return {
             "name": "service",
+            **({"transport_socket": tls} if self.site.option == "backend-tls" else {}),
             "load_assignment": {"cluster_name": "service", "endpoints": [{"lb_endpoints": endpoints}]},
             "circuit_breakers": {"thresholds": [{"max_connections": MAX_CONNECTIONS}]},
             "typed_extension_protocol_options": {

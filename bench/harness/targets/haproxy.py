@@ -3,18 +3,31 @@
 import socket
 from typing import ClassVar
 
+from .. import certificates, credentials
 from ..certificates import Certificate
 from ..system import OPEN_FILES, BenchError
-from ..target import MAX_CONNECTIONS, Arguments, Feature, Target
+from ..target import MAX_CONNECTIONS, OPENSSL_DEFAULTS, Arguments, Feature, Target
+
+COMMON_FEATURES: tuple[Feature, ...] = (
+    "passthrough",
+    "rotation",
+    "routes",
+    "basic-auth",
+    "jwt",
+    "backend-tls",
+    "client-certificate",
+)
 
 
 class HAProxy(Target):
-    features: ClassVar[tuple[Feature, ...]] = ("mlkem", "http3", "passthrough", "rotation", "routes")
+    features: ClassVar[tuple[Feature, ...]] = ("mlkem", "http3", *COMMON_FEATURES)
     version_argument = "-vv"
 
     def configure(self) -> Arguments:
         passthrough = self.site.backend == "tls"
         protocol = "proto h2" if self.site.backend == "grpc" else ""
+        if self.site.option == "backend-tls":
+            protocol = f"ssl verify required ca-file {certificates.root()} verifyhost {certificates.identity().host}"
         servers = "\n  ".join(f"server s{index} {address} {protocol}" for index, address in enumerate(self.endpoints))
         config = f"""
 global
@@ -29,6 +42,8 @@ defaults
   timeout connect 5s
   timeout client 5m
   timeout server 5m
+userlist users
+  user {credentials.USER} password '{credentials.PASSWORD_HASH}'
 frontend gateway
   {self.passthrough() if passthrough else self.termination()}
 backend service
@@ -38,15 +53,36 @@ backend service
 """
         return ["-db", "-f", self.write("haproxy.cfg", config)]
 
+    def environment(self) -> dict[str, str]:
+        return OPENSSL_DEFAULTS
+
     def termination(self) -> str:
+        verify = f"verify required ca-file {certificates.root()}" if self.site.option == "client-certificate" else ""
         crt_list = self.write("crt-list", "".join(f"{c.chain_and_key} {c.host}\n" for c in self.certificates))
         return f"""
-  bind {self.address} ssl crt-list {crt_list} alpn h2,http/1.1
+  bind {self.address} ssl crt-list {crt_list} alpn h2,http/1.1 {verify}
   {f"bind quic4@{self.address} ssl crt-list {crt_list} alpn h3" if self.site.http3 else ""}
   {"log global" if self.site.access_log else ""}
   {"option httplog" if self.site.access_log else ""}
   {self.routing() if self.changing_hosts else ""}
+  {self.option()}
   default_backend service"""
+
+    def option(self) -> str:
+        match self.site.option:
+            case "basic-auth":
+                return "http-request auth unless { http_auth(users) }"
+            case "jwt":
+                key = self.write("issuer.pem", credentials.public_key())
+                deny = "http-request deny deny_status 401 unless"
+                return f"""
+  http-request set-var(txn.now) date
+  {deny} {{ http_auth_bearer,jwt_verify(ES256,"{key}") -m int 1 }}
+  {deny} {{ http_auth_bearer,jwt_payload_query('$.iss') -m str {credentials.ISSUER} }}
+  {deny} {{ http_auth_bearer,jwt_payload_query('$.aud[0]') -m str {credentials.AUDIENCE} }}
+  {deny} {{ http_auth_bearer,jwt_payload_query('$.exp','int'),sub(txn.now) -m int gt 0 }}"""
+            case _:
+                return ""
 
     def routing(self) -> str:
         """A map has the path that each host serves, or "/" for all paths."""
@@ -82,4 +118,4 @@ backend service
 class HAProxy2(HAProxy):
     """HAProxy 2.6 of Debian 12, whose OpenSSL has neither ML-KEM nor QUIC."""
 
-    features = ("passthrough", "rotation", "routes")
+    features = COMMON_FEATURES

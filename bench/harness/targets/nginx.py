@@ -3,16 +3,27 @@
 import os
 import signal
 
+from .. import certificates, credentials
 from ..certificates import Certificate
 from ..system import SCRATCH
-from ..target import MAX_CONNECTIONS, POOL_SIZE, Arguments, Target
+from ..target import MAX_CONNECTIONS, OPENSSL_DEFAULTS, POOL_SIZE, Arguments, Target
 
 STREAM_MODULE = SCRATCH / "testing/usr/lib/nginx/modules/ngx_stream_module.so"
 UNLIMITED = 1_000_000_000
 
 
 class Nginx(Target):
-    features = ("mlkem", "http3", "passthrough", "rotation")
+    features = (
+        "mlkem",
+        "http3",
+        "passthrough",
+        "rotation",
+        "basic-auth",
+        "external-auth",
+        "backend-tls",
+        "client-certificate",
+        "gzip",
+    )
     version_argument = "-V"
 
     def configure(self) -> Arguments:
@@ -28,6 +39,9 @@ events {{ worker_connections {MAX_CONNECTIONS}; }}
 {self.stream(servers) if passthrough else self.http(servers)}
 """
         return ["-e", "stderr", "-c", self.write("nginx.conf", config)]
+
+    def environment(self) -> dict[str, str]:
+        return OPENSSL_DEFAULTS
 
     def stream(self, servers: str) -> str:
         return f"""
@@ -65,6 +79,7 @@ http {{
 }}"""
 
     def server(self, certificate: Certificate) -> str:
+        scheme = "https" if self.site.option == "backend-tls" else "http"
         options = "reuseport" if certificate is self.certificates[0] else ""
         return f"""
   server {{
@@ -73,8 +88,27 @@ http {{
     server_name {certificate.host};
     ssl_certificate {certificate.chain};
     ssl_certificate_key {certificate.key};
-    location / {{ {"grpc_pass grpc" if self.site.backend == "grpc" else "proxy_pass http"}://service; }}
+    location / {{ {"grpc_pass grpc" if self.site.backend == "grpc" else f"proxy_pass {scheme}"}://service; }}
+    {self.option()}
   }}"""
+
+    def option(self) -> str:
+        match self.site.option:
+            case "basic-auth":
+                users = self.write("users", f"{credentials.USER}:{credentials.PASSWORD_HASH}\n")
+                return f"auth_basic bench; auth_basic_user_file {users};"
+            case "external-auth":
+                return "auth_request /auth; location = /auth { internal; proxy_pass_request_body off; proxy_pass http://service; }"
+            case "backend-tls":
+                return (
+                    f"proxy_ssl_verify on; proxy_ssl_name $host; proxy_ssl_trusted_certificate {certificates.root()};"
+                )
+            case "client-certificate":
+                return f"ssl_verify_client on; ssl_client_certificate {certificates.root()};"
+            case "gzip":
+                return "gzip on; gzip_types application/json; gzip_comp_level 4;"
+            case _:
+                return ""
 
     def rotate(self, certificate: Certificate) -> None:
         self.certificates[0] = certificate

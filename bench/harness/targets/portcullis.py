@@ -3,10 +3,12 @@
 import json
 from base64 import b64encode
 from pathlib import Path
+from typing import get_args
 
+from .. import certificates, credentials
 from ..certificates import Certificate
-from ..objects import Json
-from ..target import MAX_CONNECTIONS, Arguments, Target
+from ..objects import Json, in_namespace, secret
+from ..target import MAX_CONNECTIONS, Arguments, Option, Target
 
 ANNOTATIONS = {
     "http": {},
@@ -16,10 +18,12 @@ ANNOTATIONS = {
 
 
 class Portcullis(Target):
-    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes")
+    features = ("mlkem", "http3", "grpc-web", "passthrough", "rotation", "routes", *get_args(Option))
 
     def configure(self) -> Arguments:
         self.write_service()
+        if self.site.option:
+            self.write_option_secret()
         for certificate in self.certificates:
             self.write_secret(certificate)
             self.write_ingress(certificate.host, "/")
@@ -44,7 +48,38 @@ class Portcullis(Target):
         }
         if self.site.http3:
             settings["use-http3"] = True
+        if self.site.option == "gzip":
+            settings |= {"use-gzip": True, "gzip-level": 3}
+        if self.site.option == "brotli":
+            settings |= {"enable-brotli": True, "brotli-level": 5}
         return settings
+
+    def option_annotations(self) -> dict[str, str]:
+        match self.site.option:
+            case "basic-auth":
+                return {"auth-secret": "option"}
+            case "jwt":
+                return {
+                    "jwt-issuer": credentials.ISSUER,
+                    "jwt-audiences": credentials.AUDIENCE,
+                    "jwt-jwks-secret": "option",
+                }
+            case "external-auth":
+                return {"auth-url": f"http://{self.endpoints[0]}/auth"}
+            case "backend-tls":
+                return {"backend-protocol": "HTTPS", "proxy-ssl-secret": "bench/option", "proxy-ssl-verify": "on"}
+            case "client-certificate":
+                return {"auth-tls-secret": "bench/option"}
+            case _:
+                return {}
+
+    def write_option_secret(self) -> None:
+        data = {
+            "auth": f"{credentials.USER}:{credentials.PASSWORD_HASH}",
+            "jwks": credentials.key_set(),
+            "ca.crt": certificates.root().read_text(),
+        }
+        self.write("manifests/option.yaml", json.dumps(in_namespace("bench", secret("option", data))))
 
     def write_settings(self, settings: Json) -> Path:
         return self.write("settings/settings.json", json.dumps(settings))
@@ -89,7 +124,8 @@ data:
         self.write(f"manifests/{certificate.host}.secret.yaml", manifest)
 
     def write_ingress(self, host: str, path: str) -> None:
-        annotations = ANNOTATIONS[self.site.backend]
+        options = {f"portcullis.dev/{name}": value for name, value in self.option_annotations().items()}
+        annotations = ANNOTATIONS[self.site.backend] | options
         manifest = f"""
 apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -4,7 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
+};
 
 #[derive(serde::Deserialize)]
 pub struct Options {
@@ -20,14 +24,15 @@ pub fn hostname(index: usize) -> String {
 }
 
 /// Writes `HOST.crt` (the chain), `HOST.key` and `HOST.pem` (both) for each host, and the same
-/// files in `renewals/N` for each renewal.
+/// files in `renewals/N` for each renewal. `root.crt` verifies them all.
 pub fn generate(options: &Options) -> Result<()> {
     let algorithm = if options.rsa {
         &rcgen::PKCS_RSA_SHA256
     } else {
         &rcgen::PKCS_ECDSA_P256_SHA256
     };
-    let root = Issuer::new(authority("Bench Root"), KeyPair::generate_for(algorithm)?);
+    let root =
+        CertifiedIssuer::self_signed(authority("Bench Root"), KeyPair::generate_for(algorithm)?)?;
     let (params, key) = (
         authority("Bench Intermediate"),
         KeyPair::generate_for(algorithm)?,
@@ -53,7 +58,7 @@ pub fn generate(options: &Options) -> Result<()> {
             fs::write(folder.join(format!("{host}.{extension}")), text)?;
         }
     }
-    Ok(())
+    Ok(fs::write(options.folder.join("root.crt"), root.pem())?)
 }
 
 fn authority(name: &str) -> CertificateParams {
@@ -68,7 +73,7 @@ fn leaf(host: &str) -> Result<CertificateParams> {
     let mut params = CertificateParams::new([host.to_owned()])?;
     params.distinguished_name.push(DnType::CommonName, host);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
+    params.extended_key_usages = vec![ServerAuth, ClientAuth];
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }

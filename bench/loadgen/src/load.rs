@@ -6,10 +6,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::task::{JoinSet, coop};
@@ -19,11 +20,12 @@ use crate::certificates::hostname;
 use crate::client::Client;
 use crate::client::grpc::Grpc;
 use crate::client::grpc_web::GrpcWeb;
-use crate::client::http1::{Handshakes, KeepAlive, Request};
+use crate::client::http1::{Handshakes, KeepAlive, NewTokens, Request};
 use crate::client::http2::Http2;
 use crate::client::http3::Http3;
 use crate::client::tls::{Connector, KeyExchange};
 use crate::client::websocket::WebSocket;
+use crate::credentials::{Issuer, PASSWORD, WRONG_PASSWORD};
 use crate::schedule::Schedule;
 use crate::tally::Tally;
 
@@ -34,6 +36,8 @@ const GRPC_METHOD: &str = "/bench.Echo/Echo";
 #[serde(deny_unknown_fields)]
 pub struct Options {
     port: u16,
+    /// The client certificate and its key, which also signs tokens.
+    identity: PathBuf,
     operation: Operation,
     key_exchange: KeyExchange,
     connections: usize,
@@ -66,6 +70,12 @@ enum Operation {
     #[serde(rename = "grpc-web")]
     GrpcWeb,
     Http3,
+    Password,
+    Token,
+    #[serde(rename = "new-tokens")]
+    NewTokens,
+    Gzip,
+    Brotli,
 }
 
 pub async fn run(options: Options) -> Result<()> {
@@ -79,6 +89,16 @@ pub async fn run(options: Options) -> Result<()> {
     };
     let http1 = |request| Ok(vec![KeepAlive::new(buffered("http/1.1")?, request)]);
     let any_host = || hostname(fastrand::usize(..options.hosts));
+    let expect_refusal = async |wrong: &str| {
+        let mut client = KeepAlive::new(connector("http/1.1")?, Request::authorized(host, wrong));
+        let result = timeout(TIMEOUT, client.exchange()).await?;
+        ensure!(
+            result.is_err_and(|error| error.to_string() == "status 401"),
+            "wrong credentials do not get 401"
+        );
+        Ok(())
+    };
+    let issuer = || Issuer::load(&options.identity);
     match options.operation {
         Operation::BrowserHttp1 => {
             drive(&options, async || http1(Request::of_browser(&any_host()))).await
@@ -96,7 +116,7 @@ pub async fn run(options: Options) -> Result<()> {
             let resume = options.key_exchange == KeyExchange::Resumed;
             drive(&options, async || {
                 Ok(vec![Handshakes::new(
-                    connector("http/1.1")?,
+                    connector("http/1.1")?.with_certificate(&options.identity)?,
                     options.hosts,
                     resume,
                 )])
@@ -106,6 +126,29 @@ pub async fn run(options: Options) -> Result<()> {
         Operation::Http1 => drive(&options, async || http1(Request::small(host))).await,
         Operation::Download => drive(&options, async || http1(Request::download(host))).await,
         Operation::Upload => drive(&options, async || http1(Request::upload(host))).await,
+        Operation::Password => {
+            expect_refusal(WRONG_PASSWORD).await?;
+            drive(&options, async || {
+                http1(Request::authorized(host, PASSWORD))
+            })
+            .await
+        }
+        Operation::Token => {
+            expect_refusal(&Issuer::forger()?.token()?).await?;
+            drive(&options, async || {
+                http1(Request::authorized(host, &issuer()?.token()?))
+            })
+            .await
+        }
+        Operation::NewTokens => {
+            drive(&options, async || {
+                let client = KeepAlive::new(buffered("http/1.1")?, Request::small(host));
+                Ok(vec![NewTokens(client, issuer()?)])
+            })
+            .await
+        }
+        Operation::Gzip => drive(&options, async || http1(Request::compressed(host, "gzip"))).await,
+        Operation::Brotli => drive(&options, async || http1(Request::compressed(host, "br"))).await,
         Operation::WebSocket => {
             drive(&options, async || {
                 Ok(vec![
@@ -241,7 +284,10 @@ impl Window {
                 return Ok(client);
             }
             match client.exchange().await {
-                Ok(()) => self.tally.borrow_mut().succeed(start.elapsed()),
+                Ok(()) => self
+                    .tally
+                    .borrow_mut()
+                    .succeed(start.elapsed(), client.quantity()),
                 Err(error) => {
                     self.tally.borrow_mut().fail(&error.to_string());
                     // A broken connection fails without yielding.

@@ -4,6 +4,7 @@ mod backend;
 mod browser;
 mod certificates;
 mod client;
+mod credentials;
 mod head;
 mod load;
 mod payload;

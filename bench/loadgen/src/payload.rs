@@ -10,6 +10,27 @@ type Payload = LazyLock<Vec<u8>>;
 pub static SMALL: Payload = LazyLock::new(|| text(1 << 10).collect());
 pub static LARGE: Payload = LazyLock::new(|| text(1 << 20).collect());
 
+/// An API response of about 30 KB for compression: JSON with identifiers, numbers and English text.
+pub static DOCUMENT: Payload = LazyLock::new(|| {
+    let words: Vec<_> = include_str!("../../../LICENSE")
+        .split_whitespace()
+        .collect();
+    let mut random = fastrand::Rng::with_seed(1);
+    let comment = |index: usize| {
+        let start = random.usize(..words.len() - 60);
+        serde_json::json!({
+            "id": format!("{:032x}", random.u128(..)),
+            "url": format!("https://app.example.com/api/v2/reviews/{}/comments/{index}", random.u16(..)),
+            "author": { "id": random.u32(..100_000), "login": random.choice(&words), "verified": random.bool() },
+            "created_at": format!("2026-12-{:02}T{:02}:{:02}:00Z", random.u8(1..29), random.u8(..24), random.u8(..60)),
+            "text": words[start..][..random.usize(5..60)].join(" "),
+        })
+    };
+    serde_json::Value::from_iter((0..68).map(comment))
+        .to_string()
+        .into()
+});
+
 /// An uncompressed message of 1 KiB with its length prefix.
 pub static GRPC_MESSAGE: Payload =
     LazyLock::new(|| [0, 0, 0, 4, 0].into_iter().chain(text(1 << 10)).collect());

@@ -6,11 +6,13 @@ use std::time::Duration;
 #[derive(Default)]
 pub struct Tally {
     latencies: Vec<Duration>,
+    quantity: usize,
     failures: BTreeMap<String, u64>,
 }
 
 impl Tally {
-    pub fn succeed(&mut self, latency: Duration) {
+    pub fn succeed(&mut self, latency: Duration, quantity: usize) {
+        self.quantity += quantity;
         self.latencies.push(latency);
     }
 
@@ -26,6 +28,7 @@ impl Tally {
         };
         serde_json::json!({
             "operations": self.latencies.len(),
+            "quantity": self.quantity,
             "latency": { "p50": micros(500), "p99": micros(990), "p99.9": micros(999) },
             "failures": self.failures,
         })

@@ -4,13 +4,15 @@ use std::pin::Pin;
 use std::task::{self, Waker};
 
 use anyhow::{Result, ensure};
-use rustls::HandshakeKind;
+use rustls::{HandshakeKind, ProtocolVersion};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt};
 
 use super::Client;
+use super::compressed::Compressed;
 use super::tls::{Connector, Stream};
 use crate::certificates::hostname;
-use crate::payload::{Expected, LARGE, SMALL};
+use crate::credentials::Issuer;
+use crate::payload::{DOCUMENT, Expected, LARGE, SMALL};
 use crate::{browser, head};
 
 const AGENT: &str = "User-Agent: loadgen\r\n";
@@ -20,6 +22,7 @@ pub struct Request {
     bytes: Vec<u8>,
     response_body: &'static [u8],
     response_head: Vec<u8>,
+    compressed: Option<Compressed>,
 }
 
 impl Request {
@@ -35,6 +38,19 @@ impl Request {
             .map(|(name, value)| format!("{name}: {value}\r\n"))
             .collect();
         Self::new(&format!("GET {}", browser::TARGET), host, &fields, &SMALL)
+    }
+
+    pub fn authorized(host: &str, credentials: &str) -> Self {
+        let fields = format!("{AGENT}Authorization: {credentials}\r\n");
+        Self::new("GET /small", host, &fields, &SMALL)
+    }
+
+    pub fn compressed(host: &str, coding: &'static str) -> Self {
+        let fields = format!("{AGENT}Accept-Encoding: {coding}\r\n");
+        Self {
+            compressed: Some(Compressed::new(coding)),
+            ..Self::new("GET /document", host, &fields, &DOCUMENT)
+        }
     }
 
     pub fn download(host: &str) -> Self {
@@ -59,6 +75,7 @@ impl Request {
             bytes,
             response_body,
             response_head: Vec::new(),
+            compressed: None,
         }
     }
 
@@ -75,6 +92,11 @@ impl Request {
             "status {}",
             response.code.unwrap_or_default()
         );
+        if let Some(compressed) = &mut self.compressed {
+            compressed.read(response.headers, stream).await?;
+            return Ok(!head::closes(response.headers));
+        }
+
         let length =
             head::field(response.headers, "content-length").and_then(|value| value.parse().ok());
         ensure!(
@@ -120,6 +142,24 @@ impl Client for KeepAlive {
         self.stream = self.request.send(&mut stream).await?.then_some(stream);
         Ok(())
     }
+
+    fn quantity(&self) -> usize {
+        self.request
+            .compressed
+            .as_ref()
+            .map_or(0, |body| body.verified.len())
+    }
+}
+
+/// Sends a new token with each request.
+pub struct NewTokens(pub KeepAlive, pub Issuer);
+
+impl Client for NewTokens {
+    async fn exchange(&mut self) -> Result<()> {
+        let Self(client, issuer) = self;
+        client.request = Request::authorized(&client.request.host, &issuer.token()?);
+        client.exchange().await
+    }
 }
 
 pub struct Handshakes {
@@ -127,6 +167,7 @@ pub struct Handshakes {
     hosts: usize,
     resume: bool,
     expected: HandshakeKind,
+    retried: bool,
 }
 
 impl Handshakes {
@@ -136,6 +177,7 @@ impl Handshakes {
             hosts,
             resume,
             expected: HandshakeKind::Full,
+            retried: false,
         }
     }
 }
@@ -158,8 +200,14 @@ impl Client for Handshakes {
             stream.fill_buf().await.unwrap_or_default().is_empty(),
             "data after the response"
         );
+        let tls = stream.get_ref().1;
         ensure!(
-            stream.get_ref().1.handshake_kind() == Some(self.expected),
+            tls.protocol_version() == Some(ProtocolVersion::TLSv1_3),
+            "not TLS 1.3"
+        );
+        self.retried = tls.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest);
+        ensure!(
+            tls.handshake_kind() == Some(self.expected) || self.retried && !self.resume,
             "handshake not {:?}",
             self.expected
         );
@@ -167,5 +215,9 @@ impl Client for Handshakes {
             self.expected = HandshakeKind::Resumed;
         }
         Ok(())
+    }
+
+    fn quantity(&self) -> usize {
+        1 + usize::from(self.retried)
     }
 }

@@ -1,17 +1,24 @@
-//! TLS 1.3 with one group and one cipher suite, so that all servers do the same cryptography.
+//! TLS 1.3 with one group and one cipher suite, so that all servers do the same cryptography, or
+//! with the lists of a real client.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use tokio::io::BufReader;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
+
+use super::hello::{CHROME, Hello, JAVA, OPENSSL};
 
 pub type Stream = tokio_rustls::client::TlsStream<BufReader<TcpStream>>;
 
@@ -21,6 +28,20 @@ pub enum KeyExchange {
     X25519,
     Mlkem,
     Resumed,
+    Chrome,
+    OpenSsl,
+    Java,
+}
+
+impl KeyExchange {
+    fn hello(self) -> Option<&'static Hello> {
+        match self {
+            Self::X25519 | Self::Mlkem | Self::Resumed => None,
+            Self::Chrome => Some(&CHROME),
+            Self::OpenSsl => Some(&OPENSSL),
+            Self::Java => Some(&JAVA),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -37,20 +58,32 @@ impl Connector {
         let mut provider = aws_lc_rs::default_provider();
         provider.kx_groups = match exchange {
             KeyExchange::Mlkem => vec![kx_group::X25519MLKEM768],
-            KeyExchange::X25519 | KeyExchange::Resumed => vec![kx_group::X25519],
+            _ => vec![kx_group::X25519],
         };
         provider.cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];
-        let verifier = AnyCertificate(
+        let mut verifier = AnyCertificate(
             provider
                 .signature_verification_algorithms
                 .supported_schemes(),
         );
+        let mut versions = vec![&TLS13];
+        if let Some(hello) = exchange.hello() {
+            provider.kx_groups = hello.groups();
+            provider.cipher_suites = hello.suites();
+            verifier.0 = hello.signatures();
+            versions.push(&TLS12);
+        }
+
         let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_protocol_versions(&[&rustls::version::TLS13])?
+            .with_protocol_versions(&versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
         config.alpn_protocols = vec![alpn.into()];
+        if let Some(hello) = exchange.hello() {
+            config.kx_selector = hello;
+            config.cert_decompressors = hello.decompressors.to_vec();
+        }
         if exchange != KeyExchange::Resumed {
             config.resumption = Resumption::disabled();
         }
@@ -60,6 +93,16 @@ impl Connector {
             read_buffer: 1,
             config: Arc::new(config),
         })
+    }
+
+    /// Presents the chain and key in `pem` if the server requests a certificate.
+    pub fn with_certificate(mut self, pem: &Path) -> Result<Self> {
+        let chain = CertificateDer::pem_file_iter(pem)?.collect::<Result<_, _>>()?;
+        let key = PrivateKeyDer::from_pem_file(pem)?;
+        let identity = CertifiedKey::from_der(chain, key, self.config.crypto_provider())?;
+        Arc::make_mut(&mut self.config).client_auth_cert_resolver =
+            Arc::new(SingleCertAndKey::from(identity));
+        Ok(self)
     }
 
     pub async fn connect(&self, host: &str) -> Result<Stream> {
