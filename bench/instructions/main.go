@@ -3,9 +3,14 @@
 //
 // Instruction counts do not depend on the load of the machine, so they show changes of 1 % that times cannot. One
 // worker runs under callgrind; client and backend are part of this program.
+//
+// Go orders the groups of a ClientHello itself. This setting puts X25519 before P-384, as Chrome and OpenSSL do.
+//
+//go:debug tlsdemote256ecc=0
 package main
 
 import (
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"math"
@@ -21,6 +26,8 @@ const (
 	// Client and backend speak HTTP/2, as for gRPC.
 	limitHTTP2Backend = 28_800
 	limitHandshake    = 1_128_000
+	// Chrome gets X25519MLKEM768.
+	limitHandshakeChrome = 1_435_000
 	// A browser's request, without and with the default access log. The thread that writes the log is not counted.
 	limitBrowserHTTP1       = 47_100
 	limitBrowserHTTP1Logged = 49_300
@@ -55,9 +62,14 @@ type (
 	connector func(*gateway) (traffic, error)
 )
 
-func handshakes(g *gateway) (traffic, error)    { return g.handshakes, nil }
 func http3Requests(g *gateway) (traffic, error) { return newHTTP3(g).requests, nil }
 func http3Streams(g *gateway) (traffic, error)  { return (&quicStreams{gateway: g}).requests, nil }
+
+func handshakes(groups []tls.CurveID) connector {
+	return func(g *gateway) (traffic, error) {
+		return func(count int) error { return g.handshakes(groups, count) }, nil
+	}
+}
 
 // requestsWith uses HTTP/1.1 and adds the lines in `fields`.
 func requestsWith(host, fields string) connector {
@@ -129,7 +141,9 @@ func measure() (bool, error) {
 		{logged, "browser, HTTP/1.1, access log", limitBrowserHTTP1Logged, 500, browserHTTP1},
 		{plain, "browser, HTTP/2, no log", limitBrowserHTTP2, 1000, browserHTTP2},
 		{logged, "browser, HTTP/2, access log", limitBrowserHTTP2Logged, 1000, browserHTTP2},
-		{plain, "full handshake and GET", limitHandshake, 40, handshakes},
+		{plain, "full handshake and GET", limitHandshake, 40, handshakes(onlyX25519)},
+		{plain, "handshake, groups of OpenSSL", limitHandshake, 40, handshakes(ofOpenSSL)},
+		{plain, "handshake, groups of Chrome", limitHandshakeChrome, 40, handshakes(ofChrome)},
 		{quic, "HTTP/3 request, 1 stream", limitHTTP3, 500, http3Requests},
 		{quic, "HTTP/3 request, 10 streams", limitHTTP3Streams, 1000, http3Streams},
 	}

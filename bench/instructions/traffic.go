@@ -64,21 +64,37 @@ func answerHTTP1(connection net.Conn) {
 	}
 }
 
-// connect performs a full handshake with X25519: larger groups cost the gateway a multiple of it.
+// Lists of groups. Go sends a key share for the first one, and with ML-KEM also for X25519, as these clients do.
+var (
+	onlyX25519 = []tls.CurveID{tls.X25519}
+	ofChrome   = []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256, tls.CurveP384}
+	// OpenSSL 3.0 also lists X448 and finite-field groups, which Go lacks.
+	ofOpenSSL = []tls.CurveID{tls.X25519, tls.CurveP256, tls.CurveP384, tls.CurveP521}
+)
+
 func (g *gateway) connect(host, protocol string) (*tls.Conn, error) {
+	return g.connectWith(onlyX25519, host, protocol)
+}
+
+// connectWith performs a full handshake, which must use the first of `groups` and take one round trip.
+func (g *gateway) connectWith(groups []tls.CurveID, host, protocol string) (*tls.Conn, error) {
 	connection, err := tls.Dial("tcp", g.address, &tls.Config{
 		RootCAs: g.roots, ServerName: host, NextProtos: []string{protocol},
-		MinVersion: tls.VersionTLS13, CurvePreferences: []tls.CurveID{tls.X25519},
+		MinVersion: tls.VersionTLS13, CurvePreferences: groups,
 	})
 	if err != nil {
 		return nil, err
 	}
+	if state := connection.ConnectionState(); state.CurveID != groups[0] || state.HelloRetryRequest {
+		connection.Close()
+		return nil, fmt.Errorf("expected %v without a HelloRetryRequest, but the gateway chose %v", groups[0], state.CurveID)
+	}
 	return connection, connection.SetDeadline(time.Now().Add(timeout))
 }
 
-func (g *gateway) handshakes(count int) error {
+func (g *gateway) handshakes(groups []tls.CurveID, count int) error {
 	for range count {
-		connection, err := g.connect(host, "http/1.1")
+		connection, err := g.connectWith(groups, host, "http/1.1")
 		if err != nil {
 			return err
 		}
