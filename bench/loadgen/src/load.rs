@@ -113,12 +113,11 @@ pub async fn run(options: Options) -> Result<()> {
             .await
         }
         Operation::Handshake => {
-            let resume = options.key_exchange == KeyExchange::Resumed;
             drive(&options, async || {
                 Ok(vec![Handshakes::new(
                     connector("http/1.1")?.with_certificate(&options.identity)?,
                     options.hosts,
-                    resume,
+                    options.key_exchange,
                 )])
             })
             .await

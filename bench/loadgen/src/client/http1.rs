@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt};
 
 use super::Client;
 use super::compressed::Compressed;
-use super::tls::{Connector, Stream};
+use super::tls::{Connector, KeyExchange, Stream};
 use crate::certificates::hostname;
 use crate::credentials::Issuer;
 use crate::payload::{DOCUMENT, Expected, LARGE, SMALL};
@@ -165,17 +165,17 @@ impl Client for NewTokens {
 pub struct Handshakes {
     connector: Connector,
     hosts: usize,
-    resume: bool,
+    exchange: KeyExchange,
     expected: HandshakeKind,
     retried: bool,
 }
 
 impl Handshakes {
-    pub fn new(connector: Connector, hosts: usize, resume: bool) -> Self {
+    pub fn new(connector: Connector, hosts: usize, exchange: KeyExchange) -> Self {
         Self {
             connector,
             hosts,
-            resume,
+            exchange,
             expected: HandshakeKind::Full,
             retried: false,
         }
@@ -207,11 +207,12 @@ impl Client for Handshakes {
         );
         self.retried = tls.handshake_kind() == Some(HandshakeKind::FullWithHelloRetryRequest);
         ensure!(
-            tls.handshake_kind() == Some(self.expected) || self.retried && !self.resume,
+            tls.handshake_kind() == Some(self.expected)
+                || self.retried && self.exchange.hello().is_some(),
             "handshake not {:?}",
             self.expected
         );
-        if self.resume {
+        if self.exchange == KeyExchange::Resumed {
             self.expected = HandshakeKind::Resumed;
         }
         Ok(())

@@ -34,7 +34,7 @@ pub enum KeyExchange {
 }
 
 impl KeyExchange {
-    fn hello(self) -> Option<&'static Hello> {
+    pub fn hello(self) -> Option<&'static Hello> {
         match self {
             Self::X25519 | Self::Mlkem | Self::Resumed => None,
             Self::Chrome => Some(&CHROME),
