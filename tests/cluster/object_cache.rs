@@ -157,7 +157,7 @@ fn starts_from_the_cache_without_an_api_server() {
         match status["last_restart_error"].to_string() {
             error
                 if error.contains("waiting for the first list of")
-                    && error.contains("secrets (") =>
+                    && error.contains(" resources (") =>
             {
                 Ok(())
             }

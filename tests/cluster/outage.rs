@@ -170,7 +170,7 @@ fn waits_for_the_api_server_at_the_start() {
     let gateway = Gateway::start_only(&plane.kubeconfig(), &[]);
     eventually("the reason for waiting is not reported", || {
         match gateway.admin("/readyz")? {
-            answer if answer.status == 503 && answer.body.contains("secrets (") => Ok(()),
+            answer if answer.status == 503 && answer.body.contains(" resources (") => Ok(()),
             answer => Err(format!("{answer:?}")),
         }
     });

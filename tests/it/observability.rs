@@ -8,6 +8,8 @@ mod host_states;
 pub mod log;
 pub mod metrics;
 pub mod monitoring;
+mod quiet_hosts;
 pub mod served;
 pub mod traces;
+mod unreachable_api;
 pub mod verdicts;

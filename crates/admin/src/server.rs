@@ -53,11 +53,17 @@ pub(super) const API: [(&str, Render); 16] = [
     ("/api/v1/overview", |state, _, now| {
         Ok(overview::overview(state, now))
     }),
-    ("/api/v1/verdicts", verdicts::verdicts),
-    ("/api/v1/host", host::host),
+    ("/api/v1/verdicts", |state, query, now| {
+        verdicts::verdicts(started(state)?, query, now)
+    }),
+    ("/api/v1/host", |state, query, now| {
+        host::host(started(state)?, query, now)
+    }),
     ("/api/v1/ports", ports::ports),
     ("/api/v1/problems", problems::problems),
-    ("/api/v1/explain", explain::explain),
+    ("/api/v1/explain", |state, query, now| {
+        explain::explain(started(state)?, query, now)
+    }),
     ("/api/v1/issuance", api::issuance::issuance),
     ("/api/v1/changes", changes::changes),
     ("/api/v1/expiry", expiry::expiry),
@@ -71,7 +77,7 @@ pub(super) const API: [(&str, Render); 16] = [
         Ok(api::certificates(state, query.get("secret"), now))
     }),
     ("/api/v1/hosts", |state, query, _| {
-        Ok(routes::hosts(state, query))
+        Ok(routes::hosts(started(state)?, query))
     }),
     ("/api/v1/policies", |state, _, _| Ok(api::policies(state))),
     ("/api/v1/grants", |state, _, _| Ok(api::grants(state))),
@@ -79,6 +85,19 @@ pub(super) const API: [(&str, Render); 16] = [
         Ok(api::diagnostics(state))
     }),
 ];
+
+/// Rejects a question about hosts until the first configuration is served, because an empty answer
+/// would say that there are none.
+fn started(state: &AdminState) -> Result<&AdminState, ApiRejection> {
+    if state.monitor.configuration().is_served {
+        return Ok(state);
+    }
+    let why = state.view().unready().unwrap_or_default();
+    Err(ApiRejection {
+        status: StatusCode::SERVICE_UNAVAILABLE,
+        message: format!("the gateway is starting: {why}"),
+    })
+}
 
 /// Serves the admin port on `listeners`. The returned future completes when they have drained. This
 /// must be called inside the runtime that polls the future.

@@ -3,7 +3,7 @@
 //! The app publishes a new [`View`] through a watch channel after each change. A view contains no
 //! secrets, because every client of the port can read it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use serde::Serialize;
 
 use super::monitor::inventory::CertificatePaths;
+use super::monitor::problem::plural;
 use super::rfc3339::Rfc3339Time;
 
 /// The state of the control loop at one time.
@@ -177,12 +178,18 @@ impl View {
             return self.awaits_replicas.clone();
         }
 
-        let waiting: Vec<_> = self
-            .sources
-            .iter()
-            .filter(|source| !source.synced)
-            .map(describe)
-            .collect();
+        // One fault of the API server fails all watches, so each error is told once.
+        let mut by_error = BTreeMap::<_, Vec<_>>::new();
+        for source in self.sources.iter().filter(|source| !source.synced) {
+            by_error.entry(&source.last_error).or_default().push(source);
+        }
+        let mut waiting = Vec::new();
+        for (error, sources) in by_error.into_iter().rev() {
+            match error {
+                Some(error) => waiting.push(format!("{} ({error})", name_or_count(&sources))),
+                None => waiting.extend(sources.iter().map(|source| source.name.to_string())),
+            }
+        }
         Some(if waiting.is_empty() {
             "the first configuration is not applied yet".into()
         } else {
@@ -191,10 +198,11 @@ impl View {
     }
 }
 
-fn describe(source: &SourceStatus) -> String {
-    match &source.last_error {
-        Some(error) => format!("{} ({error})", source.name),
-        None => source.name.to_string(),
+/// Names the only one of `sources`, or counts them if there are several.
+pub(crate) fn name_or_count(sources: &[&SourceStatus]) -> String {
+    match sources {
+        [only] => only.name.to_string(),
+        all => plural(all.len(), "resource"),
     }
 }
 

@@ -72,6 +72,9 @@ pub enum AdminError {
     Answer { address: String, problem: String },
     #[error("another pod answers at {0}")]
     OtherPod(String),
+    /// The gateway has no configuration yet, and says why.
+    #[error("{0}")]
+    Starting(String),
     /// The gateway rejected an argument.
     #[error("{0}")]
     Usage(String),
@@ -278,7 +281,7 @@ impl AdminReply {
         String::from_utf8_lossy(&self.body)
             .chars()
             .filter(|c| !c.is_control())
-            .take(200)
+            .take(400)
             .collect()
     }
 
@@ -295,6 +298,11 @@ impl AdminReply {
             // error.
             StatusCode::BAD_REQUEST if self.body.starts_with(b"invalid ") => {
                 Err(AdminError::Usage(self.excerpt()))
+            }
+            StatusCode::SERVICE_UNAVAILABLE
+                if self.body.starts_with(b"the gateway is starting") =>
+            {
+                Err(AdminError::Starting(self.excerpt()))
             }
             status => Err(unexpected(format!("{status}: {}", self.excerpt()))),
         }

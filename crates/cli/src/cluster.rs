@@ -186,11 +186,12 @@ impl ClusterClient {
         let why = match reply {
             Ok(Some(reply)) => match reply.json("") {
                 Ok(answer) => return Ok(Ok(answer)),
-                // A malformed response affects only this replica. Any other error means that the
-                // request itself is invalid.
+                // A malformed response or a start affects only this replica. Any other error means
+                // that the request itself is invalid.
                 Err(AdminError::Answer { problem, .. }) => {
                     format!("unexpected response: {problem}")
                 }
+                Err(AdminError::Starting(why)) => why,
                 Err(usage) => bail!(usage),
             },
             // Each attempt reached a pod with another name, so its response would be attributed to

@@ -302,6 +302,10 @@ impl CheckTarget {
                     self.passed();
                 }
                 Err(error) => {
+                    self.health.set_check_status(match error {
+                        CheckError::Status(status) => Some(status),
+                        _ => None,
+                    });
                     failures += 1;
                     if failures >= FAILURES {
                         self.failed(&error);

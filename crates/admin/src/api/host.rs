@@ -74,12 +74,6 @@ struct ClientNetwork {
 pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
     let name = query.required("name")?;
     let observed = state.monitor.observe(now);
-    if !observed.survey.configuration.is_served {
-        return Err(ApiRejection {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            message: "the gateway is starting".into(),
-        });
-    }
     let verdict = find_host(&observed.survey, name)?;
 
     let host = &verdict.host.pattern;

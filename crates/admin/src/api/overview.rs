@@ -18,7 +18,7 @@ use crate::monitor::health_report::{HealthReport, HostVerdict};
 use crate::monitor::problem::{ServingState, plural};
 use crate::monitor::relays::RelayedPort;
 use crate::rfc3339::Rfc3339Time;
-use crate::view::View;
+use crate::view::{View, name_or_count};
 use crate::{AdminState, to_json};
 
 const CHANGES: usize = 8;
@@ -201,11 +201,12 @@ fn about_configuration(view: &View, survey: &HealthReport) -> Vec<SummaryClause>
 
     // A source delivers no changes while its objects come from the on-disk cache (`stale_since`),
     // or while reading it fails.
-    let stale = view
+    let stale: Vec<_> = view
         .sources
         .iter()
-        .find(|source| source.stale_since.is_some() || source.last_error.is_some());
-    if let Some(source) = stale
+        .filter(|source| source.stale_since.is_some() || source.last_error.is_some())
+        .collect();
+    if let Some(source) = stale.first()
         && let Some(refused) = &source.refused
     {
         let since = source.since.0.to_rfc3339().unwrap_or_default();
@@ -214,11 +215,9 @@ fn about_configuration(view: &View, survey: &HealthReport) -> Vec<SummaryClause>
             refused.place()
         );
         add("problems", &text);
-    } else if let Some(source) = stale {
-        add(
-            "gateway",
-            &format!("changes of {} do not arrive", source.name),
-        );
+    } else if !stale.is_empty() {
+        let names = name_or_count(&stale);
+        add("gateway", &format!("changes of {names} do not arrive"));
     }
     if view.settings.error.is_some() {
         add("gateway", "the new settings were rejected");

@@ -12,6 +12,7 @@ mod tests;
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use http::StatusCode;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Repair};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -20,6 +21,7 @@ use portcullis_proxy::exchange::providers::OutageCause;
 use portcullis_settings::{Settings, schema};
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_snapshot::backends::connect_history::ConnectFault;
+use portcullis_snapshot::backends::endpoint_health::HealthCheck;
 
 pub use self::mode::Mode;
 use super::configuration::Configuration;
@@ -200,6 +202,41 @@ impl<'a> Repairs<'a> {
             }
         };
         Instructions { text, ..general }
+    }
+
+    /// Returns instructions for an endpoint that fails `check`, with `status` if it responds. The
+    /// command leaves out the check's query, which may hold a token.
+    pub fn health_check(
+        endpoint: &Endpoint,
+        check: &HealthCheck,
+        status: Option<StatusCode>,
+    ) -> Instructions {
+        let (mut flags, authority) = match endpoint {
+            Endpoint::Unix(path) => (
+                format!(" --unix-socket {}", quote(path)),
+                "localhost".into(),
+            ),
+            _ => (String::new(), endpoint.to_string()),
+        };
+        if let Some(host) = &check.host {
+            flags += &format!(" --header {}", quote(&format!("Host: {host}")));
+        }
+        if check.tls {
+            flags += " --insecure";
+        }
+        let scheme = if check.tls { "https" } else { "http" };
+        let url = format!("{scheme}://{authority}{}", check.path.path());
+
+        let text = match status {
+            Some(_) => {
+                format!("Check the log of the backend at {endpoint}, or correct health-check-path")
+            }
+            None => format!("Start or restart the backend at {endpoint}, or correct its port"),
+        };
+        Instructions {
+            text: text + ". To check it",
+            code: format!("curl --verbose{flags} {}", quote(&url)),
+        }
     }
 
     pub fn api_server() -> Instructions {

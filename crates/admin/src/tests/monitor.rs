@@ -150,6 +150,18 @@ fn the_summary_names_the_cause_of_blocked_changes() {
 }
 
 #[test]
+fn the_summary_counts_several_failing_sources() {
+    let mut gateway = GatewayFixture::sample();
+    let mut source = gateway.view.sources[0].clone();
+    source.last_error = Some("refused".into());
+    gateway.view.sources = vec![source; 3];
+    assert_eq!(
+        get(&gateway.state().0, "overview", now())["sentence"][1]["text"],
+        "changes of 3 resources do not arrive"
+    );
+}
+
+#[test]
 fn a_gateway_that_is_not_ready_does_not_look_healthy() {
     let (mut gateway, _) = gateway();
     gateway.view.ready = false;

@@ -119,8 +119,13 @@ impl Probe {
             return;
         };
 
-        if !matches!(timeout(TIMEOUT, connect(endpoint)).await, Ok(Ok(()))) {
+        let outcome = timeout(TIMEOUT, connect(endpoint)).await;
+        if !matches!(outcome, Ok(Ok(true))) {
             health.connect_failed(ConnectPermit::WITHOUT_CHOICE, Moment::now(), clock::now());
+            // A server that closes a silent connection may still serve a request.
+            if !matches!(outcome, Ok(Ok(false))) {
+                health.postpone_trial(Moment::now());
+            }
             return;
         }
 
@@ -132,18 +137,19 @@ impl Probe {
     }
 }
 
-async fn connect(endpoint: &Endpoint) -> io::Result<()> {
+/// Connects, and returns whether the connection stays open.
+async fn connect(endpoint: &Endpoint) -> io::Result<bool> {
     if let Endpoint::Unix(path) = endpoint {
-        return expect_open(connect_unix(path).await?).await;
+        return Ok(stays_open(connect_unix(path).await?).await);
     }
     let connected = with_fallback(endpoint, TcpStream::connect).await;
-    expect_open(connected.ok_or(io::ErrorKind::NotFound)??).await
+    Ok(stays_open(connected.ok_or(io::ErrorKind::NotFound)??).await)
 }
 
-/// Succeeds if the server waits for the client, or speaks first.
-async fn expect_open(mut stream: impl AsyncRead + Unpin) -> io::Result<()> {
+/// Returns whether the server waits for the client, or speaks first.
+async fn stays_open(mut stream: impl AsyncRead + Unpin) -> bool {
     match timeout(MIN_OPEN, stream.read_u8()).await {
-        Ok(greeting) => greeting.map(drop),
-        Err(_still_open) => Ok(()),
+        Ok(greeting) => greeting.is_ok(),
+        Err(_still_open) => true,
     }
 }

@@ -1,15 +1,16 @@
 //! Health of endpoints, shared by all workers and health checks.
 //!
 //! After a failed connection, an endpoint is skipped for [`FIRST_PAUSE`], then twice as long each
-//! time, up to [`MAX_PAUSE`]. After each pause, a single request tries it. After a failed health
-//! check, it is skipped until a check succeeds. An endpoint that is
-//! [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are unhealthy, none is
-//! skipped.
+//! time, up to [`MAX_PAUSE`]. After each pause, a single request tries it, unless probes show that
+//! it would fail. After a failed health check, it is skipped until a check succeeds. An endpoint
+//! that is [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are unhealthy,
+//! none is skipped.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
+use http::StatusCode;
 use http::uri::PathAndQuery;
 use portcullis_base::backoff::Backoff;
 use portcullis_base::clock::Timestamp;
@@ -37,6 +38,8 @@ pub struct EndpointHealth {
     since: AtomicI64,
     /// When a connection last failed, in the same unit.
     last_failed: AtomicI64,
+    /// The status with which the last health check failed, or 0.
+    check_status: AtomicU16,
     pub ejection: Ejection,
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
@@ -253,6 +256,24 @@ impl EndpointHealth {
         is_new
     }
 
+    /// Postpones the next trial request, because a probe has shown that it would fail.
+    pub fn postpone_trial(&self, now: Moment) {
+        let bits = self.state.load(Ordering::Relaxed);
+        let mut state = HealthState::unpack(bits);
+        state.retry_at = state.retry_at.max(now.after(FIRST_PAUSE));
+        self.replace(bits, state.pack());
+    }
+
+    pub fn set_check_status(&self, status: Option<StatusCode>) {
+        let code = status.map_or(0, u16::from);
+        self.check_status.store(code, Ordering::Relaxed);
+    }
+
+    /// Returns the status with which the last health check failed, if it got a response.
+    pub fn check_status(&self) -> Option<StatusCode> {
+        StatusCode::from_u16(self.check_status.load(Ordering::Relaxed)).ok()
+    }
+
     /// Records a failed health check. Returns whether the endpoint was healthy.
     pub fn check_failed(&self, at: Timestamp) -> bool {
         let bits = self.state.fetch_or(HealthState::CHECK, Ordering::Relaxed);
@@ -274,7 +295,7 @@ impl EndpointHealth {
     }
 
     /// Returns whether the failure is known to persist. Without health checks, only failures that
-    /// clients have met recently count.
+    /// clients or probes have met recently count.
     pub fn is_failure_confirmed(&self, now: Moment) -> bool {
         let state = HealthState::unpack(self.state.load(Ordering::Relaxed));
         state.check_failed || state.failures > 0 && now <= state.retry_at.after(CONFIRMED_FOR)
@@ -403,6 +424,16 @@ mod tests {
             Timestamp::EPOCH
         ));
         assert!(health.is_usable(seconds(11)));
+    }
+
+    #[test]
+    fn a_failed_probe_postpones_the_trial() {
+        let health = EndpointHealth::default();
+        health.postpone_trial(seconds(0));
+        assert!(health.is_healthy());
+        health.connect_failed(ConnectPermit::HEALTHY, seconds(0), Timestamp::EPOCH);
+        health.postpone_trial(seconds(8));
+        assert!(!health.is_usable(seconds(17)) && health.is_usable(seconds(18)));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::{HostChecks, NO_RESPONSE};
 use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{ServingProblem, ServingState, date, plural, sentence};
 use crate::monitor::relays::PortTransport;
+use crate::monitor::repairs::Repairs;
 
 /// The maximum number of further ejected endpoints that a message names.
 const MAX_NAMED: usize = 20;
@@ -235,19 +236,22 @@ impl HostChecks<'_> {
         };
         let hint = how.map_or("", describe_connect_fault);
 
-        // Not every repair can be noticed without a client, so the age of the evidence matters.
-        let last_seen = match cluster.position(endpoint).and_then(|at| cluster.health(at)) {
-            Some(health) if failure.kind == FailureKind::Connect => {
-                format!(" Last failure: {}.", date(health.last_failed()))
+        let known = cluster.health(cluster.position(endpoint)?)?;
+        let (evidence, repair) = match (failure.kind, &cluster.check) {
+            (FailureKind::Check, Some(check)) => {
+                let (path, status) = (check.path.path(), known.check_status());
+                let evidence = match status {
+                    Some(status) => format!(" It responds to {path} with {}.", status.as_u16()),
+                    None => format!(" It does not respond to {path}; the log has the error."),
+                };
+                (evidence, Repairs::health_check(endpoint, check, status))
             }
-            _ => String::new(),
-        };
-
-        let repair = match failure.kind {
-            FailureKind::Connect | FailureKind::Check => {
-                self.repairs.connection(service, endpoint, relayed, how)
-            }
-            FailureKind::Ejected => self.repairs.ejected(service, endpoint),
+            (FailureKind::Ejected, _) => (String::new(), self.repairs.ejected(service, endpoint)),
+            // Not every repair can be noticed without a client, so the age of the evidence matters.
+            _ => (
+                format!(" Last failure: {}.", date(known.last_failed())),
+                self.repairs.connection(service, endpoint, relayed, how),
+            ),
         };
         Some(ServingProblem {
             state,
@@ -255,7 +259,7 @@ impl HostChecks<'_> {
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of {} {fault}.{others}{health}{zone}{hint}{last_seen}",
+                "Endpoint {endpoint} of {} {fault}.{others}{health}{zone}{hint}{evidence}",
                 self.repairs.name_of(service)
             ),
             repair,

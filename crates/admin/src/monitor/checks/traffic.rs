@@ -22,6 +22,8 @@ use portcullis_telemetry::route_stats::RouteCounters;
 
 /// Fewer errors than this in a minute say nothing about a host with little traffic.
 const MIN_ERRORS: u64 = 10;
+/// This many are enough to degrade a host, if they are the gateway's own and no request succeeds.
+const MIN_OWN_ERRORS: u64 = 3;
 /// The percentages of 5xx responses at which a host is degraded, and at which it fails.
 const DEGRADED_PERCENT: u64 = 5;
 const FAILING_PERCENT: u64 = 90;
@@ -102,7 +104,7 @@ impl HostChecks<'_> {
     ) -> Option<ServingProblem> {
         let series = history.of(&host.pattern)?;
         let minute = series.last_minute();
-        let errors = percent(minute.server_errors, minute.requests);
+        let errors = (minute.server_errors * 100).checked_div(minute.requests)?;
 
         // After a rollback, the last minute still has the errors of a backend that the host no
         // longer uses.
@@ -130,9 +132,22 @@ impl HostChecks<'_> {
 
         // Redirects are left out, because one to HTTPS or a login can precede each failure and
         // serves no client by itself.
-        let final_errors = percent(minute.server_errors, minute.requests - minute.redirects);
+        let final_responses = minute.requests - minute.redirects;
+        let is_own_error = !matches!(
+            cause,
+            None | Some(HostErrorCause::Backend | HostErrorCause::GrpcStatus(_))
+        );
+        let min_errors = if is_own_error && minute.server_errors == final_responses {
+            MIN_OWN_ERRORS
+        } else {
+            MIN_ERRORS
+        };
+        if minute.server_errors < min_errors {
+            return None;
+        }
+
         let problem = ServingProblem {
-            state: if final_errors >= FAILING_PERCENT {
+            state: if percent(minute.server_errors, final_responses) >= FAILING_PERCENT {
                 ServingState::Fails
             } else {
                 ServingState::Degraded
