@@ -7,7 +7,6 @@ mod steps;
 
 use std::net::IpAddr;
 
-use http::StatusCode;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_proxy::dry_run::{self, DryRunConnection, DryRunOutcome};
@@ -41,19 +40,6 @@ struct ExplainResponse<'a> {
 pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, ApiRejection> {
     let question = ExplainRequest::new(query, &state.shared.load().settings)?;
     let observed = state.monitor.observe(now);
-
-    // Until this process serves traffic, its report has no hosts to explain a request with.
-    if !observed.survey.configuration.is_served {
-        let message = format!(
-            "the gateway is not ready: {}",
-            state.view().unready().unwrap_or_default()
-        );
-        return Err(ApiRejection {
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            message,
-        });
-    }
-
     let survey = &observed.survey;
 
     // A site is the listening address and port at which the request would arrive. It is `None` if

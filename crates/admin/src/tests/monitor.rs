@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 
 use crate::AdminState;
 use crate::Rfc3339Time;
-use crate::api::explain::explain;
 use crate::api::query::Query;
 use crate::fixtures::{GatewayFixture, now, observe};
 use crate::monitor::affected::Affected;
@@ -175,12 +174,6 @@ fn a_gateway_that_is_not_ready_does_not_look_healthy() {
         "fails"
     );
     assert!(get(&state, "problems", now())["not_ready_because"].is_string());
-    assert_eq!(
-        explain(&state, &Query::new("url=a.example"), now())
-            .unwrap_err()
-            .status,
-        503
-    );
 }
 
 #[test]

@@ -200,10 +200,12 @@ fn repair_for_proxy(reason: Reason, cause: HostErrorCause) -> Option<&'static st
 #[cfg(test)]
 mod tests {
     use portcullis_base::names::HostPattern;
+    use portcullis_settings::Settings;
     use portcullis_telemetry::host_events::HostErrorEvent;
     use portcullis_telemetry::reasons::Reason;
 
     use super::*;
+    use crate::fixtures::GatewayFixture;
 
     #[test]
     fn a_limit_has_one_row_for_five_minutes() {
@@ -217,11 +219,13 @@ mod tests {
             Timestamp::EPOCH,
         );
         errors.add([((host(0), refused(Reason::NoRoute)), 1)], Timestamp::EPOCH);
-        let rows = diagnostics(&errors, Mode::Folder, Timestamp::from_unix(RECENT));
+        let gateway = GatewayFixture::new(Settings::default());
+        let configuration = Configuration::at_startup(gateway.snapshot.into());
+        let rows = diagnostics(&errors, &configuration, Timestamp::from_unix(RECENT));
         assert!(
             matches!(&rows[..], [row] if row.message().contains("4.example and 2 more got 413")),
             "{rows:?}"
         );
-        assert!(diagnostics(&errors, Mode::Folder, Timestamp::from_unix(RECENT + 1)).is_empty());
+        assert!(diagnostics(&errors, &configuration, Timestamp::from_unix(RECENT + 1)).is_empty());
     }
 }

@@ -426,7 +426,7 @@ mod tests {
             drop(permit);
 
             // The first client leaves, and the first worker's thread is free for one hash.
-            checks.remove(0);
+            drop(checks.remove(0));
             assert_eq!(checks.remove(0).await, expected);
             let _no_more = first.permit.acquire().await.unwrap();
             for check in checks {
