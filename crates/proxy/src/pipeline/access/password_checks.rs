@@ -203,6 +203,7 @@ mod tests {
     use std::task::Poll;
 
     use http::HeaderValue;
+    use tokio::task::coop::unconstrained;
 
     use super::*;
 
@@ -346,7 +347,9 @@ mod tests {
     ) -> Vec<Pin<Box<impl Future<Output = PasswordCheck>>>> {
         let mut checks = Vec::new();
         for credentials in all {
-            let mut check = Box::pin(passwords.check(users, credentials, site.asker()));
+            // Otherwise the task's budget runs out, and a check is pending before it has queued.
+            let check = unconstrained(passwords.check(users, credentials, site.asker()));
+            let mut check = Box::pin(check);
             assert!(poll_fn(|cx| Poll::Ready(check.as_mut().poll(cx).is_pending())).await);
             checks.push(check);
         }
