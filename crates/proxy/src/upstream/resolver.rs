@@ -109,7 +109,7 @@ type LookupFn = dyn Fn(
     KnownAddresses,
 ) -> LocalBoxFuture<'static, Result<DnsAnswer, LookupError>>;
 
-/// Returns an [`IsProtected`] that follows the newest snapshot.
+/// Returns a test for the addresses that the mesh protects in the newest snapshot.
 pub fn protected_by_mesh(shared: SharedSnapshot) -> impl Fn(IpAddr) -> bool {
     move |address| {
         let snapshot = shared.load();
