@@ -86,9 +86,10 @@ fn table(answer: &Value, layout: TableLayout) -> EscapedText {
 
     let mut text = table.render(layout);
     text.line(format_args!(
-        "This assumes {} from {}. To change that, use --client, --method or --header.",
+        "This assumes {} from {}.",
         string(answer, "method"),
         string(answer, "client")
     ));
+    text.line("To change that, use --client, --method or --header.");
     text
 }
