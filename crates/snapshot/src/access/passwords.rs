@@ -103,13 +103,14 @@ impl Users {
                 .or_default()
                 .entry(name.into())
                 .or_insert(secret);
-            return self.note(name, entry.trim_ascii());
+            self.add_to_content(name, entry.trim_ascii());
+            return;
         }
 
         let hash = entry.split(|byte| *byte == b':').next().unwrap_or_default();
         match PasswordHash::parse(hash.trim_ascii()) {
             Some(hash) if !name.is_empty() => {
-                self.note(name, hash.identity());
+                self.add_to_content(name, hash.identity());
                 let hash = Arc::new(hash);
                 self.decoy.get_or_insert_with(|| hash.clone());
                 self.by_name.entry(name.into()).or_insert(hash);
@@ -118,7 +119,8 @@ impl Users {
         }
     }
 
-    fn note(&mut self, name: &[u8], entry: &[u8]) {
+    /// The length keeps the name apart from the entry, so that different lists never hash alike.
+    fn add_to_content(&mut self, name: &[u8], entry: &[u8]) {
         let mut context = Context::new(&SHA256);
         for part in [&self.content[..], &name.len().to_le_bytes(), name, entry] {
             context.update(part);
