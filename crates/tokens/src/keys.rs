@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use aws_lc_rs::signature::{self as aws, RsaPublicKeyComponents, UnparsedPublicKey};
+use aws_lc_rs::signature::{self as aws, ParsedPublicKey, RsaPublicKeyComponents};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
@@ -140,7 +140,20 @@ pub(crate) struct Jwk {
     /// keys to one tenant.
     pub issuer: Option<Box<str>>,
     public: KeyMaterial,
+    /// The key for its usual algorithm. Parsing it for each token would add up to 15 % to the check.
+    parsed: Option<ParsedKey>,
 }
+
+#[derive(Clone, Debug)]
+struct ParsedKey(JwsAlgorithm, ParsedPublicKey);
+
+impl PartialEq for ParsedKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0 && self.1.as_ref() == other.1.as_ref()
+    }
+}
+
+impl Eq for ParsedKey {}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum KeyMaterial {
@@ -209,6 +222,22 @@ impl KeyMaterial {
         };
         Some(Self::Point(curve, point))
     }
+
+    fn parse(&self, algorithm: JwsAlgorithm) -> Option<ParsedPublicKey> {
+        match (self, algorithm.scheme()) {
+            (Self::Rsa { modulus, exponent }, VerificationScheme::Rsa(parameters)) => {
+                let components = RsaPublicKeyComponents {
+                    n: modulus,
+                    e: exponent,
+                };
+                components.to_parsed_public_key(parameters).ok()
+            }
+            (Self::Point(_, point), VerificationScheme::Curve(scheme)) => {
+                ParsedPublicKey::new(scheme, point).ok()
+            }
+            _ => None,
+        }
+    }
 }
 
 impl Jwk {
@@ -226,10 +255,15 @@ impl Jwk {
             None | Some(Value::Null) => None,
             Some(name) => Some(JwsAlgorithm::named(name)?),
         };
+        let usual = match &public {
+            KeyMaterial::Rsa { .. } => algorithm.unwrap_or(JwsAlgorithm::Rs256),
+            KeyMaterial::Point(curve, _) => curve.algorithm,
+        };
         let key = Self {
             id: text_member(jwk, "kid").map(Into::into),
             algorithm,
             issuer: text_member(jwk, "issuer").map(Into::into),
+            parsed: public.parse(usual).map(|key| ParsedKey(usual, key)),
             public,
         };
 
@@ -273,21 +307,10 @@ impl Jwk {
     }
 
     pub fn has_signed(&self, algorithm: JwsAlgorithm, message: &[u8], signature: &[u8]) -> bool {
-        match (&self.public, algorithm.scheme()) {
-            (KeyMaterial::Rsa { modulus, exponent }, VerificationScheme::Rsa(parameters)) => {
-                RsaPublicKeyComponents {
-                    n: modulus,
-                    e: exponent,
-                }
-                .verify(parameters, message, signature)
-                .is_ok()
-            }
-            (KeyMaterial::Point(_, point), VerificationScheme::Curve(scheme)) => {
-                UnparsedPublicKey::new(scheme, point)
-                    .verify(message, signature)
-                    .is_ok()
-            }
-            _ => false,
+        let verifies = |key: &ParsedPublicKey| key.verify_sig(message, signature).is_ok();
+        match &self.parsed {
+            Some(ParsedKey(usual, key)) if *usual == algorithm => verifies(key),
+            _ => self.public.parse(algorithm).as_ref().is_some_and(verifies),
         }
     }
 }
