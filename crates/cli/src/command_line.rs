@@ -110,6 +110,7 @@ fn parse() -> Result<CliCommand, ExitCode> {
 pub fn run() -> ExitCode {
     // This comes first, because it does not split huge pages that the heap already has.
     portcullis_net::memory::disable_huge_pages();
+    portcullis_net::memory::reuse_large_allocations();
 
     // The command still runs after a failure, because most of its work does not depend on this.
     if let Err(error) = portcullis_net::secure_execution::undo_side_effects() {

@@ -172,6 +172,19 @@ pub fn disable_huge_pages() {
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
+/// Makes glibc's allocator keep a few megabytes of freed memory for each thread.
+///
+/// A brotli or zstd encoder takes that much for one response. By default, each response would get
+/// fresh pages from the kernel, which costs more than the compression.
+pub fn reuse_large_allocations() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: The function has no preconditions.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 4 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 8 << 20);
+    }
+}
+
 /// Returns the free pages of the heap to the kernel, which allocators otherwise keep for later.
 pub fn release_free_pages() {
     #[cfg(target_env = "gnu")]
@@ -231,6 +244,24 @@ mod tests {
         };
         std::thread::spawn(work).join().unwrap();
         assert!(CpuTime::now().other_threads >= Duration::from_millis(20));
+    }
+
+    #[test]
+    fn large_allocations_are_reused_without_page_faults() {
+        let minor_faults = || {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            let (_, fields) = stat.rsplit_once(") ").unwrap();
+            fields.split(' ').nth(7).unwrap().parse::<u64>().unwrap()
+        };
+        let use_tables = || drop(black_box([(); 3].map(|()| vec![1_u8; 1 << 20])));
+
+        reuse_large_allocations();
+        use_tables();
+        let before = minor_faults();
+        for _ in 0..10 {
+            use_tables();
+        }
+        assert!(minor_faults() - before < 100);
     }
 
     #[test]
