@@ -74,6 +74,14 @@ test("a scrolled page shows that the gateway freezes, continues and stops", asyn
   assert.equal(await icon(page), healthyIcon);
   assert.ok(await page.locator("[role=alert]").isHidden());
 
+  // Only the API hangs. The readiness probe still answers.
+  const released = Promise.withResolvers();
+  await page.route("**/api/v1/**", (route) => released.promise.then(() => route.continue()));
+  await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+  await assertOutageAfterFiveSeconds(page, healthyIcon);
+  released.resolve(null);
+  await runUntilTitle(page, "All 60 hosts work.");
+
   await gateway.stop();
   await assertOutageAfterFiveSeconds(page, healthyIcon);
 });

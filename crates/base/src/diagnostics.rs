@@ -34,8 +34,8 @@ use crate::names::HostPattern;
 use crate::names::kind::{Kind, RouteTraffic};
 use crate::names::object::{NameParts, ObjectName, PASSWORD_FILE};
 
-/// Maximum number of hosts per diagnostic. An object can have thousands of hosts and a hundred
-/// problems.
+/// Maximum number of hosts that a diagnostic lists. An object can have thousands of hosts and a
+/// hundred problems.
 const MAX_HOSTS: usize = 20;
 
 /// Site options that correspond to an annotation with a different name.
@@ -69,7 +69,7 @@ pub struct Diagnostic {
     pub detail: Detail,
     pub effect: Effect,
     pub repair: Repair,
-    /// The first few hosts that the field applies to.
+    /// The first few hosts that the field applies to, or all that the mistake removes.
     pub hosts: Arc<[HostPattern]>,
     /// Set only if `object` and `field` are not enough to find the problem in `file`.
     pub position: Option<Box<FilePosition>>,
@@ -227,7 +227,26 @@ impl Diagnostic {
     }
 
     pub fn set_hosts(&mut self, hosts: impl Iterator<Item = HostPattern>) {
-        self.hosts = hosts.take(MAX_HOSTS).collect();
+        // The monitor counts each host that is not served.
+        let limit = if self.can_remove_hosts() {
+            usize::MAX
+        } else {
+            MAX_HOSTS
+        };
+        self.hosts = hosts.take(limit).collect();
+    }
+
+    /// Whether this can be why none of the object's hosts is served. An object has only a few such
+    /// problems: the first of its parents stands for all.
+    fn can_remove_hosts(&self) -> bool {
+        if self.field.starts_with("spec.parentRefs") {
+            return matches!(self.index_in("spec.parentRefs"), None | Some(0));
+        }
+        match self.reason {
+            Reason::IngressClassNotFound | Reason::OverBudget => self.severity > Severity::Info,
+            Reason::MissingField => self.field == "spec",
+            _ => false,
+        }
     }
 
     /// Returns the index of the item that contains the field, in a list such as `spec.rules`.

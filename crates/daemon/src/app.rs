@@ -144,6 +144,11 @@ impl Control {
         let mut tasks = self.start_tasks(inputs, loaded).await?;
         let closing = self.handle_events(&supervisor, &mut tasks).await?;
 
+        // This precedes the drain, whose end a service manager may not wait for.
+        if matches!(closing, Closing::All) {
+            handover::backend_state::store(&self.workers, &self.settings);
+        }
+
         self.drain(closing).await;
         let limit_sharing = std::mem::take(&mut self.workers.limit_sharing);
         tokio::join!(tasks.spans.flush(), limit_sharing.finish());

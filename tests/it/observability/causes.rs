@@ -73,6 +73,11 @@ async fn abandoned_requests_count_unless_clients_expect_to_wait() {
 
     let (code, problems, _) = run_against(&gateway, &["problems"]);
     assert!(code == 1 && problems.contains("give up"), "{problems}");
+
+    gateway.hand_over();
+    let problems = gateway.api("problems").to_string();
+    assert!(problems.contains("give up"), "{problems}");
+    assert!(problems.contains("Last failure: 2"), "{problems}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The API reports a host as working only if it works, and as failing only while it fails.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
+use std::{fs, io, thread};
 
 use portcullis_base::clock;
 use portcullis_testing::backend::{Backend, refusing_address};
@@ -107,19 +108,23 @@ fn a_failure_survives_a_restart_and_its_repair_needs_no_visitor() {
         ))
         .start();
     let names = ["address", "port", "name"];
-    let is_down = |name| {
-        let problems = host(&gateway, name)["problems"].to_string();
+    let is_down = |gateway: &Gateway, name| {
+        let problems = host(gateway, name)["problems"].to_string();
         problems.contains("It has refused every connection") && problems.contains("Last failure: 2")
     };
     for name in names {
         let response = gateway.client().get(&format!("{name}.test.example"), "/");
         assert_eq!(response.status, 502, "{name}");
-        eventually("the failure", || is_down(name));
+        eventually("the failure", || is_down(&gateway, name));
     }
 
     gateway.restart();
     for name in names {
-        assert!(is_down(name), "{name}");
+        assert!(is_down(&gateway, name), "{name}");
+    }
+    let gateway = gateway.stop_and_start();
+    for name in names {
+        assert!(is_down(&gateway, name), "{name}");
     }
 
     let _servers = [address, port, name].map(|address| TcpListener::bind(address).unwrap());
@@ -129,6 +134,102 @@ fn a_failure_survives_a_restart_and_its_repair_needs_no_visitor() {
             .to_string()
             .contains("EndpointUnhealthy")
     });
+
+    let gateway = gateway.stop_and_start();
+    assert!(!is_down(&gateway, "address"));
+}
+
+#[test]
+fn a_start_forgets_the_failures_before_a_long_stop() {
+    let gateway = Setup::new()
+        .setting("state-dir: state")
+        .service("web", &[refusing_address()])
+        .ingress(&site("shop", "web"))
+        .start();
+    assert_eq!(gateway.client().get("shop.test.example", "/").status, 502);
+
+    let gateway = gateway.stop_and_start_after(|stopped| {
+        let file = stopped.path("state/failing-backends");
+        let mut state: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+        state["stopped"] = json!(clock::now() - 11 * 60);
+        fs::write(file, state.to_string()).unwrap();
+    });
+    assert_eq!(host(&gateway, "shop")["state"], "works");
+}
+
+#[test]
+fn the_repair_of_a_silent_tls_port_needs_no_visitor() {
+    let port = TcpListener::bind("127.0.0.1:0").unwrap();
+    let ingress = site("shop", "web")
+        .annotation("backend-protocol", "HTTPS")
+        .annotation("proxy-connect-timeout", "1");
+    let gateway = Setup::new()
+        .service("web", &[port.local_addr().unwrap()])
+        .ingress(&ingress)
+        .start();
+    assert_eq!(gateway.client().get("shop.test.example", "/").status, 504);
+    let is_silent = || message(&gateway, "shop").contains("does not answer TLS handshakes");
+    eventually("the failure", is_silent);
+
+    // A probe follows the request. The next one shows that an open port was not enough.
+    port.set_nonblocking(true).unwrap();
+    let mut unanswered = Vec::new();
+    eventually("two probes", || {
+        unanswered.extend(port.accept());
+        unanswered.len() == 3
+    });
+    assert!(is_silent());
+
+    let pair = Authority::new("root").leaf(&["backend.example"]).issue();
+    let backend = Backend::secured_echo(&pair);
+    eventually("the repair", || {
+        if let Ok((mut probe, _)) = port.accept() {
+            let mut server = TcpStream::connect(backend.address()).unwrap();
+            let (mut from, mut to) = (probe.try_clone().unwrap(), server.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut from, &mut to));
+            thread::spawn(move || io::copy(&mut server, &mut probe));
+        }
+        !gateway
+            .api("problems")
+            .to_string()
+            .contains("EndpointUnhealthy")
+    });
+    assert!(backend.requests().is_empty());
+}
+
+#[test]
+fn every_removed_host_counts() {
+    let hosts = |count| (0..count).map(|number| format!("h{number}.test.example"));
+    let ingress = |class: &str, count, paths| {
+        let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
+        let path = |at| json!({"path": format!("/{at}"), "pathType": "Prefix", "backend": backend});
+        let paths: Vec<_> = (0..paths).map(path).collect();
+        let rule = |host| json!({"host": host, "http": {"paths": paths}});
+        let spec =
+            json!({"ingressClassName": class, "rules": Vec::from_iter(hosts(count).map(rule))});
+        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "many"}, "spec": spec})
+    };
+    let route = json!({
+        "apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "many"},
+        "spec": {"parentRefs": [{"name": "egde"}], "hostnames": Vec::from_iter(hosts(30))},
+    });
+    let mut oversized = ingress("portcullis", 15_000, 0);
+    for rule in oversized["spec"]["rules"].as_array_mut().unwrap() {
+        rule.as_object_mut().unwrap().remove("http");
+    }
+
+    for (object, count) in [
+        (ingress("portculis", 30, 1), 30),
+        (route, 30),
+        (oversized, 15_000),
+    ] {
+        let gateway = Setup::new().named("many.json", &object.to_string()).start();
+        assert_eq!(gateway.api("overview")["counts"]["fails"], count);
+
+        let diagnostics = gateway.api("diagnostics").to_string();
+        let listed = diagnostics.matches(".test.example").count();
+        assert_eq!(listed, 20, "{diagnostics}");
+    }
 }
 
 #[test]

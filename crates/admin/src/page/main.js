@@ -17,6 +17,8 @@ import { certificatesView, changesView, portsView, problemsView, tlsView } from 
 
 const REFRESH_MS = 5000;
 const PROBE_MS = 1000;
+/** The data is outdated if a refresh takes longer, even though the gateway answers probes. */
+const OVERDUE_MS = 3000;
 /** These views say what a starting gateway waits for. The others would only be empty. */
 const DURING_STARTUP = ["gateway", "problems"];
 const VIEWS = new Map(
@@ -40,6 +42,7 @@ async function refresh() {
   const number = ++latest;
   const here = place();
   clearTimeout(timer);
+  timer = window.setTimeout(() => showOutage("timeout"), OVERDUE_MS);
   try {
     const overview = await read("overview");
     setNow(overview.now);
@@ -56,6 +59,7 @@ async function refresh() {
     if (number !== latest) return;
     showOutage(error);
   }
+  clearTimeout(timer);
   // Continues in a hidden tab, whose icon shows the state.
   timer = window.setTimeout(refresh, REFRESH_MS);
 }

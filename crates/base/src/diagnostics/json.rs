@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Serialize, Serializer};
 
-use super::{Diagnostic, Effect, ObjectRef, Reason, Repair, Severity};
+use super::{Diagnostic, Effect, MAX_HOSTS, ObjectRef, Reason, Repair, Severity};
 use crate::names::HostPattern;
 
 #[derive(Serialize)]
@@ -56,7 +56,7 @@ impl Serialize for Diagnostic {
             field: &self.field,
             reason: self.reason,
             message: self.message(),
-            hosts: &self.hosts,
+            hosts: self.hosts.get(..MAX_HOSTS).unwrap_or(&self.hosts),
             effect: self.effect.name(),
             status,
             repair,

@@ -1,5 +1,6 @@
 //! State shared with the supervisor and the previous generation.
 
+pub(super) mod backend_state;
 pub(crate) mod drain;
 pub(crate) mod lingering;
 pub(crate) mod successor_state;

@@ -35,6 +35,7 @@ use super::certificates::workload_ca::WorkloadCaHandle;
 use super::config::ConfigState;
 use super::free_pages::FreePages;
 use super::handover::GenerationHandover;
+use super::handover::backend_state;
 use super::handover::successor_state::SuccessorState;
 use super::inputs::edits::SettingsReloads;
 use super::inputs::{ControlInputs, api_addresses, config_map, state_dir, zone};
@@ -195,6 +196,8 @@ impl Control {
 
             // The restored state includes removed guards and replaced keys, which need a compile.
             self.publish();
+        } else {
+            backend_state::load(&self.workers, &self.settings);
         }
         self.workers.share_limits(&self.config.compiled);
 

@@ -1,7 +1,8 @@
 //! Notices that a backend without health checks is reachable again, even if no client tries it.
 //!
-//! A probe is a lookup or a plain connection that repeats one that has failed for a client, so it
-//! reaches nothing that a request cannot. While all backends work, the task sleeps.
+//! A probe repeats a lookup, a connection or a TLS handshake that has failed for a client, so it
+//! reaches nothing that a request cannot. It sends no data of the application's protocol, where even
+//! a `GET` or an empty datagram can have effects. While all backends work, the task sleeps.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,6 +17,7 @@ use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::connect_history::ConnectFault;
 use portcullis_snapshot::backends::endpoint_health::{ConnectPermit, EndpointHealth, Moment};
+use portcullis_tls::client::{Alpn, ClientTls};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -30,6 +32,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection must stay open. A port forwarder accepts connections for a server that is
 /// down, and then closes them.
 const MIN_OPEN: Duration = Duration::from_millis(500);
+/// Less than [`TIMEOUT`], because a silent handshake must not postpone trials: the endpoint may
+/// serve other routes without TLS.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of probes in one round.
 const MAX_PROBES: usize = 128;
 
@@ -94,10 +99,9 @@ fn probes_of(cluster: &Cluster, checker: &HealthChecker) -> Vec<Probe> {
             continue;
         };
 
-        // A plain connection says nothing about a TLS handshake or a tunnel.
+        // A direct connection says nothing about a tunnel.
         let mut addresses = endpoint.addresses();
-        if health.connects.fault() != Some(ConnectFault::NoHandshake)
-            && checker.may_check(endpoint)
+        if checker.may_check(endpoint)
             && addresses.all(|address| checker.tunnel(cluster, address).is_none())
         {
             probes.push(Probe::Connect(endpoint.clone(), health.clone()));
@@ -119,7 +123,7 @@ impl Probe {
             return;
         };
 
-        let outcome = timeout(TIMEOUT, connect(endpoint)).await;
+        let outcome = timeout(TIMEOUT, connect(endpoint, health)).await;
         if !matches!(outcome, Ok(Ok(true))) {
             health.connect_failed(ConnectPermit::WITHOUT_CHOICE, Moment::now(), clock::now());
             // A server that closes a silent connection may still serve a request.
@@ -137,13 +141,28 @@ impl Probe {
     }
 }
 
-/// Connects, and returns whether the connection stays open.
-async fn connect(endpoint: &Endpoint) -> io::Result<bool> {
+/// Connects, and returns whether there is a working server behind the port.
+async fn connect(endpoint: &Endpoint, health: &EndpointHealth) -> io::Result<bool> {
     if let Endpoint::Unix(path) = endpoint {
         return Ok(stays_open(connect_unix(path).await?).await);
     }
     let connected = with_fallback(endpoint, TcpStream::connect).await;
-    Ok(stays_open(connected.ok_or(io::ErrorKind::NotFound)??).await)
+    let tcp = connected.ok_or(io::ErrorKind::NotFound)??;
+    if health.connects.fault() != Some(ConnectFault::NoHandshake) {
+        return Ok(stays_open(tcp).await);
+    }
+
+    let address = tcp.peer_addr()?.ip();
+    let name = match endpoint {
+        Endpoint::Resolved(resolved) => resolved.host.to_string(),
+        _ => address.to_string(),
+    };
+    let tls = ClientTls::unverified();
+    let handshake = tls.connect(tcp, &name, address, Alpn::None);
+    Ok(matches!(
+        timeout(HANDSHAKE_TIMEOUT, handshake).await,
+        Ok(Ok(_))
+    ))
 }
 
 /// Returns whether the server waits for the client, or speaks first.

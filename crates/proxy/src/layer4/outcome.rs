@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use portcullis_base::clock;
 use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, Moment};
 
 /// Some servers, such as log collectors, never respond. They count as working if they keep a
@@ -58,7 +59,10 @@ impl Drop for RelayOutcome {
     fn drop(&mut self) {
         match self.state {
             RelayState::Working => self.health.relayed.end_working(Moment::now()),
-            RelayState::Dropped => self.health.relayed.dropped(Moment::now()),
+            RelayState::Dropped => {
+                self.health.relayed.dropped(Moment::now());
+                self.health.set_last_failed(clock::now());
+            }
             RelayState::Unknown => {}
         }
     }

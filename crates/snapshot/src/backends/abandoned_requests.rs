@@ -28,6 +28,10 @@ impl AbandonedRequests {
         }
     }
 
+    pub(super) fn restore_suspicion(&self) {
+        self.0.store(REPORT_THRESHOLD, Relaxed);
+    }
+
     pub fn is_suspicious(&self) -> bool {
         self.0.load(Relaxed) == REPORT_THRESHOLD
     }

@@ -36,7 +36,7 @@ pub struct EndpointHealth {
     state: AtomicU64,
     /// When the endpoint became unhealthy, in seconds since the Unix epoch.
     since: AtomicI64,
-    /// When a connection last failed, in the same unit.
+    /// When a connection or request last failed, in the same unit.
     last_failed: AtomicI64,
     /// The status with which the last health check failed, or 0.
     check_status: AtomicU16,
@@ -102,6 +102,11 @@ pub struct SavedHealth {
     /// The bits of the [`ConnectHistory`].
     #[serde(default)]
     connects: u8,
+    /// Clients have given up on it. Like the next flag, this is reported, but affects no request.
+    #[serde(default)]
+    hangs: bool,
+    #[serde(default)]
+    drops_relayed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ejection: Option<SavedEjection>,
 }
@@ -235,7 +240,7 @@ impl EndpointHealth {
     /// Records a failed connection. Of several concurrent failures, only the first counts. Returns
     /// whether the endpoint was healthy.
     pub fn connect_failed(&self, trial: ConnectPermit, now: Moment, at: Timestamp) -> bool {
-        self.last_failed.store(at.unix(), Ordering::Relaxed);
+        self.set_last_failed(at);
         let ConnectPermit(Some(before)) = trial else {
             return false;
         };
@@ -301,6 +306,10 @@ impl EndpointHealth {
         state.check_failed || state.failures > 0 && now <= state.retry_at.after(CONFIRMED_FOR)
     }
 
+    pub fn set_last_failed(&self, at: Timestamp) {
+        self.last_failed.store(at.unix(), Ordering::Relaxed);
+    }
+
     pub fn last_failed(&self) -> Timestamp {
         Timestamp::from_unix(self.last_failed.load(Ordering::Relaxed))
     }
@@ -325,7 +334,7 @@ impl EndpointHealth {
         })
     }
 
-    /// Exports the state for the next generation, or returns `None` if the endpoint is healthy.
+    /// Exports the state for the next generation, or returns `None` if the endpoint works.
     pub fn save_state(&self, now: Moment) -> Option<SavedHealth> {
         let bits = self.state.load(Ordering::Relaxed);
         let HealthState {
@@ -336,13 +345,17 @@ impl EndpointHealth {
         let pause = retry_at.0.saturating_sub(now.0);
         let since = Timestamp::from_unix(self.since.load(Ordering::Relaxed));
         let ejection = self.ejection.save_state(now);
-        (!self.is_healthy()).then_some(SavedHealth {
+        let hangs = self.abandoned_requests.is_suspicious();
+        let drops_relayed = self.relayed.drops_all(now);
+        (!self.is_healthy() || hangs || drops_relayed).then_some(SavedHealth {
             check_failed,
             failures,
             pause,
             since,
             last_failed: Some(self.last_failed()),
             connects: self.connects.save_state(),
+            hangs,
+            drops_relayed,
             ejection,
         })
     }
@@ -359,11 +372,15 @@ impl EndpointHealth {
             retry_at: now.after(pause),
         };
         self.since.store(known.since.unix(), Ordering::Relaxed);
-        let last_failed = known.last_failed.unwrap_or(known.since);
-        self.last_failed
-            .store(last_failed.unix(), Ordering::Relaxed);
+        self.set_last_failed(known.last_failed.unwrap_or(known.since));
         self.connects.restore_state(known.connects);
         self.state.store(state.pack(), Ordering::Relaxed);
+        if known.hangs {
+            self.abandoned_requests.restore_suspicion();
+        }
+        if known.drops_relayed {
+            self.relayed.restore_drops(now);
+        }
     }
 
     fn replace(&self, before: u64, after: u64) -> bool {

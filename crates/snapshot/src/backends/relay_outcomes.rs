@@ -40,6 +40,11 @@ impl RelayOutcomes {
             .try_update(Relaxed, Relaxed, |count| count.checked_add(1));
     }
 
+    pub(super) fn restore_drops(&self, now: Moment) {
+        self.drops.store(REPORT_THRESHOLD, Relaxed);
+        self.dropped(now);
+    }
+
     pub fn drops_all(&self, now: Moment) -> bool {
         let only_drops = self.works_until.load(Relaxed)..self.drops_until.load(Relaxed);
         self.drops.load(Relaxed) >= REPORT_THRESHOLD

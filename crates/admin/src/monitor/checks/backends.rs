@@ -246,10 +246,12 @@ impl HostChecks<'_> {
                 };
                 (evidence, Repairs::health_check(endpoint, check, status))
             }
-            (FailureKind::Ejected, _) => (String::new(), self.repairs.ejected(service, endpoint)),
-            // Not every repair can be noticed without a client, so the age of the evidence matters.
+            (FailureKind::Ejected, _) => (
+                last_failure(cluster, endpoint),
+                self.repairs.ejected(service, endpoint),
+            ),
             _ => (
-                format!(" Last failure: {}.", date(known.last_failed())),
+                last_failure(cluster, endpoint),
                 self.repairs.connection(service, endpoint, relayed, how),
             ),
         };
@@ -292,13 +294,25 @@ impl HostChecks<'_> {
             message: format!(
                 "Endpoint {endpoint} of {} does not respond before its clients \
                  give up. It can be ejected only if proxy-read-timeout is shorter than their \
-                 timeout.",
-                self.repairs.name_of(service)
+                 timeout.{}",
+                self.repairs.name_of(service),
+                last_failure(cluster, endpoint)
             ),
             repair: self.repairs.ejected(service, endpoint),
             since: self.now,
         })
     }
+}
+
+/// Not every repair can be noticed without a client, so the age of the evidence matters.
+pub(super) fn last_failure(cluster: &Cluster, endpoint: &Endpoint) -> String {
+    let Some(at) = cluster.position(endpoint) else {
+        return String::new();
+    };
+    // A dual-stack pod may have failed at its other address.
+    let addresses = [at].into_iter().chain(cluster.twin(at));
+    let times = addresses.filter_map(|at| Some(cluster.health(at)?.last_failed()));
+    format!(" Last failure: {}.", date(times.max().unwrap_or_default()))
 }
 
 fn fails_only_tls(cluster: &Cluster) -> bool {

@@ -7,6 +7,7 @@ use portcullis_snapshot::backends::endpoint_health::Moment;
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::routes::streams::entry_field;
 
+use super::backends::last_failure;
 use super::{CLOSED_CONNECTION, HostChecks, is_error};
 use crate::monitor::problem::{ServingProblem, ServingState};
 use crate::monitor::relays::{PortTransport, RelayBackend, RelayedPort};
@@ -136,7 +137,8 @@ impl HostChecks<'_> {
             symptom: CLOSED_CONNECTION,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} closes connections without responding."
+                "Endpoint {endpoint} of Service {service} closes connections without responding.{}",
+                last_failure(cluster, endpoint)
             ),
             repair: self.repairs.dropping(service, endpoint),
             since: self.now,

@@ -12,19 +12,16 @@ use std::time::Duration;
 use portcullis_admin::monitor;
 use portcullis_base::clock;
 use portcullis_base::text::SecretText;
-use portcullis_proxy::exchange::last_addresses::SavedAddresses;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
-use portcullis_proxy::health_checks::recovery;
-use portcullis_snapshot::backends::endpoint_health;
-use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use portcullis_store::budget::SavedRemovals;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::backend_state::BackendState;
 use crate::app::Control;
 use crate::app::certificates::predecessors::{self, SavedPredecessor};
 use crate::app::certificates::workload_ca::WorkloadCaHandle;
@@ -41,14 +38,10 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 struct TrafficState {
     /// Creation time, in milliseconds since the Unix epoch.
     at: u64,
-    /// The health of endpoints, by their ID.
-    endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
-    udp_endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
-    /// The lookup errors of backends whose name has no address, by their tag.
-    unresolved: BTreeMap<u32, String>,
+    #[serde(flatten)]
+    backends: BackendState,
     /// The tags of the backends that have responded, for `wait-for-backend: auto`.
     working_backends: BTreeSet<u32>,
-    addresses: SavedAddresses,
     limits: Option<limiter::SavedLimits>,
     passwords: SecretText,
     identity: Option<own_identity::SavedIdentity>,
@@ -87,11 +80,8 @@ impl Control {
         let ca = self.certificates.ca.as_ref();
         let mut traffic_state = TrafficState {
             at: unix_millis(),
-            endpoints: self.workers.shared.load().clusters.save_state(),
-            udp_endpoints: self.workers.shared.load().udp_clusters().save_state(),
-            unresolved: self.workers.shared.load().clusters.save_unresolved(),
+            backends: BackendState::of(&self.workers),
             working_backends: self.workers.shared.load().clusters.save_working(),
-            addresses: self.workers.last_addresses.save_state(),
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
             passwords: self.workers.password_cache.save_state(),
             identity: ca.and_then(WorkloadCaHandle::save_state),
@@ -132,18 +122,9 @@ impl Control {
         // Endpoint ejections and rate limit windows have kept running since the state was saved.
         let age = Duration::from_millis(unix_millis().saturating_sub(saved.at));
         let workers = &mut self.workers;
+        saved.backends.restore(workers, age);
         let snapshot = workers.shared.load();
-        workers.last_addresses.restore_state(saved.addresses);
-        let addresses = |host: &EndpointHost, port| workers.last_addresses.get(host, port);
-        snapshot
-            .clusters
-            .restore_state(&saved.endpoints, age, addresses);
-        snapshot
-            .udp_clusters()
-            .restore_state(&saved.udp_endpoints, age, addresses);
-        snapshot.clusters.restore_unresolved(&saved.unresolved);
         snapshot.clusters.restore_working(&saved.working_backends);
-        recovery::wake();
 
         if let Some(limits) = &saved.limits {
             workers.limiter = Arc::new(Limiter::restore_state(limits, age));

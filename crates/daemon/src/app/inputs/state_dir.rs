@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use portcullis_base::state_files;
+use portcullis_base::state_files::{self, StateFile};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SourceKind;
 use portcullis_snapshot::backends::clusters::hash;
@@ -70,6 +70,13 @@ pub(crate) fn manifest_cache(settings: &Settings) -> Option<PathBuf> {
     let folder = state_files::folder(settings.state_dir.as_deref()).ok()?;
     let is_stored = settings.keep_objects && settings.source == SourceKind::Directory;
     is_stored.then(|| folder.join(MANIFEST_CACHE))
+}
+
+/// Returns the file for the backends that fail when the gateway stops. Like the manifests, it needs
+/// no `state-dir`.
+pub(crate) fn failing_backends(settings: &Settings) -> Option<StateFile> {
+    let path = manifest_cache(settings)?.with_file_name("failing-backends");
+    Some(StateFile::new(path).unsynced())
 }
 
 /// Whether the settings `file` had keys when a gateway last read it.

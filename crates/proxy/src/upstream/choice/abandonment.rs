@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use http::HeaderName;
 use http::header::{ACCEPT, CONTENT_TYPE};
+use portcullis_base::clock;
 use portcullis_base::fields::Fields;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_snapshot::backends::abandoned_requests::MIN_WAIT;
@@ -71,6 +72,7 @@ impl<F: Fn() -> bool> Drop for AbandonmentGuard<'_, F> {
         }
         if let Some(health) = self.choice.health() {
             health.abandoned_requests.abandoned();
+            health.set_last_failed(clock::now());
         }
     }
 }

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use http::StatusCode;
+use portcullis_base::clock;
 use portcullis_base::grpc::GrpcStatus;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
@@ -56,6 +57,12 @@ impl EndpointChoice<'_> {
 
     #[cold]
     fn record(&self, outcome: EjectionOutcome, client: &ClientFields) {
+        if outcome == EjectionOutcome::Failure
+            && let Some(health) = self.health()
+        {
+            health.set_last_failed(clock::now());
+        }
+
         let client = || {
             let mut hasher = DefaultHasher::new();
             client.address().map(network_of).hash(&mut hasher);
