@@ -2,7 +2,7 @@
 //! access rules and limits.
 
 use std::io::Read;
-use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use portcullis_testing::backend::{After, Backend, refusing_address};
@@ -87,6 +87,32 @@ fn the_ports_of_hosts_list_the_default_backend() {
         );
     }
     assert_eq!(port(&gateway, "admin-port")["backends"], json!([]));
+}
+
+#[test]
+fn an_endpoint_that_drops_connections_still_fails_after_a_restart() {
+    let [database] = ports::free_addresses();
+    let forwarder = TcpListener::bind("127.0.0.1:0").unwrap();
+    let gateway = Setup::new()
+        .setting("tcp-services-configmap: default/tcp")
+        .service("database", &[forwarder.local_addr().unwrap()])
+        .named("tcp.yaml", &config_map("tcp", &[(database, "database")]))
+        .start();
+    let is_reported = || {
+        let problems = gateway.api("problems").to_string();
+        problems.contains("closes connections without responding. Last failure: 2")
+    };
+
+    eventually("the failure", || {
+        let mut connection = TcpStream::connect(database).unwrap();
+        connection.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        drop(forwarder.accept().unwrap());
+        _ = connection.read(&mut [0]);
+        is_reported()
+    });
+
+    gateway.restart();
+    assert!(is_reported());
 }
 
 #[test]

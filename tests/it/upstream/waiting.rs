@@ -376,6 +376,19 @@ fn a_request_waits_for_a_name_that_returns() {
             host.store(next, Ordering::SeqCst);
             assert_eq!(client.response().text(), "order");
         }
+
+        // The missing name stays reported after a restart, without another request.
+        host.store(0, Ordering::SeqCst);
+        let no_wait = [("wait-for-backend", "0")];
+        let gateway = setup(&external_name("app.test."), &no_wait, &other)
+            .resolver("nameserver 127.0.0.1\n")
+            .start();
+        let mut client = gateway.client();
+        client.send(upload("/", "order"));
+        assert_eq!(client.response().status, 502);
+        gateway.restart();
+        let problems = gateway.api("problems").to_string();
+        assert!(problems.contains("NameNotResolved"), "{problems}");
     });
 }
 

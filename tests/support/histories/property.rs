@@ -6,12 +6,15 @@
 //! - No fix is held: see [`Name::find_blocked_repair`].
 //! - Clients get the same verdicts from an Ingress and from a listener.
 
+mod name;
+
 use std::fmt::Write;
 use std::rc::Rc;
 
+use self::name::Name;
 use super::certificates::{Ca, Certificate, Flaw, HOSTS, Key, Pool, Served, WILDCARD};
 use super::damage::{Edit, Position};
-use super::edits::{Event, History, Source, World};
+use super::edits::{Event, History, Source};
 use super::objects::Form;
 
 /// The only key type of each client. The last one supports both.
@@ -110,14 +113,6 @@ fn loses_public_trust(old: &Certificate, new: &Certificate) -> bool {
 
 /// A kind of violation, and its details.
 type Found = Option<(String, String)>;
-
-/// One host after one step.
-#[derive(Clone, Copy)]
-struct Name<'a> {
-    run: &'a Run<'a>,
-    host: usize,
-    step: usize,
-}
 
 impl<'a> Name<'a> {
     fn find_loss(self) -> Found {
@@ -672,147 +667,5 @@ impl<'a> Name<'a> {
             }
         }
         None
-    }
-
-    /// Returns the name's state before this step. The name keeps its history if its object returns
-    /// within the grace period, in the same process.
-    fn before(self) -> Option<Self> {
-        let steps = &self.run.history.steps;
-        let before = self.past().skip(1).find(|it| it.exists())?;
-        let gap = &steps[before.step + 1..self.step];
-        gap.iter().all(|it| it.event.is_edit()).then_some(before)
-    }
-
-    /// Returns the name's state after this step and after each earlier one, the latest first.
-    fn past(self) -> impl Iterator<Item = Self> + Clone {
-        (0..=self.step).rev().map(move |step| Self { step, ..self })
-    }
-
-    /// Returns the sources from which the name should get its certificates. They can be missing.
-    fn intended(self) -> Vec<Source> {
-        if !self.secrets().is_empty() {
-            return self.secrets().to_vec();
-        }
-
-        let host = HOSTS[self.host];
-        let precedence = |source: &Source, it: &Certificate| match source {
-            Source::File(_) if it.recipe.names.contains(&host) => Some(0),
-            Source::File(_) if it.recipe.names == [WILDCARD] => Some(1),
-            Source::Default if it.covers(host) => Some(2),
-            _ => None,
-        };
-        let sources = self.world().sources.iter();
-        let ranked = sources.filter_map(|(source, it)| Some((precedence(source, it)?, *source)));
-        match ranked.clone().min() {
-            Some((best, _)) => ranked.filter(|it| it.0 == best).map(|it| it.1).collect(),
-            None => {
-                let name = self
-                    .run
-                    .form
-                    .hostname(self.run.history.setup, self.world(), self.host);
-                vec![Source::Issued(name)]
-            }
-        }
-    }
-
-    /// Returns the intended sources' certificates for the name.
-    fn configured_certificates(self) -> Vec<&'a Certificate> {
-        let intended = self.intended().into_iter();
-        let offers = intended.filter_map(|source| Some(&**self.world().sources.get(&source)?));
-        offers.filter(|it| it.covers(HOSTS[self.host])).collect()
-    }
-
-    /// Returns the source from which the name got `certificate`, and the last step in which the
-    /// source had it.
-    fn origin(self, certificate: &Certificate) -> (Source, Self) {
-        let intended = self
-            .past()
-            .flat_map(|name| name.intended().into_iter().map(move |it| (it, name)));
-        let all = self
-            .past()
-            .flat_map(|name| name.world().sources.keys().map(move |it| (*it, name)));
-        let mut places = intended.chain(all);
-        places
-            .find(|(source, name)| name.has(*source, certificate))
-            .unwrap()
-    }
-
-    /// Whether `certificate` is from a file, the default Secret or the other host's Secret,
-    /// although the name has a closer source.
-    fn is_fallback(self, certificate: &Certificate) -> bool {
-        let (home, _) = self.origin(certificate);
-        let is_wider = matches!(home, Source::File(_) | Source::Default)
-            || self.world().sites[1 - self.host].secrets.contains(&home);
-        is_wider && !self.intended().contains(&home)
-    }
-
-    /// Whether one of the other host's Secrets may take precedence over the intended sources.
-    fn has_competing_secret(self) -> bool {
-        let others = &self.world().sites[1 - self.host].secrets;
-        let can_serve = |source: &Source| {
-            let mut versions = self.past().filter_map(|it| it.world().sources.get(source));
-            versions.any(|it| it.covers(HOSTS[self.host]))
-        };
-        let is_shared = match self.run.form {
-            Form::Ingresses => true,
-            Form::Listeners => false,
-            Form::WildcardListener => !self.secrets().is_empty(),
-        };
-        is_shared
-            && others
-                .iter()
-                .any(|it| !self.secrets().contains(it) && can_serve(it))
-    }
-
-    /// Whether a client verifies a certificate whose source is deleted.
-    fn has_deleted(self) -> bool {
-        let mut verified = (0..CLIENTS.len()).filter_map(|client| self.verified(client));
-        verified.any(|it| !self.world().sources.contains_key(&self.origin(it).0))
-    }
-
-    fn is_strict_for(self, old: &Certificate) -> bool {
-        self.run.history.setup.is_strict && old.recipe.ca != Ca::SelfSigned
-    }
-
-    fn has(self, source: Source, certificate: &Certificate) -> bool {
-        self.world()
-            .sources
-            .get(&source)
-            .is_some_and(|it| **it == *certificate)
-    }
-
-    fn is_offered(self, key: Key) -> bool {
-        self.configured_certificates()
-            .iter()
-            .any(|it| it.recipe.key == key)
-    }
-
-    fn event(self) -> Event {
-        self.run.history.steps[self.step].event
-    }
-
-    fn world(self) -> &'a World {
-        &self.run.history.steps[self.step].world
-    }
-
-    fn exists(self) -> bool {
-        self.world().sites[self.host].exists
-    }
-
-    fn secrets(self) -> &'a [Source] {
-        &self.world().sites[self.host].secrets
-    }
-
-    fn clients(self) -> &'a [Option<Served>; 3] {
-        &self.run.seen[self.step][self.host]
-    }
-
-    fn served(self, client: usize) -> Option<&'a Served> {
-        self.clients()[client].as_ref()
-    }
-
-    fn verified(self, client: usize) -> Option<&'a Certificate> {
-        let served = self.served(client).filter(|it| it.verifies)?;
-        Some(&served.certificate)
     }
 }

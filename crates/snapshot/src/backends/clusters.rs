@@ -9,7 +9,7 @@ pub mod ring;
 mod rotation;
 mod terminating;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -154,7 +154,7 @@ impl ClusterMap {
     }
 
     /// Exports the lookup errors of the names that have no address, by [tag](Cluster::tag).
-    pub fn save_unresolved(&self) -> BTreeMap<u32, String> {
+    pub fn save_unresolved(&self) -> Vec<(u32, String)> {
         let unresolved = |cluster: &Arc<Cluster>| {
             cluster
                 .lookup_error()
@@ -164,7 +164,8 @@ impl ClusterMap {
     }
 
     /// Restores the lookup errors of the previous generation.
-    pub fn restore_unresolved(&self, errors: &BTreeMap<u32, String>) {
+    pub fn restore_unresolved(&self, errors: Vec<(u32, String)>) {
+        let errors: HashMap<_, _> = errors.into_iter().collect();
         for cluster in self.0.values().filter(|cluster| cluster.name().is_some()) {
             if let Some(error) = errors.get(&cluster.tag()) {
                 cluster.restore_answer(Err(Unresolved::NotFound(error.as_str().into())));

@@ -43,7 +43,7 @@ impl BackendState {
         Self {
             endpoints: snapshot.clusters.save_state(),
             udp_endpoints: snapshot.udp_clusters().save_state(),
-            unresolved: Vec::from_iter(snapshot.clusters.save_unresolved()),
+            unresolved: snapshot.clusters.save_unresolved(),
             addresses: workers.last_addresses.save_state(),
         }
     }
@@ -57,7 +57,7 @@ impl BackendState {
         let (tcp, udp) = (&snapshot.clusters, snapshot.udp_clusters());
         tcp.restore_state(&self.endpoints, age, addresses);
         udp.restore_state(&self.udp_endpoints, age, addresses);
-        tcp.restore_unresolved(&self.unresolved.into_iter().collect());
+        tcp.restore_unresolved(self.unresolved);
         recovery::wake();
     }
 
