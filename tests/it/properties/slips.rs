@@ -22,7 +22,7 @@ use std::{env, thread};
 use portcullis_testing::eventually;
 
 use self::probes::Prober;
-use self::setups::edits::Slip;
+use self::setups::edits::{Mistake, Slip};
 use self::setups::{SETUPS, Setup, verdicts};
 use self::surroundings::{SERVED_AT, Surroundings};
 use super::refusals::is_refused;
@@ -100,6 +100,24 @@ fn an_invalid_manifest_opens_nothing_and_keeps_what_works() {
     });
 }
 
+/// A round runs only some of the mistakes. These would each drop a guard, so they always run.
+#[test]
+fn a_guard_that_has_lost_its_block_or_its_route_is_refused() {
+    let surroundings = Surroundings::start();
+    for (name, line, mistake) in [
+        ("gateway-frontend-default", 15, Mistake::EmptyBlock),
+        ("gateway-frontend-per-port", 17, Mistake::EmptyBlock),
+        ("gateway-frontend-per-port", 18, Mistake::EmptyBlock),
+        ("http-route-external-auth", 12, Mistake::Dash),
+    ] {
+        let setup = SETUPS.iter().find(|setup| setup.name == name).unwrap();
+        let mut slips = verdicts::refused(setup).into_iter();
+        let slip = slips.find(|slip| (slip.line_number, slip.mistake) == (line, mistake));
+        let case = Case::new(0, slip.unwrap(), &surroundings);
+        assert!(case.is_refused, "{}", case.describe(setup));
+    }
+}
+
 /// Fails with the violations that `judge` finds in the selected set-ups.
 fn assert_for_each_setup(judge: fn(&'static Setup, &Surroundings) -> Vec<String>) {
     let prefix = env::var("PORTCULLIS_SETUP").unwrap_or_default();
@@ -138,6 +156,11 @@ fn cases_of_round(
         }
     }
     cases
+}
+
+/// Moves the marker out of `default`, where a policy applies if it has lost its namespace.
+fn in_own_namespace(manifest: &str) -> String {
+    manifest.replace("namespace: default", "namespace: marker")
 }
 
 /// Some cases of one set-up, in one gateway.
@@ -189,7 +212,7 @@ impl Run<'_> {
         let mut gateway = self
             .surroundings
             .gateway(self.setup)
-            .named("marker.yaml", &marker.yaml())
+            .named("marker.yaml", &in_own_namespace(&marker.yaml()))
             .named("marker-service.yaml", &self.marker_service(0).1);
 
         let context = self.setup.context.join("---\n");
@@ -223,7 +246,8 @@ impl Run<'_> {
     fn marker_service(&self, version: u8) -> (String, String) {
         let address = Ipv4Addr::new(127, 2, version, 1);
         let endpoint = (address, self.surroundings.application_port()).into();
-        (address.to_string(), service("marker", &[endpoint]))
+        let manifest = in_own_namespace(&service("marker", &[endpoint]));
+        (address.to_string(), manifest)
     }
 
     fn check_correct_manifests(&self, gateway: &Gateway) {

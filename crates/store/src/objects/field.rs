@@ -401,8 +401,12 @@ impl Diagnostics {
             // rejected.
             let is_tolerated =
                 finding.severity == Severity::Warning && finding.reason != Reason::UnknownField;
+            // A warning about something else must not hide an error, or the object would be valid.
+            let would_hide = |found: &Diagnostic| {
+                found.severity < finding.severity && found.reason != finding.reason
+            };
             let is_same = |found: &Diagnostic| {
-                found.field == field
+                found.field == field && !would_hide(found)
                     || is_tolerated
                         && found.severity == Severity::Error
                         && field.starts_with(&found.field)

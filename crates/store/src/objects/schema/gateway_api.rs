@@ -72,9 +72,10 @@ const GATEWAY: Shape = object!(
     used("tls", map!(Close:
         used("backend", map!(Close: used("clientCertificateRef", REFERENCE))),
         used("frontend", map!(Close:
-            required("default", FRONTEND),
+            // An API server requires `{}` for "no validation". Without that, its lines may be lost.
+            target("default", FRONTEND),
             used("perPort", List(&map!(Close:
-                required("port", PORT), required("tls", FRONTEND);
+                required("port", PORT), target("tls", FRONTEND);
                 .unique_by(&[&["port"]])
             ))),
         )),
