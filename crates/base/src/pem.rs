@@ -182,15 +182,6 @@ pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(file: &[u8]) -> Result<Vec
     parse(file)
 }
 
-/// Returns whether the value under `key` in a Secret or ConfigMap is meant as a CRL.
-pub fn is_revocation_list(key: &str, value: &[u8]) -> bool {
-    let key = key.to_ascii_lowercase();
-    let is_binary = str::from_utf8(value).is_err();
-    key.rsplit('.').next() == Some("crl") && (key == "ca.crl" || !value.is_empty())
-        || key.contains("crl") && is_binary
-        || has_revocation_list(value)
-}
-
 /// Joins saved files with CRLs into one. Returns an unreadable file alone, so that its reader fails
 /// instead of missing a revocation.
 pub fn join_revocation_lists<'a>(files: impl IntoIterator<Item = &'a [u8]>) -> Option<Vec<u8>> {

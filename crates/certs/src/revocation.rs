@@ -4,6 +4,7 @@
 pub mod certificate;
 pub mod crl;
 pub mod crl_parser;
+pub mod crl_values;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

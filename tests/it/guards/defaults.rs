@@ -4,6 +4,8 @@ use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use portcullis_testing::backend::{After, Backend};
 use portcullis_testing::certificates::{Authority, PemPair};
 use portcullis_testing::client::Client;
@@ -411,6 +413,36 @@ fn a_crl_under_any_key_rejects_its_client_and_ends_its_stream() {
         eventually("only one stream", || web.open_connections() == 1);
         assert_eq!(with_certificate(&gateway, &ann).get(HOST, "/").status, 400);
         gateway.until_applied(|| gateway.write("ca.yaml", &clean));
+    }
+}
+
+#[test]
+fn a_crl_that_is_encoded_once_too_often_closes_the_host() {
+    let (web, ca) = (Backend::echo(), Authority::new("clients"));
+    let revoked = ca.leaf(&[]).serial(1).for_clients().issue();
+    let with = |key: &str, value: &str| secret("ca", json!({"ca.crt": ca.pem(), key: value}));
+    let clean = with("crl-contact", "security");
+    let guarded = rule("a", "/")
+        .tls("tls")
+        .own_annotation("auth-tls-secret", "ca");
+
+    let list = ca.revocation_list(&[1]);
+    let lines = list.split_inclusive('\n');
+    let without_labels: String = lines.filter(|line| !line.contains('-')).collect();
+    for (manifest, expected) in [
+        (clean, 200),
+        (with("crl.pem", &STANDARD.encode(&list)), 403),
+        (with("revoked", &without_labels), 403),
+    ] {
+        let gateway = setup(&web)
+            .secret("tls", &ca.leaf(&[HOST]).issue())
+            .ingress(&guarded)
+            .manifest(&manifest)
+            .start();
+        let response = with_certificate(&gateway, &revoked).get(HOST, "/");
+        assert_eq!(response.status, expected);
+        let problems = gateway.api("diagnostics").to_string();
+        assert_eq!(problems.contains("revocation list"), expected == 403);
     }
 }
 

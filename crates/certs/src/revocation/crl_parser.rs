@@ -81,7 +81,7 @@ pub struct Extension<'a> {
 }
 
 /// Returns whether `der` has the structure of a signed list.
-pub fn is_crl(der: &[u8]) -> bool {
+pub(super) fn is_crl(der: &[u8]) -> bool {
     let read = || {
         let message = SequenceReader::from_sequence(der, Encoding::Lenient)?.any()?;
         let (mut parser, _) = CrlParser::start(message.whole, Encoding::Lenient)?;

@@ -8,6 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_certs::lifetime::ValiditySummary;
+use portcullis_certs::revocation::crl_values::is_meant_as_crl;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::tls::expiries::{ExpiryRole, ExpirySource};
 use portcullis_store::Store;
@@ -51,7 +52,7 @@ pub(crate) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<Client
         Kind::ConfigMap => {
             let data = &store.config_map(name)?.data;
             let others = data.iter().filter(|(key, _)| *key != "ca.crt");
-            let lists = others.filter(|(key, text)| pem::is_revocation_list(key, text.as_bytes()));
+            let lists = others.filter(|(key, text)| is_meant_as_crl(key, text.as_bytes()));
             let lists = pem::join_revocation_lists(lists.map(|(_, text)| text.as_bytes()));
             ClientCa::new(data.get("ca.crt")?.as_bytes(), lists.as_deref())
         }

@@ -14,7 +14,7 @@ use portcullis_base::names::shared_name;
 use portcullis_base::pem;
 use portcullis_base::text::decode_secret;
 use portcullis_certs::keys::{CaCertificate, KeyPair, KeyPairError, KeyPairPart, KeyPairWarning};
-use portcullis_certs::revocation::crl_parser;
+use portcullis_certs::revocation::crl_values::is_meant_as_crl;
 use portcullis_snapshot::access::api_keys::ApiKeys;
 use portcullis_snapshot::access::limit_server::LimitServerAccount;
 use portcullis_snapshot::access::oidc::OidcCredentials;
@@ -457,7 +457,7 @@ fn decode_lists(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec
     for key in decode_keys(object, diagnostics) {
         if !["ca.crt", "tls.crt", "tls.key"].contains(&key.as_str())
             && let Some(value) = decode_value(object, &key, &mut Diagnostics::new())
-            && (pem::is_revocation_list(&key, &value) || crl_parser::is_crl(&value))
+            && is_meant_as_crl(&key, &value)
         {
             lists.push(value);
         }

@@ -35,7 +35,7 @@ pub enum AuthoritiesError {
     NoCertificate,
     #[error("invalid certificate in ca.crt: {0}")]
     Certificate(String),
-    #[error("ca.crl contains no valid PEM revocation list")]
+    #[error("a revocation list in ca.crl or another key is damaged, or base64-encoded twice")]
     NoList,
     #[error("invalid revocation list in ca.crl: {0}")]
     List(String),
