@@ -19,6 +19,7 @@ pub mod error_rules;
 pub mod facts;
 pub mod geoip;
 pub mod header_rules;
+pub mod identity;
 pub mod locations;
 pub mod modsecurity;
 pub mod name_pattern;

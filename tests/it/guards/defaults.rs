@@ -301,6 +301,44 @@ fn a_public_path_gets_no_identity_or_proxy_header_from_a_client() {
 }
 
 #[test]
+fn a_public_path_gets_no_header_that_a_snippet_fills_from_the_auth_service() {
+    const ROUTE: &str = "configuration-snippet";
+    const ASSIGN: &str = "auth_request_set $User $upstream_http_x_email;";
+    const SEND: &str = "proxy_set_header X-User 'user $user'; proxy_set_header X-Theme dark; \
+                        proxy_set_header Authorization $user; proxy_set_header Host $user;";
+    let both = format!("{ASSIGN} {SEND}");
+    let in_location = format!("location /app/x {{ {both} }}");
+    let grpc = format!("{ASSIGN} grpc_set_header X-User $user;");
+    let web = Backend::echo();
+
+    for snippets in [
+        &[(ROUTE, &*both)][..],
+        &[(ROUTE, &grpc)],
+        &[(ROUTE, SEND), ("auth-snippet", ASSIGN)],
+        &[("server-snippet", &in_location)],
+    ] {
+        let mut guarded =
+            rule("guarded", "/app").annotation("auth-url", "http://web.default.svc/check");
+        for (name, text) in snippets {
+            guarded = guarded.annotation(name, text);
+        }
+        let setup = setup(&web).ingress(&rule("open", "/"));
+        let gateway = setup.ingress(&guarded).start();
+
+        let names = ["x-user", "x-theme", "authorization"];
+        let fields = names.map(|name| format!("{name}: a\r\n")).concat();
+        assert_eq!(status(&gateway, "/", &fields), 200, "{snippets:?}");
+        let seen = web.requests().pop().unwrap();
+        assert_eq!(
+            names.map(|name| seen.field(name)),
+            [None, Some("a"), Some("a")],
+            "{snippets:?}"
+        );
+        assert_eq!(seen.field("host"), Some(HOST));
+    }
+}
+
+#[test]
 fn a_ca_verifies_the_auth_service_and_the_backend() {
     let [right, wrong] = ["right", "wrong"].map(Authority::new);
     let secure = Backend::secured_echo(&right.leaf(&["localhost"]).issue());
@@ -508,6 +546,13 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         .own_annotation("auth-url", "https://login.example/")
         .own_annotation("auth-response-headers", "X-User")
         .own_annotation("guard-path-variants", "false");
+    let snippet = named("snippet")
+        .own_annotation("auth-url", "http://web.default.svc/check")
+        .own_annotation("guard-path-variants", "false")
+        .own_annotation(
+            "configuration-snippet",
+            "auth_request_set $id $upstream_http_x_id; proxy_set_header X-Id $id;",
+        );
     let backend = named("backend")
         .own_annotation("backend-protocol", "HTTPS")
         .own_annotation("proxy-ssl-secret", "ca");
@@ -525,6 +570,7 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         named("admin").own_annotation("allowlist-source-range", "10.0.0.0/8"),
         named("empty").own_annotation("auth-secret", ""),
         login,
+        snippet,
         backend,
         subject,
     ];
@@ -551,6 +597,7 @@ fn check_lists_the_routes_that_an_upgrade_closes_or_changes() {
         ("a.example/login", "auth-response-headers"),
         ("a.example/login", "auth-ca-secret"),
         ("a.example/revoking", "a CRL in proxy-ssl-secret"),
+        ("a.example/snippet", "auth_request_set"),
         ("b.example/", "auth-tls-match-cn"),
     ];
     assert_eq!(found.len(), expected.len(), "{found:#?}");

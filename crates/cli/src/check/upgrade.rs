@@ -141,6 +141,12 @@ fn of_annotations(
     set: &RouteSet,
 ) -> Vec<&'static str> {
     let mut found = Vec::new();
+    if !set.effects.snippet_identity.is_empty() {
+        found.push(
+            "clients can no longer send the headers that a snippet fills with auth_request_set to \
+             any path of the host. If a path or the auth service needs one, use another name there",
+        );
+    }
     if let Some(tls) = &set.effects.backend.tls
         && tls.verify.is_none()
         && verifies_backend(tls, &examined.store)

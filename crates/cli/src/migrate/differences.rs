@@ -64,7 +64,7 @@ pub(super) const INGRESS_DIFFERENCES: &[KnownDifference] = &[
     },
     KnownDifference {
         reason: "IdentityHeadersOfHost",
-        subject: "auth-response-headers",
+        subject: "auth-response-headers or auth_request_set",
         message: "These header fields are removed from the requests for all paths of the host. \
                   ingress-nginx lets clients send them to the auth service, to snippets, and to a \
                   path without auth-url.",

@@ -44,6 +44,7 @@ pub(crate) fn collect<'a>(
             None if effects.global_login == Some(false) => Vec::new(),
             None => global.clone(),
         };
+        from_service.extend_from_slice(&effects.snippet_identity);
 
         // A field that a filter also sends to its Service carries the client's credentials.
         for auth in rules.iter().flat_map(|rule| &rule.filters.auth) {

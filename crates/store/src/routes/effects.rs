@@ -76,6 +76,8 @@ pub struct Effects {
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
     pub snippet: Option<Arc<Snippet>>,
+    /// The request headers that the object's snippets fill with `auth_request_set`.
+    pub snippet_identity: Box<[HeaderName]>,
     /// One of the object's valid snippet annotations, if any. The settings can forbid these.
     pub snippet_annotation: Option<&'static str>,
     /// The snippet variables that the `custom-headers` ConfigMap can read.

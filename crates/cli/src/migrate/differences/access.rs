@@ -24,7 +24,8 @@ pub fn guarded_variants(case: &IngressCase<'_>) -> Option<String> {
 }
 
 pub fn identity_headers_of_host(case: &IngressCase<'_>) -> Option<String> {
-    case.find_host(|served| stricter::reserves_identity_headers(served.route))
+    let has_snippet = !case.set.effects.snippet_identity.is_empty();
+    case.find_host(|served| has_snippet || stricter::reserves_identity_headers(served.route))
 }
 
 pub fn verified_auth_url(case: &IngressCase<'_>) -> Option<String> {
