@@ -259,10 +259,13 @@ fn path_key(path: &Path) -> CacheDigest {
 
 /// Returns a digest of `index` that does not depend on its order.
 fn checksum(index: &CacheIndex) -> CacheDigest {
-    let entries = index
-        .iter()
-        .map(|(key, version)| (key | 1).wrapping_mul(*version));
+    let entries = index.iter().map(|(key, version)| summand(*key, *version));
     entries.fold(0, CacheDigest::wrapping_add)
+}
+
+/// Returns what one entry adds to the [`checksum`].
+fn summand(key: CacheDigest, version: CacheDigest) -> CacheDigest {
+    (key | 1).wrapping_mul(version)
 }
 
 /// Returns a file of the cache. It is not synced, because checksums reveal damage from a power

@@ -308,6 +308,15 @@ fn a_refused_start_serves_no_edit() {
 }
 
 #[test]
+fn a_configuration_without_entries_is_accepted() {
+    let fixture = Fixture::new(&[("users.htpasswd", "ann:hunter2\n")]);
+    fixture.run();
+    assert!(fixture.entries().is_empty());
+    fixture.write("new.yaml", BROKEN);
+    assert_eq!(fixture.run(), "");
+}
+
+#[test]
 fn no_other_file_supplies_the_secret_of_a_broken_one() {
     let secret = |value| {
         format!(

@@ -12,7 +12,7 @@ use portcullis_base::text::SecretText;
 
 use super::{
     CacheDigest, CacheIndex, MARK, SourceRoots, Update, checksum, encode, entry, file, path_key,
-    read_entry, read_index, read_mark, short_digest,
+    read_entry, read_index, read_mark, short_digest, summand,
 };
 
 /// The number of entries that one repair reads. A larger cache takes several repairs.
@@ -37,6 +37,8 @@ pub(super) struct ManifestWriter {
     /// `None` until a configuration is accepted.
     wanted: Option<BTreeMap<CacheDigest, AcceptedManifest>>,
     written: CacheIndex,
+    /// The checksum of `written`, so that a change does not have to visit all entries.
+    checksum: CacheDigest,
     /// The manifests whose entries may differ from the wanted ones.
     pending: BTreeSet<CacheDigest>,
     /// Nothing is written until the next update or repair.
@@ -59,6 +61,7 @@ impl ManifestWriter {
             roots,
             wanted: None,
             pending: written.keys().copied().collect(),
+            checksum: checksum(&written),
             written,
             is_idle: true,
             has_tidied: false,
@@ -94,26 +97,30 @@ impl ManifestWriter {
     }
 
     pub fn apply(&mut self, update: Update) {
+        let is_first = self.wanted.is_none();
         let wanted = self.wanted.get_or_insert_default();
         for (path, text) in update {
             let key = path_key(&path);
-            self.pending.insert(key);
-            match text {
-                Some(text) => {
-                    let version = short_digest(text.as_bytes());
-                    wanted.insert(
-                        key,
-                        AcceptedManifest {
-                            path,
-                            text,
-                            version,
-                        },
-                    )
-                }
+            let manifest = text.map(|text| AcceptedManifest {
+                version: short_digest(text.as_bytes()),
+                path,
+                text,
+            });
+
+            // A renewed Secret has the same entry, which holds only its name.
+            if self.written.get(&key) != manifest.as_ref().map(|it| &it.version) {
+                self.pending.insert(key);
+            }
+            match manifest {
+                Some(manifest) => wanted.insert(key, manifest),
                 None => wanted.remove(&key),
             };
         }
-        self.is_idle = false;
+
+        // The first configuration needs its mark, even if it needs no entry.
+        if is_first || !self.pending.is_empty() {
+            self.is_idle = false;
+        }
     }
 
     /// Brings some entries up to date, and marks the configuration as whole after the last.
@@ -141,7 +148,7 @@ impl ManifestWriter {
 
         self.is_idle = true;
         let root = self.roots.path(0).to_string_lossy();
-        let mark = format!("{:032x}\n{root}", checksum(&self.written));
+        let mark = format!("{:032x}\n{root}", self.checksum);
         let is_marked = file(&self.folder, MARK).ensure(mark.as_bytes()).is_ok();
         if is_marked && !std::mem::replace(&mut self.has_tidied, true) {
             self.remove_unused();
@@ -156,10 +163,16 @@ impl ManifestWriter {
                 return false;
             }
             self.written.insert(key, new.version);
+            self.checksum = self.checksum.wrapping_add(summand(key, new.version));
         } else {
             self.written.remove(&key);
         }
-        old.is_none_or(|old| entry(&self.folder, key, old).remove().is_ok())
+
+        let Some(old) = old else {
+            return true;
+        };
+        self.checksum = self.checksum.wrapping_sub(summand(key, old));
+        entry(&self.folder, key, old).remove().is_ok()
     }
 
     /// Deletes what version 0.6 has stored for these roots, and what is stored for folders that no
@@ -201,6 +214,7 @@ impl ManifestWriter {
         if sample.any(|(key, it)| is_lost(key, &it.version)) {
             self.written = read_index(&self.folder);
             self.written.retain(|key, version| !is_lost(key, version));
+            self.checksum = checksum(&self.written);
             self.pending
                 .extend(wanted.keys().chain(self.written.keys()));
         }
