@@ -172,8 +172,11 @@ fn repeated_fields(it: &Difference<'_>, at: &Context<'_>) -> bool {
 }
 
 fn identity_headers_of_host(it: &Difference<'_>, at: &Context<'_>) -> bool {
-    let is_for_login =
-        it.receiver == "login" && at.annotation("auth-response-headers").contains(it.part);
+    let snippet = at.annotation("configuration-snippet");
+    let is_identity = at.annotation("auth-response-headers").contains(it.part)
+        || snippet.contains("auth_request_set")
+            && snippet.contains(&format!("proxy_set_header {} ", it.part));
+    let is_for_login = it.receiver == "login" && is_identity;
     let is_copied = at.case.mentions(&format!("{} $http_x_user", it.part));
     (is_for_login || is_copied) && it.portcullis.is_empty()
 }
