@@ -8,7 +8,7 @@ mod chain;
 mod client_keys;
 mod completion;
 mod contents;
-mod encoding;
+pub(crate) mod encoding;
 mod error;
 mod interned;
 mod lineage;

@@ -46,7 +46,7 @@ pub(super) fn is_pkcs12(input: &[u8]) -> bool {
 
 /// Decodes base64, ignoring whitespace. The buffers are allocated at their final size, because a
 /// reallocation would leave a copy of a key in memory.
-fn decode_base64(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+pub(crate) fn decode_base64(input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut text = Zeroizing::new(input.to_vec());
     text.retain(|byte| !byte.is_ascii_whitespace());
 

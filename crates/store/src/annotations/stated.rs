@@ -101,6 +101,7 @@ impl Stated {
         (self.canary.finish(), effects, host_effects)
     }
 
+    /// Returns the headers that the snippets fill from the `auth-url` response.
     fn snippet_identity(&self) -> Box<[HeaderName]> {
         let snippets = [&self.host.snippet, &self.route.snippet, &self.login.snippet];
         let mut fields = identity::fields(snippets.into_iter().filter_map(Option::as_deref));
