@@ -160,7 +160,8 @@ impl Gateway {
         )
     }
 
-    fn launch(
+    /// Runs `command` with only these arguments and the kubeconfig, without waiting.
+    pub fn launch(
         command: &str,
         kubeconfig: &Path,
         arguments: &[String],

@@ -20,6 +20,7 @@ mod certificate_folders;
 mod chart;
 mod classes;
 mod client_certificates;
+mod company;
 mod conformance;
 mod differential;
 mod draining;

@@ -1,6 +1,7 @@
 //! Reads manifests and compiles them as the gateway would.
 
 pub(crate) mod cluster;
+pub(crate) mod listing;
 pub(crate) mod routes;
 pub(crate) mod stricter;
 pub(crate) mod workloads;

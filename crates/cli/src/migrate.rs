@@ -5,28 +5,36 @@
 //! differs by design.
 //!
 //! `installation` derives the gateway's settings from the ingress-nginx installation and compiles
-//! the input. `compatibility` then assesses each Ingress, and `report` prints the result.
+//! the input. `compatibility` then assesses each Ingress, and `report` prints the result. `chart`
+//! writes the values for the new release, and `steps` lists the commands of the move.
 
 mod causes;
 mod chart;
 mod compare;
 mod compatibility;
 mod controller;
+mod deployed;
 mod differences;
+mod discovery;
 mod examples;
 mod fail_closed;
 mod gateway_api;
 mod input;
 mod installation;
+mod network_policies;
 mod policies;
+mod release;
 mod report;
 mod same_in_nginx;
 mod scope;
 mod served;
+mod services;
 mod settings;
+mod steps;
 mod tls;
 mod unread;
 mod verdict;
+mod workload;
 
 use std::fs::File;
 use std::io::Write;
@@ -34,14 +42,17 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use chart::ChartValues;
+use chart::{ChartValues, LoadBalancer};
 use clap::{Args, Subcommand, ValueEnum};
 use compatibility::CompatibilityChecker;
 use input::MigrationInput;
 use installation::Installation;
+use network_policies::PolicyProblem;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_daemon::runtime;
+use release::Tools;
 use report::{Invocation, MigrationReport, relevant_differences};
+use steps::{Move, Step};
 use tokio::task::LocalSet;
 
 use self::differences::GENERAL;
@@ -51,9 +62,9 @@ use super::output::{EscapedText, colors, exit_code};
 
 /// Report what would change for your Ingresses if you moved from ingress-nginx
 ///
-/// Exits with 1 if an Ingress or a setting is refused, if a backend handshake fails, or if part of
-/// the input can't be read. With --to, exits with 1 if a host is not converted, or if the
-/// conversion causes an error or changes the response to a request.
+/// Exits with 1 if an Ingress or a setting is refused, if a NetworkPolicy must change, if a backend
+/// handshake fails, or if part of the input can't be read. With --to, exits with 1 if a host is not
+/// converted, or if the conversion causes an error or changes the response to a request.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateArgs {
@@ -76,9 +87,13 @@ pub struct MigrateArgs {
     /// Values file for the ingress-nginx chart
     #[arg(long, value_name = "FILE")]
     values: Option<PathBuf>,
-    /// Create a values file that installs Portcullis alongside ingress-nginx
+    /// Create a values file that installs Portcullis alongside ingress-nginx, and print the
+    /// commands that move the traffic
     #[arg(long, value_name = "FILE")]
     write_values: Option<PathBuf>,
+    /// Give Portcullis a load balancer like that of ingress-nginx, instead of keeping the old one
+    #[arg(long)]
+    new_load_balancer: bool,
     /// IngressClass that ingress-nginx serves [default: read from its Deployment, or nginx]
     #[arg(long, value_name = "NAME")]
     ingress_class: Option<String>,
@@ -119,8 +134,9 @@ impl MigrateArgs {
 
         let runtime = runtime::current_thread()?;
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
+        let (values, left_out) = ChartValues::for_portcullis(&installation, self.load_balancer())?;
         if let Some(file) = &self.write_values {
-            let values = installation.values(&examined.store)?;
+            let values = values.to_yaml()?;
             let written =
                 File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
@@ -147,23 +163,22 @@ impl MigrateArgs {
                 .run(examined, &installation.controller, &unread, self.cluster);
         }
 
-        let Installation {
-            controller,
-            mut differences,
-            ..
-        } = installation;
+        let controller = &installation.controller;
+        let mut differences = installation.differences.clone();
+        differences.extend(left_out);
+        differences.extend(installation.exposures(&examined));
         differences.extend(settings::object_problems(&examined));
         differences.extend(settings::forwarding_differences(
             &examined.compiled.snapshot.settings,
         ));
-        differences.extend(tls::check_cipher_groups(&controller));
+        differences.extend(tls::check_cipher_groups(controller));
         let peers = runtime.block_on(self.tls.run(&examined.compiled.snapshot))?;
-        let losses = examples::losses::find(&examined, &controller)?;
+        let losses = examples::losses::find(&examined, controller)?;
         let (ingresses, skipped) =
-            CompatibilityChecker::new(&examined, &controller, &differences).check_all(losses);
+            CompatibilityChecker::new(&examined, controller, &differences).check_all(losses);
         let causes = causes::count(&ingresses);
         let report = MigrationReport {
-            relevant: relevant_differences(&examined, &controller, &ingresses),
+            relevant: relevant_differences(&examined, controller, &ingresses),
             causes,
             ingresses,
             skipped,
@@ -172,10 +187,12 @@ impl MigrateArgs {
             unread,
             unenforced,
             peers,
+            network_policies: self.policy_problems(&installation, &values),
+            steps: self.steps(&installation, &examined),
         };
 
         let text = match self.output {
-            MigrateFormat::Text => report.to_text(&self.invocation(), colors()),
+            MigrateFormat::Text => report.to_text(&self.invocation(&installation), colors()),
             MigrateFormat::Markdown => EscapedText::document(&report.to_markdown()),
             MigrateFormat::Json => EscapedText::json(&report)?,
         };
@@ -183,7 +200,58 @@ impl MigrateArgs {
         Ok(exit_code(!report.is_failure()))
     }
 
-    fn invocation(&self) -> Invocation<'_> {
+    fn load_balancer(&self) -> LoadBalancer {
+        if self.new_load_balancer {
+            LoadBalancer::New
+        } else {
+            LoadBalancer::Keep
+        }
+    }
+
+    fn tools(&self) -> Tools<'_> {
+        Tools {
+            kubeconfig: self.kubeconfig.as_deref(),
+        }
+    }
+
+    fn policy_problems(
+        &self,
+        installation: &Installation,
+        values: &ChartValues,
+    ) -> Vec<PolicyProblem> {
+        let Some(deployed) = &installation.deployed else {
+            return Vec::new();
+        };
+        let release = &installation.release;
+        let labels = values.pod_labels(release);
+        deployed
+            .network_policies
+            .problems(&labels, release, self.tools())
+    }
+
+    /// Returns no steps unless values are written, and the input shows how traffic arrives.
+    fn steps(&self, installation: &Installation, examined: &OfflineGateway) -> Vec<Step> {
+        let (Some(values_file), Some(deployed)) = (&self.write_values, &installation.deployed)
+        else {
+            return Vec::new();
+        };
+        if !deployed.has_traffic() {
+            return Vec::new();
+        }
+
+        let host = served::example_host(&examined.compiled.snapshot);
+        let planned = Move {
+            installation,
+            deployed,
+            load_balancer: self.load_balancer(),
+            values_file,
+            host: host.as_deref().unwrap_or("HOST"),
+            tools: self.tools(),
+        };
+        planned.steps()
+    }
+
+    fn invocation<'a>(&'a self, installation: &'a Installation) -> Invocation<'a> {
         let arguments = std::env::args_os().skip(1);
         Invocation {
             arguments: arguments
@@ -191,6 +259,8 @@ impl MigrateArgs {
                 .collect(),
             reads_cluster: self.cluster,
             written_values: self.write_values.as_deref(),
+            has_values: installation.has_values,
+            release: &installation.release.name,
         }
     }
 

@@ -19,7 +19,7 @@ use crate::examine::workloads;
 pub(super) async fn inputs(api: &Api, config_map: &ObjectName) -> anyhow::Result<SettingsInputs> {
     let namespace = &*config_map.namespace;
     let mut users = Vec::new();
-    for workload in workloads::list(api, Some(namespace)).await? {
+    for workload in workloads::list(api, namespace).await? {
         let name = workload["metadata"]["name"].as_str().unwrap_or_default();
         for container in workloads::containers(&workload) {
             let container = Container::new(container, namespace);

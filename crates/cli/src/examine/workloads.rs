@@ -1,34 +1,14 @@
 //! Deployments and DaemonSets, whose containers have a controller's flags.
 
-use anyhow::Context;
-use portcullis_kube::{Api, Collection, List};
+use portcullis_kube::Api;
 use serde_json::Value;
 
-/// Lists the workloads of `namespace`, or of the whole cluster.
-pub(crate) async fn list(api: &Api, namespace: Option<&str>) -> anyhow::Result<Vec<Value>> {
-    let mut workloads = Vec::new();
-    for plural in ["deployments", "daemonsets"] {
-        let mut collection = Collection::new(&["apps/v1"], plural);
-        if let Some(namespace) = namespace {
-            collection = collection.in_namespace(namespace);
-        }
+use super::listing::{DAEMON_SETS, DEPLOYMENTS};
 
-        let mut list = List::new(api.clone(), collection);
-        loop {
-            let page = list
-                .next_page()
-                .await
-                .with_context(|| format!("cannot list {plural}"))?;
-            workloads.extend(
-                page.objects
-                    .iter()
-                    .filter_map(|object| serde_json::to_value(&object.document).ok()),
-            );
-            if page.completes.is_some() {
-                break;
-            }
-        }
-    }
+/// Lists the workloads of `namespace`.
+pub(crate) async fn list(api: &Api, namespace: &str) -> anyhow::Result<Vec<Value>> {
+    let mut workloads = DEPLOYMENTS.list(api, Some(namespace)).await?;
+    workloads.extend(DAEMON_SETS.list(api, Some(namespace)).await?);
     Ok(workloads)
 }
 

@@ -1,6 +1,9 @@
 //! Reads the ingress-nginx chart values, and writes values that install Portcullis alongside it.
 
 mod exclusive;
+mod load_balancer;
+mod pods;
+mod written;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,10 +13,10 @@ use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 use portcullis_settings::Settings;
-use portcullis_settings::log_line::NGINX_DEFAULT;
 use portcullis_store::manifest::{documents, parser_options};
 use serde_json::{Value, json};
 
+pub(super) use self::load_balancer::LoadBalancer;
 use super::controller::{NginxController, difference, is_template, string, strings};
 
 /// Values without an effect, each with its alternative. The chart prints the same list after
@@ -74,30 +77,15 @@ const FOREIGN_PROGRAMS: [&str; 7] = [
     "wait-shutdown",
 ];
 
-/// Prefixes of flags and keys that are not copied: the chart sets them, or they contain a secret
-/// and have no effect.
-const NOT_COPIED: [&str; 16] = [
-    "configmap",
-    "controller-class",
-    "election-id",
-    "healthz-",
-    "http-port",
-    "https-port",
-    "ingress-class",
-    "maxmind-license-key",
-    "maxmind-mirror",
-    "maxmind-retries-",
-    "publish-",
-    "ssl-session-ticket-key",
-    "tcp-services-configmap",
-    "udp-services-configmap",
-    "validating-webhook",
-    "watch-",
-];
-
 /// The values of a Helm chart, addressed by paths such as `controller.service.type`.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct ChartValues(Value);
+
+impl Default for ChartValues {
+    fn default() -> Self {
+        Self(defaults())
+    }
+}
 
 impl ChartValues {
     /// Reads the values, and adds the defaults that they rely on.
@@ -105,7 +93,7 @@ impl ChartValues {
         let context = || format!("cannot read the chart values in {}", file.display());
         let text = text::read_to_string(file).with_context(context)?;
         let Some(document) = documents(&text).next() else {
-            return Ok(Self(defaults()));
+            return Ok(Self::default());
         };
 
         // This parser checks the syntax first, because its errors never quote the file. It loses
@@ -158,10 +146,13 @@ impl ChartValues {
                 .entry("allow-snippet-annotations".into())
                 .or_insert_with(|| "false".into());
         }
+
+        let templates = config.iter().filter(|(_, value)| is_template(value));
         NginxController {
             flags,
+            templates: templates.map(|(key, _)| key.clone()).collect(),
             config,
-            version: None,
+            ..NginxController::default()
         }
     }
 
@@ -218,8 +209,7 @@ impl ChartValues {
         objects
     }
 
-    /// Returns the values that have no effect in our chart, or that a second installation must not
-    /// copy.
+    /// Returns the values that have no effect in our chart.
     pub fn differences(&self) -> anyhow::Result<Vec<Diagnostic>> {
         let mut differences = Vec::new();
         unsupported(
@@ -244,86 +234,27 @@ impl ChartValues {
             }
         }
 
-        differences.extend(self.clone().separate());
         Ok(differences)
     }
 
-    /// Returns the values for an installation alongside ingress-nginx, which keeps its IngressClass
-    /// and still writes the Ingress status.
-    pub fn for_portcullis(
-        mut self,
-        controller: &NginxController,
-        settings: &Settings,
-    ) -> anyhow::Result<String> {
-        // Values that belong to the ingress-nginx release are removed or replaced, so that the two
-        // installations do not collide.
-        self.separate();
+    /// Returns the name of the IngressClass, if the values have one.
+    pub fn class_name(&self) -> Option<&str> {
+        let resource = self.get("controller.ingressClassResource.name").as_str();
+        resource.or_else(|| self.get("controller.ingressClass").as_str())
+    }
 
-        // The key is a secret, and has no effect in our chart.
-        self.remove("controller.maxmindLicenseKey");
-
-        let copied = |entries: &BTreeMap<String, String>| {
-            let mut entries = entries.clone();
-            entries.retain(|name, _| !NOT_COPIED.iter().any(|start| name.starts_with(start)));
-            json!(entries)
-        };
-        self.set("controller.config", copied(&controller.config));
-        // Log pipelines keep getting the ingress-nginx format, which is not our default.
-        if !controller.config.contains_key("log-format-upstream") {
-            self.set(
-                "controller.config.log-format-upstream",
-                json!(NGINX_DEFAULT),
-            );
-        }
-        self.set("controller.extraArgs", copied(&controller.flags));
-        self.set("controller.extraArgs.update-status", json!("false"));
-
-        self.use_existing_class(settings);
-
-        // The flags for the class and the ports are not copied, because the chart sets them from
-        // these values. A value that the user has set stays.
-        for (path, default) in [
-            (
-                "controller.ingressClassResource.name",
-                json!(settings.ingress_class),
-            ),
-            ("controller.containerPort.http", json!(settings.http_port)),
-            ("controller.containerPort.https", json!(settings.https_port)),
-        ] {
-            if self.get(path).is_null() {
-                self.set(path, default);
-            }
-        }
-
-        // The `watch-` flags are not copied either, and become the chart's scope. A single
-        // namespace makes a selector unnecessary.
-        if let Some(namespace) = &settings.watch_namespace {
-            self.set(
-                "controller.scope",
-                json!({"enabled": true, "namespace": namespace}),
-            );
-        } else if let Some(selector) = controller.flags.get("watch-namespace-selector") {
-            self.set("controller.scope.namespaceSelector", json!(selector));
-        }
+    pub fn to_yaml(&self) -> anyhow::Result<String> {
         Ok(serde_saphyr::to_string(&self.0)?)
     }
 
-    /// Makes the gateway serve the ingress-nginx IngressClass, without creating one.
-    fn use_existing_class(&mut self, settings: &Settings) {
-        self.set("controller.ingressClass", json!(settings.ingress_class));
-        self.set(
-            "controller.ingressClassByName",
-            json!(settings.ingress_class_by_name),
-        );
-        self.set(
-            "controller.watchIngressWithoutClass",
-            json!(settings.watch_ingress_without_class),
-        );
-        self.set("controller.ingressClassResource.enabled", json!(false));
-        self.set(
-            "controller.ingressClassResource.controllerValue",
-            json!(settings.controller_class),
-        );
+    /// Returns the ports in `tcp` and `udp`, by their names in both charts, such as `5432-tcp`.
+    pub fn stream_ports(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for protocol in ["tcp", "udp"] {
+            let ports = strings(self.get(protocol)).into_keys();
+            names.extend(ports.map(|port| format!("{port}-{protocol}")));
+        }
+        names
     }
 
     fn get(&self, path: &str) -> &Value {
@@ -411,6 +342,11 @@ fn loses_commands(command: &Value) -> bool {
         .peek()
         .is_some_and(|first| FOREIGN_PROGRAMS.contains(first))
         && !words.all(waits)
+}
+
+/// Escapes text for a value in which the chart expands templates.
+fn literal(text: &str) -> String {
+    text.replace("{{", r#"{{ "{{" }}"#)
 }
 
 fn is_set(value: &Value) -> bool {

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Args, value_parser};
-use gateway::{ComparedParts, GatewayUrl, NO_RESPONSE};
+use gateway::{ComparedParts, ConnectionOptions, GatewayUrl, NO_RESPONSE};
 use http::HeaderName;
 use portcullis_admin::monitor::problem::plural;
 use portcullis_base::text;
@@ -65,6 +65,9 @@ pub struct CompareArgs {
     /// Accept any certificate
     #[arg(long)]
     insecure: bool,
+    /// Start each connection with a PROXY protocol header, as the load balancer does
+    #[arg(long)]
+    proxy_protocol: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
@@ -113,9 +116,12 @@ impl CompareArgs {
     /// # Errors
     /// A file cannot be read, or the output cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let tls = self.tls()?;
+        let options = ConnectionOptions {
+            tls: self.tls()?,
+            proxy_protocol: self.proxy_protocol,
+        };
         let (mut comparison, requests) = self.requests()?;
-        runtime::current_thread()?.block_on(self.replay(&requests, &tls, &mut comparison));
+        runtime::current_thread()?.block_on(self.replay(&requests, &options, &mut comparison));
         self.output
             .render(&comparison, ReplayResult::to_text)?
             .print()?;
@@ -166,7 +172,7 @@ impl CompareArgs {
     async fn replay(
         &self,
         requests: &[SafeRequest],
-        tls: &ClientTls,
+        options: &ConnectionOptions,
         comparison: &mut ReplayResult,
     ) {
         let fields = COMPARED
@@ -187,7 +193,8 @@ impl CompareArgs {
                 break;
             }
 
-            let respond = async |gateway: &GatewayUrl| gateway.respond(request, &fields, tls).await;
+            let respond =
+                async |gateway: &GatewayUrl| gateway.respond(request, &fields, options).await;
             let (old, new) = tokio::join!(respond(&self.old), respond(&self.new));
             comparison.compared += 1;
 

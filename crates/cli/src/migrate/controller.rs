@@ -1,16 +1,16 @@
 //! The ingress-nginx installation: its flags and ConfigMap, from its Deployment or from its chart
 //! values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::bail;
 use clap::{Args, Command, FromArgMatches};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::flags::{INGRESS_NGINX_DEFAULTS, ServeArgs};
+use portcullis_settings::flags::{INGRESS_NGINX_DEFAULTS, NGINX_CONTROLLER, ServeArgs};
 use portcullis_settings::load::{ConfigMapSettings, LoadedSettings};
 use serde_json::Value;
 
+use super::workload::Workload;
 use crate::arguments::CONTROLLER;
 use crate::examine::workloads;
 
@@ -20,36 +20,24 @@ pub(super) struct NginxController {
     pub flags: BTreeMap<String, String>,
     /// The ConfigMap's `data`.
     pub config: BTreeMap<String, String>,
+    /// The keys of `config` whose values are Helm templates. Only chart values have any.
+    pub templates: BTreeSet<String>,
     /// The major and minor version in the image tag.
     pub version: Option<(u32, u32)>,
+    /// `None` if only the chart values are known.
+    pub workload: Option<Workload>,
 }
 
 impl NginxController {
-    /// Finds the Deployment or DaemonSet that runs ingress-nginx, for `class` if it is set.
-    pub fn find(objects: &[Value], class: Option<&str>) -> anyhow::Result<Option<Self>> {
-        let all = objects.iter().filter_map(Self::from_workload);
-        let found: Vec<_> = all
-            .filter(|controller| class.is_none_or(|class| class == controller.class()))
-            .collect();
-        if let [first, others @ ..] = &found[..]
-            && let Some(other) = others.iter().find(|other| other.class() != first.class())
-        {
-            let first = first.class();
-            let other = other.class();
-            bail!(
-                "ingress-nginx is installed for the classes {first:?} and {other:?}: select one \
-                 with --ingress-class"
-            );
-        }
-        Ok(found.into_iter().next())
-    }
-
-    fn from_workload(workload: &Value) -> Option<Self> {
-        let namespace = workload["metadata"]["namespace"]
-            .as_str()
-            .unwrap_or("default");
-        workloads::containers(workload)
-            .find_map(|container| Self::from_container(container, namespace))
+    /// Reads a Deployment or DaemonSet. Returns `None` if it does not run ingress-nginx.
+    pub fn from_workload(workload: Workload) -> Option<Self> {
+        let controller = workload
+            .containers()
+            .find_map(|container| Self::from_container(container, workload.namespace()))?;
+        Some(Self {
+            workload: Some(workload),
+            ..controller
+        })
     }
 
     /// Reads a container's flags and version. Returns `None` if it does not run ingress-nginx.
@@ -75,8 +63,8 @@ impl NginxController {
 
         Some(Self {
             flags,
-            config: BTreeMap::new(),
             version: container["image"].as_str().and_then(version),
+            ..Self::default()
         })
     }
 
@@ -92,6 +80,12 @@ impl NginxController {
         self.flags
             .get("ingress-class")
             .map_or("nginx", String::as_str)
+    }
+
+    pub fn controller_class(&self) -> &str {
+        self.flags
+            .get("controller-class")
+            .map_or(NGINX_CONTROLLER, String::as_str)
     }
 
     /// Returns the object that a flag such as `configmap` refers to.
@@ -131,25 +125,14 @@ impl NginxController {
             // With chart values there is no ConfigMap, so messages name the value that holds its
             // keys.
             .unwrap_or_else(|| ObjectName::new("", "controller.config"));
-        let (templates, data): (BTreeMap<_, _>, _) = self
-            .config
-            .clone()
-            .into_iter()
-            .partition(|(_, value)| is_template(value));
-        let message = "contains a template, which only Helm expands, so its effect is not part of \
-                       this report";
-        differences.extend(
-            templates
-                .into_keys()
-                .map(|key| difference(key, Reason::TemplateNotExpanded, message.into())),
-        );
-
-        // The new installation has its own addresses, and must not publish the old ones.
-        if self.flags.contains_key("publish-status-address") {
-            let message = "has the addresses of ingress-nginx, so --write-values leaves it out";
+        let mut data = self.config.clone();
+        for key in &self.templates {
+            data.remove(key);
+            let message = "contains a template, which only Helm expands, so its effect is not \
+                           part of this report";
             differences.push(difference(
-                "--publish-status-address".into(),
-                Reason::ExclusiveValue,
+                key.clone(),
+                Reason::TemplateNotExpanded,
                 message.into(),
             ));
         }

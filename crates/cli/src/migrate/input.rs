@@ -14,12 +14,12 @@ use portcullis_sources::directory::DirectorySource;
 use portcullis_sources::directory::content::decode_manifest;
 use portcullis_sources::kubernetes::read_config_map;
 use portcullis_store::objects::Object;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::controller::{NginxController, strings};
+use super::controller::strings;
 use super::scope;
 use crate::examine::cluster::list_once;
-use crate::examine::workloads;
+use crate::examine::listing::Resource;
 use crate::manifests::ManifestPaths;
 
 pub(super) enum MigrationInput {
@@ -28,22 +28,29 @@ pub(super) enum MigrationInput {
 }
 
 impl MigrationInput {
-    pub async fn controller(&self, class: Option<&str>) -> anyhow::Result<Option<NginxController>> {
+    /// Returns the objects of one kind, in `namespace` or everywhere.
+    pub async fn list(
+        &self,
+        resource: Resource,
+        namespace: Option<&str>,
+    ) -> anyhow::Result<Vec<Value>> {
         match self {
             Self::Folders(ManifestPaths { paths, .. }) => {
-                let kinds = ["Deployment", "DaemonSet"];
-                let mut workloads = Vec::new();
-                DirectorySource::visit(paths.clone(), &kinds, &mut |object| {
-                    if object
-                        .get_str("kind")
-                        .is_some_and(|kind| kinds.contains(&kind))
+                let mut objects = Vec::new();
+                DirectorySource::visit(paths.clone(), &[resource.kind], &mut |object| {
+                    // Other APIs use the same kinds, such as Calico's NetworkPolicy.
+                    let version = object.get_str("apiVersion").unwrap_or_default();
+                    let own_namespace = object.text_at(["metadata", "namespace"]);
+                    if object.get_str("kind") == Some(resource.kind)
+                        && resource.versions.contains(&version)
+                        && namespace.is_none_or(|name| name == own_namespace.unwrap_or("default"))
                     {
-                        workloads.extend(serde_json::to_value(object));
+                        objects.extend(serde_json::to_value(object));
                     }
                 });
-                NginxController::find(&workloads, class)
+                Ok(objects)
             }
-            Self::Cluster(api) => NginxController::find(&workloads::list(api, None).await?, class),
+            Self::Cluster(api) => resource.list(api, namespace).await,
         }
     }
 

@@ -7,22 +7,35 @@ use portcullis_compile::is_served;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::SourceKind;
 use portcullis_settings::load::{LoadedSettings, Notice};
+use portcullis_store::Event;
 use portcullis_store::routes::Class;
-use portcullis_store::{Event, Store};
 use serde_json::json;
 
 use super::chart::ChartValues;
 use super::controller::{NginxController, difference};
+use super::deployed::Deployed;
+use super::discovery::{self, Candidate};
 use super::input::{MigrationInput, decode};
+use super::release::Release;
+use super::services::{GatewayPorts, OldService};
 use super::settings::is_difference;
+use super::workload::selects;
 use crate::examine::{OfflineGateway, examine_batch};
 
 /// The known facts about ingress-nginx, and the settings of a gateway that replaces it.
 pub(super) struct Installation {
     pub controller: NginxController,
-    values: ChartValues,
-    /// Whether the input has the controller or its values.
-    is_known: bool,
+    /// `None` if the input does not have the controller's workload.
+    pub deployed: Option<Deployed>,
+    /// The values from `--values`, or else the chart's defaults.
+    pub values: ChartValues,
+    pub has_values: bool,
+    /// The class by which users know the installation.
+    pub class_name: String,
+    /// The IngressClasses that the workload serves.
+    pub ingress_classes: Vec<String>,
+    /// The release that replaces the installation.
+    pub release: Release,
     /// The gateway's resulting settings.
     pub settings: Settings,
     /// Flags, ConfigMap keys and chart values with a different effect.
@@ -30,48 +43,22 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// Derives the gateway's settings from the ingress-nginx installation. A Deployment in the
-    /// input takes precedence over `values`, and the classes that the user gave take precedence
-    /// over both.
+    /// Derives the gateway's settings from the ingress-nginx installation. A workload in the input
+    /// takes precedence over `values`.
     pub async fn read(
         input: &MigrationInput,
         values: Option<ChartValues>,
         ingress_class: Option<String>,
         controller_class: Option<String>,
     ) -> anyhow::Result<Self> {
-        let from_values = values.as_ref().map(ChartValues::controller);
-        let class = ingress_class
-            .as_ref()
-            .or_else(|| from_values.as_ref()?.flags.get("ingress-class"));
-        let found = input
-            .controller(class.map(String::as_str))
-            .await?
-            .or(from_values);
-
-        // Without the controller's settings, a misspelled class would hide refusals. A class counts
-        // as misspelled if no installation has it although one exists for another class. With
-        // `--controller-class`, the user has described another installation on purpose.
-        if found.is_none()
-            && controller_class.is_none()
-            && let Some(class) = &ingress_class
-            && let Some(other) = input.controller(None).await?
-        {
-            anyhow::bail!(
-                "ingress-nginx is installed for the class {:?}, not {class:?}: correct \
-                 --ingress-class, or add --values or --controller-class for another installation",
-                other.class()
-            );
-        }
-
-        let is_known = found.is_some();
-        let mut controller = found.unwrap_or_default();
+        let found = find(input, values.as_ref(), ingress_class, controller_class).await?;
+        let class_name = found.class_name().to_owned();
+        let Candidate {
+            mut controller,
+            ingress_classes,
+        } = found;
+        let has_values = values.is_some();
         let mut values = values.unwrap_or_default();
-        if let Some(class) = ingress_class {
-            controller.flags.insert("ingress-class".into(), class);
-        }
-        if let Some(class) = controller_class {
-            controller.flags.insert("controller-class".into(), class);
-        }
 
         let mut differences = values.differences()?;
         differences.extend(read_config_maps(input, &mut controller, &mut values).await?);
@@ -100,15 +87,28 @@ impl Installation {
             differences.push(notice);
         }
 
-        if !is_known {
+        if !has_values && controller.workload.is_none() {
             // The flags are unknown, so passthrough is assumed in order to report as much as
             // possible.
             settings.enable_ssl_passthrough = true;
         }
+
+        let ports = GatewayPorts {
+            settings: &settings,
+            streams: values.stream_ports(),
+        };
+        let deployed = Deployed::read(input, &controller, &ports).await?;
+        let services = deployed.iter().flat_map(|deployed| &deployed.services);
+        differences.extend(services.flat_map(OldService::lost_ports));
+
         Ok(Self {
             controller,
+            deployed,
             values,
-            is_known,
+            has_values,
+            release: Release::for_class(&class_name),
+            class_name,
+            ingress_classes,
             settings,
             differences,
         })
@@ -125,7 +125,7 @@ impl Installation {
 
             // Without a known controller, the files are treated like a manifest folder, in which
             // all objects are meant for this gateway.
-            if !self.is_known {
+            if !self.has_values && self.deployed.is_none() {
                 settings.source = SourceKind::Directory;
             }
         }
@@ -145,20 +145,107 @@ impl Installation {
         examine_batch(batch, settings)
     }
 
-    /// Returns the values file for the Portcullis chart.
-    pub fn values(&self, store: &Store) -> anyhow::Result<String> {
-        let mut values = self.values.clone();
-        let mut settings = self.settings.clone();
-        if store
-            .ingress_class(&settings.ingress_class)
-            .is_some_and(|class| class.default)
-        {
-            values.set("controller.ingressClassResource.default", json!(true));
-            // No default class exists between the removal of ingress-nginx and the next upgrade.
-            settings.watch_ingress_without_class = true;
+    /// Reports what the gateway would serve, although ingress-nginx does not.
+    pub fn exposures(&self, examined: &OfflineGateway) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        let Some(deployed) = &self.deployed else {
+            return found;
+        };
+
+        for service in &deployed.services {
+            if selects(&service.selector(), &self.release.selector()) {
+                let message = "would select the new pods as soon as they start. Add a label of \
+                               ingress-nginx to its selector";
+                let field = format!("Service {}", service.name());
+                found.push(error(field, Reason::ExclusiveValue, message));
+            }
         }
-        values.for_portcullis(&self.controller, &settings)
+
+        // The API server gives the default class only to new Ingresses. The gateway also serves
+        // the older ones, which can belong to another controller.
+        let is_default = |name: &String| {
+            let class = examined.store.ingress_class(name);
+            class.is_some_and(|class| class.default)
+        };
+        if self.settings.watch_ingress_without_class || !self.ingress_classes.iter().any(is_default)
+        {
+            return found;
+        }
+        for ingress in &examined.ingresses {
+            let name = &ingress.metadata.name;
+            let set = examined.store.routes_of(name);
+            // An Ingress without a creation time is not in a cluster yet.
+            if ingress.metadata.created.is_some() && set.is_some_and(|set| set.class == Class::None)
+            {
+                let message = "has no class, so this ingress-nginx ignores it. The gateway would \
+                               serve it, because its class is the default: set ingressClassName";
+                found.push(error(
+                    format!("Ingress {name}"),
+                    Reason::NoIngressClass,
+                    message,
+                ));
+            }
+        }
+        found
     }
+}
+
+fn error(field: String, reason: Reason, message: &str) -> Diagnostic {
+    Diagnostic::general(Severity::Error, field, reason, message.to_owned())
+}
+
+/// Returns the installation in the input that has these classes. Without one, `values` and the
+/// classes describe it.
+async fn find(
+    input: &MigrationInput,
+    values: Option<&ChartValues>,
+    ingress_class: Option<String>,
+    controller_class: Option<String>,
+) -> anyhow::Result<Candidate> {
+    let candidates = discovery::find(input).await?;
+    let class = ingress_class.as_deref().or_else(|| values?.class_name());
+    let described = values.map(ChartValues::controller).unwrap_or_default();
+
+    let mut found = match discovery::select(&candidates, class, controller_class.as_deref())? {
+        Some(mut found) => {
+            // These apply if the input does not have the ConfigMap.
+            found.controller.config = described.config;
+            found.controller.templates = described.templates;
+            found
+        }
+        None => {
+            // Without the controller's settings, a misspelled class would hide refusals. With
+            // values or `--controller-class`, the user has described another installation.
+            if values.is_none()
+                && controller_class.is_none()
+                && let (Some(class), Some(other)) = (class, candidates.first())
+            {
+                anyhow::bail!(
+                    "ingress-nginx is installed for the class {:?}, not {class:?}: correct \
+                     --ingress-class, or add --values or --controller-class for another \
+                     installation",
+                    other.class_name()
+                );
+            }
+
+            let mut found = Candidate {
+                controller: described,
+                ingress_classes: Vec::from_iter(class.map(String::from)),
+            };
+            if let Some(class) = ingress_class {
+                found.controller.flags.insert("ingress-class".into(), class);
+            }
+            found
+        }
+    };
+
+    if let Some(name) = controller_class {
+        found
+            .controller
+            .flags
+            .insert("controller-class".into(), name);
+    }
+    Ok(found)
 }
 
 /// Fails if the controller name skips every Ingress that has an IngressClass, as a misspelled name
@@ -208,7 +295,10 @@ async fn read_config_maps(
             continue;
         };
         match (input.config_map(&name).await?, chart_value) {
-            (Some(data), None) => controller.config = data,
+            (Some(data), None) => {
+                controller.config = data;
+                controller.templates.clear();
+            }
             (Some(data), Some(path)) => values.set(path, json!(data)),
             (None, _) => {
                 let message = format!(

@@ -13,6 +13,8 @@ pub(super) use self::relevance::relevant_differences;
 use super::causes::CountedCause;
 use super::compatibility::SkippedIngress;
 use super::differences::GeneralDifference;
+use super::network_policies::PolicyProblem;
+use super::steps::Step;
 use super::verdict::{Compatibility, DifferenceCause, IngressReport};
 
 #[derive(Debug, Serialize)]
@@ -37,12 +39,18 @@ pub(super) struct MigrationReport {
     /// The results of `--access-log` and `--try-backends`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<Diagnostic>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub network_policies: Vec<PolicyProblem>,
+    /// The commands of the move, with `--write-values`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<Step>,
 }
 
 impl MigrationReport {
     pub fn is_failure(&self) -> bool {
         self.with_verdict(Compatibility::Refused).next().is_some()
             || !self.unread.is_empty()
+            || !self.network_policies.is_empty()
             || self
                 .settings
                 .iter()
@@ -135,6 +143,12 @@ impl MigrationReport {
             .map(|setting| format!("{}: {}", code(&setting.field), escaped(&setting.message())));
         section(&mut out, "Settings", settings);
 
+        let policies = self.network_policies.iter().map(|policy| {
+            let name = code(&format!("{}/{}", policy.namespace, policy.name));
+            format!("{name} {} {}", policy.message, code(&policy.command))
+        });
+        section(&mut out, "Network policies", policies);
+
         let skipped = self.skipped_classes();
         section(
             &mut out,
@@ -152,6 +166,8 @@ impl MigrationReport {
             let notes = diagnostics.iter().map(|note| escaped(&note.to_string()));
             section(&mut out, title, notes);
         }
+
+        section(&mut out, "Steps", self.steps.iter().map(step_item));
         out
     }
 }
@@ -173,6 +189,15 @@ fn ingress_item(ingress: &IngressReport) -> String {
         item += &format!("\n  - {request}{note}: {}", escaped(&row.message));
     }
     item
+}
+
+/// Returns a step's text, with its commands as a code block.
+fn step_item(step: &Step) -> String {
+    let mut item = escaped(&step.text) + "\n";
+    for command in &step.commands {
+        item += &format!("\n      {command}");
+    }
+    item + "\n"
 }
 
 fn setting_verdict(setting: &Diagnostic) -> Compatibility {

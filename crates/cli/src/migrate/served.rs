@@ -57,6 +57,14 @@ pub(super) fn sorted_hosts(snapshot: &Snapshot) -> Vec<&HostConfig> {
         .collect()
 }
 
+/// Returns a host for a printed command. A host with TLS is preferred.
+pub(super) fn example_host(snapshot: &Snapshot) -> Option<String> {
+    let mut hosts = sorted_hosts(snapshot);
+    hosts.retain(|host| matches!(host.pattern, HostPattern::Exact(_)));
+    let host = hosts.iter().find(|host| host.has_tls).or(hosts.first())?;
+    Some(host.pattern.to_string())
+}
+
 /// Formats a URL for the report. Wildcard hosts are printed as patterns.
 pub(super) fn url(host: &HostPattern, has_tls: bool, path: &str) -> String {
     let scheme = if has_tls { "https" } else { "http" };

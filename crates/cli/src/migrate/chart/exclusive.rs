@@ -6,8 +6,10 @@ use std::net::IpAddr;
 use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use serde_json::{Value, json};
 
+use super::pods::POD_LABELS;
 use super::{ChartValues, is_set};
 use crate::migrate::controller::{difference, is_template, string, strings};
+use crate::migrate::workload::{Labels, SELECTOR_LABELS};
 
 /// Values that refer to the ingress-nginx image, or to something that only one installation can
 /// have.
@@ -68,20 +70,19 @@ const SHARED: &str = "acl allowed allowlist backend bucket cert certificate cert
                       project proxy range ranges resolver security source ssl subnet subnets tls \
                       vpc vswitch whitelist zone";
 
-const SELECTOR_LABELS: [&str; 3] = [
-    "app.kubernetes.io/name",
-    "app.kubernetes.io/instance",
-    "app.kubernetes.io/component",
-];
-
 impl ChartValues {
     /// Removes or replaces the values that belong to ingress-nginx, and returns a difference for
-    /// each.
-    pub(super) fn separate(&mut self) -> Vec<Diagnostic> {
-        let mut found = self.replace_selectors();
+    /// each. `selected` has the labels by which its workload and Services select its pods.
+    pub(super) fn separate(&mut self, selected: &Labels) -> Vec<Diagnostic> {
+        let mut found = self.replace_selectors(selected);
         self.remove_exclusive(&mut found);
         self.remove_annotations(&mut found);
-        self.remove_labels(&mut found);
+        self.remove_labels(selected, &mut found);
+
+        // Both releases are in one namespace, and cannot create the same account.
+        if self.get("serviceAccount.create") != false {
+            self.remove("serviceAccount.name");
+        }
         found
     }
 
@@ -128,10 +129,14 @@ impl ChartValues {
         }
     }
 
-    fn remove_labels(&mut self, found: &mut Vec<Diagnostic>) {
-        let identifies =
-            |key: &str, value: &str| SELECTOR_LABELS.contains(&key) || value.contains("nginx");
-        for path in ["commonLabels", "controller.labels", "controller.podLabels"] {
+    fn remove_labels(&mut self, selected: &Labels, found: &mut Vec<Diagnostic>) {
+        // Without the selectors, any label that mentions nginx could be one of them.
+        let identifies = |key: &str, value: &str| {
+            SELECTOR_LABELS.contains(&key)
+                || selected.contains_key(key)
+                || selected.is_empty() && value.contains("nginx")
+        };
+        for path in POD_LABELS {
             for field in self.remove_entries(path, identifies) {
                 let why = "would let a Service of ingress-nginx select the new pods";
                 found.push(left_out(field, why));
@@ -160,9 +165,13 @@ impl ChartValues {
 
     /// Points the selectors of scheduling rules at the new pods. Rules that spread the
     /// ingress-nginx pods would keep the new pods off its nodes, and would not spread them.
-    fn replace_selectors(&mut self) -> Vec<Diagnostic> {
+    fn replace_selectors(&mut self, selected: &Labels) -> Vec<Diagnostic> {
         let name = string(self.get("nameOverride"));
-        let labels = self.get("controller.podLabels").clone();
+        let mut labels = strings(self.get("controller.podLabels"));
+        labels.extend(selected.clone());
+        // Many charts use this component, so it does not identify the pods.
+        labels.remove("app.kubernetes.io/component");
+
         let mut found = Vec::new();
         for path in [
             "controller.affinity",
@@ -207,7 +216,7 @@ fn left_out(field: String, why: &str) -> Diagnostic {
 ///
 /// Providers have no common names for these annotations, so this is a heuristic on the words of the
 /// key and the value.
-fn reserves_address(key: &str, value: &str) -> bool {
+pub(super) fn reserves_address(key: &str, value: &str) -> bool {
     if key.starts_with("external-dns.") {
         return true;
     }
@@ -269,11 +278,11 @@ fn selected_labels(selector: &Value) -> Vec<(String, String)> {
 }
 
 /// Returns whether `selector` selects the ingress-nginx pods. `name` is `nameOverride`.
-fn selects_controller(selector: &Value, name: &str, pod_labels: &Value, spreads: bool) -> bool {
+fn selects_controller(selector: &Value, name: &str, pod_labels: &Labels, spreads: bool) -> bool {
     let all = selected_labels(selector);
 
     let is_old = |(key, value): &(String, String)| {
-        let is_own = value.contains("nginx") || value == name || pod_labels[key] == *value;
+        let is_own = value.contains("nginx") || value == name || pod_labels.get(key) == Some(value);
         is_own && !is_template(value)
     };
     if all.iter().any(is_old) {

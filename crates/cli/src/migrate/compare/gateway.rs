@@ -14,8 +14,9 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use portcullis_base::outgoing::connect_directly;
+use portcullis_net::proxy_protocol::{Proxied, ProxyVersion};
 use portcullis_tls::client::{Alpn, ClientTls};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::requests::SafeRequest;
@@ -30,6 +31,11 @@ const MAX_BODY: usize = 16 * 1024 * 1024;
 pub struct GatewayUrl {
     has_tls: bool,
     authority: Authority,
+}
+
+pub struct ConnectionOptions {
+    pub tls: ClientTls,
+    pub proxy_protocol: bool,
 }
 
 /// The compared parts of a response, by name.
@@ -81,9 +87,9 @@ impl GatewayUrl {
         &self,
         request: &SafeRequest,
         fields: &[HeaderName],
-        tls: &ClientTls,
+        options: &ConnectionOptions,
     ) -> ComparedParts {
-        let response = timeout(TIMEOUT, self.attempt(request, fields, tls)).await;
+        let response = timeout(TIMEOUT, self.attempt(request, fields, options)).await;
         response
             .unwrap_or(Err(NoResponse::Timeout))
             .unwrap_or_else(|error| {
@@ -97,7 +103,7 @@ impl GatewayUrl {
         &self,
         request: &SafeRequest,
         fields: &[HeaderName],
-        tls: &ClientTls,
+        options: &ConnectionOptions,
     ) -> Result<ComparedParts, NoResponse> {
         let connect = |error: std::io::Error| NoResponse::Connect(error.kind());
         let port = self
@@ -105,7 +111,15 @@ impl GatewayUrl {
             .port_u16()
             .unwrap_or(if self.has_tls { 443 } else { 80 });
         let address = (self.authority.host().trim_matches(['[', ']']), port);
-        let tcp = connect_directly(address).await.map_err(connect)?;
+        let mut tcp = connect_directly(address).await.map_err(connect)?;
+        if options.proxy_protocol {
+            let addresses = Proxied {
+                client: tcp.local_addr().map_err(connect)?,
+                destination: tcp.peer_addr().map_err(connect)?,
+            };
+            let header = addresses.header(ProxyVersion::V1);
+            tcp.write_all(&header).await.map_err(connect)?;
+        }
 
         let host: Authority = match &request.host {
             Some(host) => host.parse().map_err(|_| NoResponse::Host)?,
@@ -117,7 +131,7 @@ impl GatewayUrl {
 
         let peer = tcp.peer_addr().map_err(connect)?.ip();
         let name = host.host().trim_matches(['[', ']']);
-        let stream = tls.connect(tcp, name, peer, Alpn::Http1).await;
+        let stream = options.tls.connect(tcp, name, peer, Alpn::Http1).await;
         let stream = stream.map_err(|error| NoResponse::Tls(error.to_string()))?;
         exchange(stream, request, &host, fields).await
     }

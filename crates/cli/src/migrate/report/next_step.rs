@@ -5,6 +5,7 @@ use std::path::Path;
 use portcullis_base::diagnostics::Reason;
 
 use super::MigrationReport;
+use crate::migrate::steps::CHART;
 use crate::migrate::verdict::Compatibility;
 use crate::quoting::shell;
 
@@ -14,6 +15,9 @@ pub struct Invocation<'a> {
     pub arguments: Vec<String>,
     pub reads_cluster: bool,
     pub written_values: Option<&'a Path>,
+    pub has_values: bool,
+    /// The name of the new Helm release.
+    pub release: &'a str,
 }
 
 impl Invocation<'_> {
@@ -74,20 +78,32 @@ impl MigrationReport {
         } else {
             "Nothing is refused, so"
         };
-        match invocation.written_values {
-            Some(file) => (
-                format!("{start} add your image to the values and install the chart:"),
-                format!(
-                    "helm install portcullis config/helm/portcullis -n portcullis \
-                     --create-namespace -f {}",
-                    shell(file)
-                ),
-            ),
-            None => (
+        let Some(file) = invocation.written_values else {
+            return (
                 format!("{start} create the values for the chart:"),
-                format!("{again} --write-values portcullis-values.yaml"),
-            ),
+                format!("{again} --write-values {}-values.yaml", invocation.release),
+            );
+        };
+
+        if let Some(command) = self.steps.first().and_then(|step| step.commands.first()) {
+            return (
+                format!("{start} follow the steps above. The first ends with:"),
+                command.clone(),
+            );
         }
+
+        let mut conclusion = format!("{start} add your image to the values and install the chart");
+        conclusion += if invocation.has_values {
+            ":"
+        } else {
+            ". It has no load balancer:"
+        };
+        let release = invocation.release;
+        let command = format!(
+            "helm install {release} {CHART} -n {release} --create-namespace -f {}",
+            shell(file)
+        );
+        (conclusion, command)
     }
 
     fn step_without_ingresses(&self, invocation: &Invocation<'_>) -> (String, String) {

@@ -1,4 +1,4 @@
-//! The report as text of at most 120 columns.
+//! The report as text of at most 120 columns, except for commands.
 
 use portcullis_admin::monitor::problem::plural;
 use portcullis_base::diagnostics::Diagnostic;
@@ -33,6 +33,18 @@ impl MigrationReport {
         }
         page.notes("NOT READ", &self.unread);
         self.add_verdicts(&mut page, &[Compatibility::Refused]);
+        page.section(
+            "NETWORK POLICIES",
+            "",
+            &self.network_policies,
+            |page, policy| {
+                page.item(&format!(
+                    "{}/{} {}",
+                    policy.namespace, policy.name, policy.message
+                ));
+                page.command(&policy.command);
+            },
+        );
         page.notes("TLS PEERS", &self.peers);
         page.notes("NOT ENFORCED", &self.unenforced);
         self.add_verdicts(
@@ -52,6 +64,13 @@ impl MigrationReport {
             },
         );
 
+        page.section("STEPS", "", &self.steps, |page, step| {
+            page.item(&step.text);
+            for command in &step.commands {
+                page.command(command);
+            }
+        });
+
         let unread = match self.unread.len() {
             0 => String::new(),
             count => format!("; the input has {}", plural(count, "error")),
@@ -60,7 +79,6 @@ impl MigrationReport {
 
         let (conclusion, command) = self.next_step(invocation);
         page.text.line(conclusion);
-        // The command is not wrapped, so that it can be copied.
         page.text.line(format!("  {command}"));
         page.text
     }
@@ -145,6 +163,11 @@ impl ReportPage {
     fn item(&mut self, text: &str) {
         self.text.push("- ");
         self.paragraph(2, text);
+    }
+
+    /// A command is not wrapped, so that it can be copied.
+    fn command(&mut self, command: &str) {
+        self.text.line(format!("    {command}"));
     }
 
     /// Continues a line that already has `indent` columns.
