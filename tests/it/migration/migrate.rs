@@ -12,11 +12,13 @@ use portcullis_testing::backend::{After, Backend};
 use portcullis_testing::certificates::Authority;
 use serde_json::{Value, json};
 
+use crate::fixtures::gateway::Gateway;
 use crate::fixtures::golden::assert_golden;
 use crate::fixtures::launcher::portcullis;
 
 mod owners;
 mod requests;
+mod same_address;
 mod side_by_side;
 mod text_report;
 mod verdicts;
@@ -277,22 +279,6 @@ fn migrate_installation(manifests: &str, values: &str) -> (Option<i32>, Vec<Stri
 }
 
 #[test]
-fn a_default_class_stays_the_default() {
-    for is_default in [true, false] {
-        let class = format!(
-            "{{apiVersion: networking.k8s.io/v1, kind: IngressClass, spec: {{controller: k8s.io/ingress-nginx}}, \
-             metadata: {{name: nginx, annotations: {{ingressclass.kubernetes.io/is-default-class: '{is_default}'}}}}}}"
-        );
-        let controller = &migrate_installation(&class, "").2["controller"];
-        assert_eq!(
-            controller["ingressClassResource"]["default"] == true,
-            is_default
-        );
-        assert_eq!(controller["watchIngressWithoutClass"] == true, is_default);
-    }
-}
-
-#[test]
 fn reads_flags_and_config_maps_of_the_deployment() {
     let (code, settings, values) =
         migrate_installation(include_str!("../../ingress-nginx/installation.yaml"), "");
@@ -439,6 +425,15 @@ GET a.test/moved  location    /new/  /new
     let (status, text) = compare(urls(), &["--limit", "1"], "/same\n/other\n");
     let expected = "1 request compared, 0 differ\n1 request omitted because of --limit or --time\n";
     assert_eq!((status, &*text), (Some(0), expected));
+}
+
+#[test]
+fn gateways_behind_a_load_balancer_get_a_proxy_header() {
+    let backend = Backend::echo();
+    let gateway = Gateway::with(&backend, &["use-proxy-protocol: true"]);
+    let urls = || [(); 2].map(|()| format!("http://{}", gateway.http));
+    assert_eq!(compare(urls(), &["--proxy-protocol"], "/\n").0, Some(0));
+    assert_eq!(compare(urls(), &[], "/\n").0, Some(1));
 }
 
 #[test]

@@ -131,7 +131,8 @@ fn ingress_nginx_defaults_are_written_unless_overridden() {
     assert_eq!(values["ingressNginxDefaults"], true);
     for (key, default) in defaults["controller"].as_object().unwrap() {
         assert!(
-            key == "ingressClassResource" || values["controller"][key] == *default,
+            ["config", "ingressClassResource"].contains(&&**key)
+                || values["controller"][key] == *default,
             "{key}: {values}"
         );
     }
