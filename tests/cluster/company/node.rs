@@ -1,4 +1,4 @@
-//! A stand-in for the kubelet: each pod becomes a gateway process on loopback ports.
+//! A stand-in for the scheduler and the kubelet: each pod becomes a gateway process on loopback ports.
 //!
 //! An ingress-nginx pod runs this program too, with that pod's own arguments.
 
@@ -14,6 +14,8 @@ use crate::control_plane::ControlPlane;
 use crate::control_plane::objects::select;
 use crate::gateway::Gateway;
 
+const NAME: &str = "node";
+
 pub struct Node<'a> {
     plane: &'a ControlPlane,
     pods: Mutex<BTreeMap<String, Process>>,
@@ -27,6 +29,7 @@ struct Process {
 
 impl<'a> Node<'a> {
     pub fn new(plane: &'a ControlPlane) -> Self {
+        plane.create(&json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": NAME}}));
         Self {
             plane,
             pods: Mutex::default(),
@@ -36,17 +39,17 @@ impl<'a> Node<'a> {
     /// Starts the new pods, and stops the deleted ones.
     pub fn sync(&self) {
         let list = self.plane.get("", "pod", "").unwrap();
-        let wanted = list["items"].as_array().unwrap();
         let mut running = self.pods.lock().unwrap();
 
-        for pod in wanted {
-            let name = select(pod, "metadata/name");
-            running.entry(name).or_insert_with(|| self.start(pod));
-        }
-
-        let is_deleted = |name: &String| !wanted.iter().any(|pod| pod["metadata"]["name"] == *name);
-        for (_, mut process) in running.extract_if(.., |name, _| is_deleted(name)) {
-            process.gateway.end();
+        for pod in list["items"].as_array().unwrap() {
+            let [namespace, name] = ["namespace", "name"].map(|it| select(&pod["metadata"], it));
+            if pod["metadata"]["deletionTimestamp"].is_null() {
+                running.entry(name).or_insert_with(|| self.start(pod));
+            } else if let Some(mut process) = running.remove(&name) {
+                process.gateway.end();
+                let at_once = format!("{name}?gracePeriodSeconds=0");
+                self.plane.delete(&namespace, "pod", &at_once);
+            }
         }
     }
 
@@ -60,6 +63,11 @@ impl<'a> Node<'a> {
 
     fn start(&self, pod: &Value) -> Process {
         let [namespace, name] = ["namespace", "name"].map(|it| select(&pod["metadata"], it));
+        self.plane.create(&json!({
+            "apiVersion": "v1", "kind": "Binding",
+            "metadata": {"namespace": namespace, "name": name}, "target": {"name": NAME},
+        }));
+
         let arguments =
             select(pod, "spec/containers/0/args/*").replace("$(POD_NAMESPACE)", &namespace);
         let (command, arguments) = arguments.split_once(' ').unwrap();

@@ -85,7 +85,7 @@ spec:
 apiVersion: v1
 kind: Secret
 metadata: { namespace: wiki, name: users }
-stringData: { auth: "ann:{PLAIN}secret" }
+stringData: { auth: "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=" }
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
