@@ -141,6 +141,17 @@ impl Company<'_> {
         plane.expect("wiki", "ingress", "office", field, self.internal_address);
     }
 
+    /// Checks the table when the release's last pod has stopped, which clears the Ingress status.
+    #[track_caller]
+    fn check_without(&mut self, release: &str) {
+        let query = format!("?labelSelector=app.kubernetes.io/instance={release}");
+        eventually("the old pods stop", || {
+            self.network.node.sync();
+            self.network.list(NAMESPACE, "pod", &query).is_empty()
+        });
+        self.check(&format!("the last pod of {release}"));
+    }
+
     /// Returns the releases whose pods the Service selects.
     fn releases(&self, service: &Value) -> String {
         let mut releases = Vec::new();
@@ -270,6 +281,9 @@ fn move_public(company: &mut Company<'_>, operator: &mut Operator<'_>) {
         Vec::from_iter(guide[2..].iter().map(words))
     );
 
+    operator.try_run(switch).unwrap_err();
+    company.check("a switch before the installation");
+
     for block in [install, forward, compare, &check_nodes] {
         operator.run(block);
         company.check(block);
@@ -294,18 +308,13 @@ fn move_public(company: &mut Company<'_>, operator: &mut Operator<'_>) {
         company.check(block);
     }
 
+    company.check_without("ingress-nginx");
+
     // A pod that starts now has nothing that its predecessor could have cached.
-    let plane = company.network.plane;
-    plane.expect(
-        NAMESPACE,
-        "pod",
-        "?labelSelector=app.kubernetes.io/instance=ingress-nginx",
-        "items",
-        "[]",
-    );
     operator.run("kubectl -n ingress-nginx delete pods -l app.kubernetes.io/instance=portcullis");
     company.check("a restart without ingress-nginx");
 
+    let plane = company.network.plane;
     let format = plane.fields(
         NAMESPACE,
         "configmap",
@@ -359,6 +368,8 @@ fn move_internal(company: &mut Company<'_>, operator: &mut Operator<'_>) {
         company.selected.insert(INTERNAL, releases);
         company.check(block);
     }
+
+    company.check_without("internal-ingress-nginx");
 
     operator.run(publish);
     company.internal_address = "10.0.0.2";

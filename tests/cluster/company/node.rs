@@ -47,8 +47,8 @@ impl<'a> Node<'a> {
                 running.entry(name).or_insert_with(|| self.start(pod));
             } else if let Some(mut process) = running.remove(&name) {
                 process.gateway.end();
-                let at_once = format!("{name}?gracePeriodSeconds=0");
-                self.plane.delete(&namespace, "pod", &at_once);
+                self.plane
+                    .kubectl(&["-n", &namespace, "delete", "pod", &name, "--force"]);
             }
         }
     }

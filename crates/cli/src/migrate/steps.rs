@@ -168,7 +168,7 @@ impl Move<'_> {
             self.installation.release.name.clone(),
         )]);
 
-        let mut commands = Vec::new();
+        let mut commands = vec![self.check_ready()];
         for selector in self.both_selectors() {
             let (kubectl, selector, label) = (self.kubectl(), list(&selector), list(&shared));
             commands.push(format!(
@@ -187,12 +187,21 @@ impl Move<'_> {
 
     fn switch(&self) -> Step {
         let selector = self.installation.release.selector();
-        let services = self.deployed.services.iter();
+        let mut commands = vec![self.check_ready()];
+        for service in &self.deployed.services {
+            commands.push(self.select(service, &selector));
+        }
         Step::new(
             "Switch the traffic to Portcullis. If Argo CD or Flux manages ingress-nginx, suspend \
              that first, or it reverts the change.",
-            services.map(|old| self.select(old, &selector)).collect(),
+            chained(commands),
         )
+    }
+
+    /// Returns a command that fails unless the new pods are ready.
+    fn check_ready(&self) -> String {
+        let (kubectl, workload) = (self.kubectl(), self.new_workload());
+        format!("{kubectl} rollout status {workload} --timeout 1m")
     }
 
     fn switch_back(&self) -> Step {
