@@ -123,6 +123,11 @@ fn demo(folder: &Path) -> (Process, SocketAddr) {
     (demo, admin)
 }
 
+/// Returns the labels that a ServiceMonitor gives its targets.
+pub(super) fn service_monitor_labels() -> Value {
+    json!({"namespace": "edge", "pod": "edge-0", "service": "edge-metrics"})
+}
+
 pub(super) struct Prometheus {
     _process: Process,
     address: SocketAddr,
@@ -136,18 +141,26 @@ impl Prometheus {
     }
 
     pub fn scraping_every(interval: &str, folder: &Path, target: SocketAddr) -> Self {
+        let jobs = [("plain", json!({})), ("operator", service_monitor_labels())];
+        Self::scraping(interval, folder, target, &jobs)
+    }
+
+    /// Scrapes `target` once for each of `jobs`, which are names with target labels.
+    pub fn scraping(
+        interval: &str,
+        folder: &Path,
+        target: SocketAddr,
+        jobs: &[(&str, Value)],
+    ) -> Self {
         let [address] = ports::free_addresses();
-        let job = |name, target, labels| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});
-        let jobs = [
-            job("plain", target, json!({})),
-            job(
-                "operator",
-                target,
-                json!({"namespace": "edge", "pod": "edge-0", "service": "edge-metrics"}),
-            ),
-            // This job also has the `process_*` metrics.
-            job("other", address, json!({})),
-        ];
+        let job = |name: &str, target, labels: &Value| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});
+        let mut jobs: Vec<_> = jobs
+            .iter()
+            .map(|(name, labels)| job(name, target, labels))
+            .collect();
+        // This job also has the `process_*` metrics.
+        jobs.push(job("other", address, &json!({})));
+
         let global = json!({"scrape_interval": interval, "evaluation_interval": "1s"});
         let settings = json!({"global": global, "scrape_configs": jobs, "rule_files": RULE_FILES});
         fs::write(folder.join("prometheus.yaml"), settings.to_string()).unwrap();

@@ -5,10 +5,10 @@ use std::fs;
 use portcullis_testing::backend::Backend;
 use portcullis_testing::client::Client;
 use portcullis_testing::eventually;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::prometheus::Prometheus;
+use super::prometheus::{Prometheus, service_monitor_labels};
 use crate::fixtures::gateway::{Gateway, Setup};
 use crate::fixtures::manifests::{Ingress, service};
 use crate::repository::manual::markdown::code_blocks;
@@ -58,13 +58,23 @@ fn the_documented_query_wakes_a_service_and_keeps_it_awake() {
     let mut blocks = code_blocks(&page).into_iter();
     let (_, object) = blocks.find(|(_, text)| text.contains(GAUGE)).unwrap();
     let object: Value = serde_saphyr::from_str(object).unwrap();
-    let query = object["spec"]["triggers"][0]["metadata"]["query"]
-        .as_str()
-        .unwrap();
+    let trigger = &object["spec"]["triggers"][0]["metadata"];
+    // Otherwise KEDA reads an empty result as 0, and removes the pods of a busy app.
+    assert_eq!(trigger["ignoreNullValues"], "false");
 
+    // With `honorLabels`, the series keep their labels, as they do without target labels.
+    for labels in [json!({}), service_monitor_labels()] {
+        check_query(trigger["query"].as_str().unwrap(), labels);
+    }
+}
+
+fn check_query(query: &str, target_labels: Value) {
     let (gateway, pod, folder) = (scaled_to_zero(), Backend::echo(), TempDir::new().unwrap());
-    let prometheus = Prometheus::scraping_every("1s", folder.path(), gateway.admin);
+    let jobs = [("gateway", target_labels)];
+    let prometheus = Prometheus::scraping("1s", folder.path(), gateway.admin, &jobs);
     eventually("an idle Service", || prometheus.number(query) == Some(0.0));
+    let unknown_service = query.replace("shop", "other");
+    assert_eq!(prometheus.number(&unknown_service), None);
 
     let mut clients = [waiting_request(&gateway), waiting_request(&gateway)];
     eventually("two requests", || prometheus.number(query) == Some(2.0));
