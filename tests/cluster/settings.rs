@@ -242,24 +242,49 @@ fn restarts_once_for_a_changed_setting() {
 
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
-fn reports_unenforced_restrictions() {
+fn an_unusable_restriction_stops_new_pods_but_not_running_ones() {
     let plane = ControlPlane::shared();
     plane.namespace("refused");
-    set(plane, "refused", "http-snippet: evil");
+    plane.apply(
+        "apiVersion: networking.k8s.io/v1\nkind: Ingress\n\
+         metadata: { namespace: refused, name: web, annotations: { portcullis.dev/fixed-response-body: web } }\n\
+         spec: { ingressClassName: portcullis, rules: [{ host: refused.example, http: { paths: [\
+         { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 80 } } } }] } }] }\n",
+    );
+    set(plane, "refused", "hsts: 'true'");
     let flags = ["--watch-namespace=refused", "--configmap=refused/settings"];
-    let gateway = Gateway::start(&plane.kubeconfig(), &flags);
-    eventually("it is not reported", || {
-        match gateway.reasons("refused", "settings") {
-            reasons if reasons == ["UnenforcedRestriction"] => Ok(()),
-            reasons => Err(reasons.join(" ")),
-        }
-    });
-    set(plane, "refused", "log-level: debug");
-    eventually("it is still reported", || {
-        match gateway.reasons("refused", "settings") {
-            reasons if reasons.is_empty() => Ok(()),
-            reasons => Err(reasons.join(" ")),
-        }
-    });
-    expect_generation(&gateway, 1);
+    let running = Gateway::start(&plane.kubeconfig(), &flags);
+    running.expect_http("refused.example", 200);
+
+    set(plane, "refused", "http-snippet: evil");
+    let new = Gateway::start_only(&plane.kubeconfig(), &flags);
+    for (key, value) in [
+        ("http-snippet", "evil"),
+        ("whitelist-source-range", "192.0.2.0/24; 10.0.0.0/8"),
+        ("proxy-real-ip-cidr", "[192.0.2.0/24]"),
+        ("global-auth-url", "nowhere"),
+        ("auth-secret", "users"),
+    ] {
+        set(plane, "refused", &format!("{key}: '{value}'"));
+        let names_key = |status: &Value| status["settings"]["error"].to_string().contains(key);
+
+        new.until_unready_because(&format!("ConfigMap refused/settings: {key}"));
+        new.until("the status lacks the cause", names_key);
+        eventually("the log lacks the cause", || new.log().contains(key));
+        assert_eq!(new.admin("/healthz").unwrap().status, 200);
+        assert!(new.http("refused.example").is_err(), "the port is open");
+
+        let status = running.until("the running pod reports nothing", names_key);
+        assert_eq!(status["ready"], true);
+        assert_eq!(running.http("refused.example").unwrap().status, 200);
+    }
+
+    set(plane, "refused", "whitelist-source-range: 192.0.2.0/24");
+    new.wait_until_ready();
+    assert_eq!(new.http("refused.example").unwrap().status, 403);
+    running.expect_http("refused.example", 403);
+    for gateway in [&running, &new] {
+        assert_eq!(gateway.reasons("refused", "settings"), [""; 0]);
+        expect_generation(gateway, 1);
+    }
 }

@@ -9,4 +9,5 @@ pub mod mistakes;
 pub mod settings_file;
 pub mod sites;
 pub mod sizes;
+pub mod unusable_restrictions;
 pub mod windows_files;

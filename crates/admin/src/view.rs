@@ -32,6 +32,9 @@ pub struct View {
     pub awaits_webhook: bool,
     /// Why this new replica leaves the traffic to the other replicas for now.
     pub awaits_replicas: Option<String>,
+    /// The restrictions that keep this new replica from starting, each with its source. Their
+    /// values are left out, because other machines can read the readiness probe.
+    pub unusable_restrictions: Vec<String>,
     /// The control loop hangs, so the configuration no longer follows changes.
     pub is_stalled: bool,
     /// When the process started.
@@ -100,7 +103,8 @@ impl From<FallbackKind> for &str {
 pub struct SettingsStatus {
     /// When settings were last applied.
     pub loaded: Rfc3339Time,
-    /// Why the last change was rejected. The previous settings stay in effect.
+    /// Why the last change, or a restriction in it, was rejected. The previous values stay in
+    /// effect.
     pub error: Option<String>,
 }
 
@@ -170,6 +174,13 @@ impl View {
     pub fn unready(&self) -> Option<String> {
         if self.draining {
             return Some("draining".into());
+        }
+        if !self.unusable_restrictions.is_empty() {
+            return Some(format!(
+                "a restriction is unusable ({}): correct or remove it; `portcullis status` and the \
+                 log have the error",
+                self.unusable_restrictions.join(", ")
+            ));
         }
         if self.ready && self.awaits_webhook {
             return Some("waiting for the certificate of the admission webhook".into());

@@ -20,6 +20,7 @@ use outcomes::{ChangeVerdict, OutcomeIndex};
 use portcullis_settings::field::display;
 use portcullis_settings::load::{ConfigMapSettings, LoadError, SettingsInputs};
 use portcullis_settings::{ChangeClass, SettingChange, Settings};
+use portcullis_store::annotations::check_global_auth;
 use prediction::Prediction;
 use serde::Serialize;
 
@@ -192,6 +193,7 @@ fn load_edit(old: &SettingsInputs, new: SettingsInputs) -> Result<(Settings, Set
     let edit = SettingsInputs {
         in_force: Some(Box::new(before.settings.clone())),
         used_file: before.uses_file,
+        global_auth_check: Some(check_global_auth),
         ..new
     };
     Ok((before.settings, edit.load()?.settings))

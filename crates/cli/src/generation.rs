@@ -11,6 +11,7 @@ use portcullis_daemon::supervisor::messages::{FromGeneration, SUPERVISOR_FORMAT,
 use portcullis_settings::Settings;
 use portcullis_settings::flags::ServeArgs;
 use portcullis_settings::load::{LoadError, LoadedSettings};
+use portcullis_store::annotations::check_global_auth;
 use portcullis_telemetry::logging::Logging;
 
 use super::output::{WRONG_USAGE, error_text};
@@ -60,6 +61,7 @@ fn is_wrong_usage(error: &anyhow::Error) -> bool {
 fn serve(args: ServeArgs, link: &Rc<SupervisorLink>, start: &StartMessage) -> anyhow::Result<()> {
     let mut inputs = args.inputs(std::env::vars_os());
     inputs.in_force.clone_from(&start.in_force);
+    inputs.global_auth_check = Some(check_global_auth);
     inputs.used_file = start.used_settings_file;
     let loaded = match &start.settings {
         // A replacement for a crashed generation starts with the same settings. Later changes are

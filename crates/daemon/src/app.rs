@@ -96,6 +96,10 @@ pub fn serve(
         });
     }
     let loaded = runtime.block_on(config_map::load(&mut inputs, loaded, start, &link))?;
+    if loaded.prevents_start() {
+        bail!(inputs::edits::unusable_restrictions(&loaded.notices).unwrap_or_default());
+    }
+
     let settings = &loaded.settings;
     logging.set(settings);
     inputs::state_dir::create(settings);

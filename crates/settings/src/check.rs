@@ -445,6 +445,16 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
         }
     }
 
+    // ingress-nginx behaves the same under any controller name, so a second installation's
+    // Ingresses can rely on its rules.
+    let is_named_after_nginx = settings.controller_class.to_lowercase().contains("nginx");
+    if is_named_after_nginx && settings.ingress_nginx_behavior.is_none() && !settings.is_nginx() {
+        let reason = "is not set, so some guards cover less than in ingress-nginx, although \
+                      `controller-class` names nginx: set it to true if the Ingresses come from \
+                      ingress-nginx, or else to false";
+        warn("ingress-nginx-behavior", reason);
+    }
+
     // Variables are only predefined for the known database editions, so nothing could read any
     // other.
     let has_variables =

@@ -1,4 +1,4 @@
-//! Settings whose default depends on the controller class.
+//! Settings whose default depends on `ingress-nginx-behavior`.
 
 use std::time::Duration;
 
@@ -27,8 +27,10 @@ impl ConnectionLifetime {
 
 impl Settings {
     /// Returns whether Ingresses behave as in ingress-nginx.
+    #[inline]
     pub fn is_nginx(&self) -> bool {
-        self.controller_class == NGINX_CONTROLLER
+        self.ingress_nginx_behavior
+            .unwrap_or_else(|| self.controller_class == NGINX_CONTROLLER)
     }
 
     /// Returns whether a guard that nothing enforces closes what it covers.
@@ -65,8 +67,8 @@ impl Settings {
             .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
-    /// Returns the `log-format-upstream` format. With the ingress-nginx controller class, nginx's
-    /// quoting rules apply.
+    /// Returns the `log-format-upstream` format. With `ingress-nginx-behavior`, nginx's quoting
+    /// rules apply.
     pub fn log_line(&self) -> Option<LogLineFormat> {
         let format = self.log_format_upstream.as_ref()?;
         if self.is_nginx()

@@ -30,15 +30,16 @@ also refuses to start with a file that has become empty.
 - **Dynamic** settings apply immediately, without closing connections. **Restart-requiring** settings start a new
   generation on the same sockets (see the `restart` setting). Run `portcullis diff OLD NEW` to preview a change.
 - Write durations as `500ms`, `6s`, `1m`, `2h`, `7d`, `1h30m` or a number of seconds, and sizes as `512`, `8k`, `1m` or
-  `1g`. A list can be a YAML list, or text separated by commas or spaces.
+  `1g`. A list can be a YAML list, or text separated by commas or spaces. In a ConfigMap, write it as a JSON array if an
+  item contains a comma.
 - In a ConfigMap or a ConfigMap manifest, an unknown key is ignored, and a setting with an invalid value keeps its
   previous value. It reverts to its default in a new pod, or when you stop and start the gateway. Both mistakes are
   reported in the log, in `/api/v1/diagnostics` and as an Event on the ConfigMap.
 - The gateway recognizes every ingress-nginx ConfigMap key. Settings with the same effect have the same name. Keys for
   nginx internals have no effect, and other unsupported keys cause a warning.
-- If a key restricts access but can't be enforced, all routes fail closed. Examples are ModSecurity rules that block, an
-  `http-snippet` with `deny`, and an invalid network in `block-cidrs` at startup. See
-  [`unenforced-restrictions`](#unenforced-restrictions).
+- A gateway doesn't start with an [unusable restriction](rules/failures.md#unusable-restrictions), such as an invalid
+  network in `block-cidrs`, or a key or variable that misspells a guard. A running gateway keeps its previous
+  restrictions.
 - An empty environment variable counts as unset. Unknown variables that start with `PORTCULLIS_` are reported, except
   the ones that Kubernetes sets for a Service named `portcullis…`.
 - Kubernetes never updates files that are mounted with `subPath`. Mount the folder instead.

@@ -22,8 +22,7 @@ pub struct ServeArgs {
     pub flags: Vec<(&'static str, Raw)>,
 }
 
-/// The ingress-nginx controller name. IngressClasses that have it use ingress-nginx's path
-/// matching.
+/// The ingress-nginx controller name, with which `ingress-nginx-behavior` is on by default.
 pub const NGINX_CONTROLLER: &str = "k8s.io/ingress-nginx";
 
 /// Settings that have a flag, under their headings in `--help`.
@@ -116,6 +115,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "ingress-class",
             "controller-class",
+            "ingress-nginx-behavior",
             "ingress-class-by-name",
             "watch-ingress-without-class",
         ],
@@ -229,6 +229,7 @@ impl FromArgMatches for ServeArgs {
         if matches.get_flag(INGRESS_NGINX_DEFAULTS) {
             let defaults = ingress_nginx::DEFAULTS.iter();
             flags.extend(defaults.map(|(key, value)| (*key, Raw::Text((*value).to_owned()))));
+            flags.push((INGRESS_NGINX_DEFAULTS, Raw::Text("true".into())));
         }
         let own = FIELDS.iter().map(|field| field.key);
         let foreign = ingress_nginx::all_flags().map(|(name, _)| name);

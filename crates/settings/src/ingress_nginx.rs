@@ -1,7 +1,7 @@
 //! ingress-nginx ConfigMap keys and flags that are not Portcullis settings.
 //!
 //! Keys that configure nginx internals are accepted with a notice, and keys whose effect is missing
-//! with a warning. Keys that restrict access make the routes fail closed, because ignoring them
+//! with a warning. Keys that restrict access are unusable restrictions, because ignoring them
 //! would leave the gateway more open than intended.
 
 mod flags;
@@ -105,7 +105,7 @@ fn is(value: &Raw, text: &str) -> bool {
 }
 
 /// Returns whether the value turns the feature off.
-fn is_off(value: &Raw) -> bool {
+pub(super) fn is_off(value: &Raw) -> bool {
     match value {
         Raw::Text(text) => {
             let text = text.trim();

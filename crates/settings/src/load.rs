@@ -7,6 +7,7 @@
 mod document;
 mod misspelled;
 pub mod report;
+mod restrictions;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,10 +18,12 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::text;
 
 use self::document::SettingsDocument;
+use self::misspelled::{UnknownKey, unknown_setting};
 use super::Settings;
 use super::certificate_folders;
 use super::check::{BrokenRule, broken_rules, unsupported_variables, warnings};
 use super::field::{SettingField, display};
+use super::flags::INGRESS_NGINX_DEFAULTS;
 use super::gateway_addresses::GatewayAddresses;
 use super::ingress_nginx::{self, KeyTreatment};
 use super::openssl;
@@ -30,6 +33,7 @@ use super::snippet;
 use super::value::{InvalidSettingValue, Raw};
 pub use misspelled::resembles_restriction;
 pub use report::{LoadError, Notice, SettingError, SettingOrigin, SettingProblem};
+pub use restrictions::{GlobalAuthCheck, is_restriction, removed_restrictions};
 
 /// The sources of settings. Each [`load`](Self::load) reads the file again.
 #[derive(Clone, Debug, Default)]
@@ -41,11 +45,12 @@ pub struct SettingsInputs {
     pub file: Option<PathBuf>,
     /// The ConfigMap named by the `configmap` setting, once it has been read.
     pub config_map: Option<ConfigMapSettings>,
-    /// The current settings, which replace invalid values in a ConfigMap. If `None`, the defaults
-    /// are used.
+    /// The running gateway's settings, which replace unusable values. `None` for a new gateway.
     pub in_force: Option<Box<Settings>>,
     /// The current settings' [`LoadedSettings::uses_file`]. If it is set, an empty file is an error.
     pub used_file: bool,
+    /// If `None`, the `global-auth-*` settings are only validated when routes are compiled.
+    pub global_auth_check: Option<GlobalAuthCheck>,
 }
 
 /// Settings in the `data` of a ConfigMap.
@@ -62,6 +67,15 @@ pub struct LoadedSettings {
     pub notices: Vec<Notice>,
     /// The settings file has at least one key.
     pub uses_file: bool,
+}
+
+impl LoadedSettings {
+    /// Returns whether a restriction is unusable, and no running gateway's value replaces it.
+    pub fn prevents_start(&self) -> bool {
+        let mut notices = self.notices.iter();
+        !self.settings.unenforced_restrictions.is_empty()
+            && notices.any(|notice| notice.is_unusable_restriction)
+    }
 }
 
 impl SettingsInputs {
@@ -89,8 +103,11 @@ impl SettingsInputs {
 
     /// Reads all sources, merges them by precedence, and validates the result.
     pub fn load(&self) -> Result<LoadedSettings, LoadError> {
+        // Settings that close all routes are no state to continue from.
+        let in_force = self.in_force.as_deref();
         let mut merge = Merge {
-            in_force: self.in_force.as_deref(),
+            in_force: in_force.filter(|it| it.unenforced_restrictions.is_empty()),
+            global_auth_check: self.global_auth_check,
             ..Merge::default()
         };
 
@@ -114,7 +131,12 @@ impl SettingsInputs {
             merge.add_variable(name, value);
         }
         for (key, value) in &self.flags {
-            merge.add_entry(&SettingOrigin::Flag, key, value);
+            if *key == INGRESS_NGINX_DEFAULTS {
+                // Unlike a flag, this default yields to every other source.
+                merge.settings.ingress_nginx_behavior.get_or_insert(true);
+            } else {
+                merge.add_entry(&SettingOrigin::Flag, key, value);
+            }
         }
 
         merge.finish()
@@ -134,11 +156,13 @@ fn read_file(file: &Path) -> Result<SettingsDocument, LoadError> {
 struct Merge<'a> {
     settings: Settings,
     in_force: Option<&'a Settings>,
+    global_auth_check: Option<GlobalAuthCheck>,
     uses_file: bool,
     /// The source of each value.
     origins: BTreeMap<&'static str, SettingOrigin>,
     notices: Vec<Notice>,
     problems: Vec<SettingProblem>,
+    unknown_keys: Vec<UnknownKey>,
     /// Snippets are deferred until the `http-snippet` variables are known, because any source can
     /// set it.
     snippets: Vec<DeferredSnippet>,
@@ -156,10 +180,6 @@ enum ValueFallback {
     LastValue,
     /// The switch has no last value, and takes the one that allows less.
     Restrictive,
-    /// The setting restricts access and has no usable value, so all routes fail closed.
-    Closed,
-    /// Gateways get no address, because the shared one could expose an internal Gateway.
-    NoGateways,
 }
 
 impl Merge<'_> {
@@ -190,7 +210,25 @@ impl Merge<'_> {
         };
         match treatment {
             Some(treatment) => self.treat(origin, key, treatment),
-            None => self.reject(origin, key, unknown_setting(key)),
+            None => self.add_unknown(origin, key, value),
+        }
+    }
+
+    /// Handles an unknown key. It fails the whole load, except in the sources that other programs
+    /// share: a ConfigMap and the environment.
+    fn add_unknown(&mut self, origin: &SettingOrigin, key: &str, value: &Raw) {
+        if origin.is_config_map() || *origin == SettingOrigin::Environment {
+            self.unknown_keys.push(UnknownKey {
+                origin: origin.clone(),
+                key: key.into(),
+                is_off: ingress_nginx::is_off(value),
+            });
+        } else {
+            self.problems.push(SettingProblem {
+                origin: origin.clone(),
+                key: key.into(),
+                fault: unknown_setting(key),
+            });
         }
     }
 
@@ -214,18 +252,9 @@ impl Merge<'_> {
                 let message = format!("has an invalid value and is ignored: expected {expected}");
                 self.warn(Reason::InvalidSetting, origin, key, message);
             }
-            // Ignoring the key would allow more than intended, so all routes fail closed.
             KeyTreatment::Unenforced(why) => {
-                self.settings.unenforced_restrictions.push(key.to_owned());
-                let message = format!("restricts access and is not supported: {why}. {CLOSED}");
-                self.notice(
-                    Severity::Error,
-                    Reason::UnenforcedRestriction,
-                    origin,
-                    key,
-                    message,
-                )
-                .effect = Effect::UNAVAILABLE;
+                let message = format!("restricts access and is not supported: {why}");
+                self.report_unusable(Reason::UnenforcedRestriction, origin, key, message);
             }
         }
     }
@@ -251,23 +280,10 @@ impl Merge<'_> {
         }
 
         let key = suffix.to_ascii_lowercase().replace('_', "-");
+        let value = Raw::Text(value.to_owned());
         match field(&key) {
-            Some(field) => self.set(
-                &SettingOrigin::Environment,
-                field,
-                &Raw::Text(value.to_owned()),
-            ),
-            // This is only a warning, because other programs can have variables with the same
-            // prefix.
-            None => {
-                let message = unknown_setting(&key).to_string();
-                self.warn(
-                    Reason::UnknownSetting,
-                    &SettingOrigin::Environment,
-                    &key,
-                    message,
-                );
-            }
+            Some(field) => self.set(&SettingOrigin::Environment, field, &value),
+            None => self.add_unknown(&SettingOrigin::Environment, &key, &value),
         }
     }
 
@@ -312,11 +328,7 @@ impl Merge<'_> {
         };
 
         self.origins.insert(field.key, origin.clone());
-        // This valid value overrides any invalid one from a source with lower precedence, so the
-        // restriction is enforced after all.
-        self.settings
-            .unenforced_restrictions
-            .retain(|key| key != field.key);
+        self.supersede_unusable(field.key);
 
         if let Some(message) = ignored {
             self.note_no_effect(origin, field.key, message);
@@ -403,33 +415,46 @@ impl Merge<'_> {
         Ok(filtered.ignored)
     }
 
-    /// Handles an unknown key or an invalid value. It fails the whole load, except in a ConfigMap,
-    /// where one key must not affect the others.
+    /// Handles an invalid value. It fails the whole load, except in a ConfigMap, where one key must
+    /// not affect the others.
     fn reject(&mut self, origin: &SettingOrigin, key: &str, fault: SettingError) {
-        if !origin.is_config_map() {
+        let Some(field) = field(key).filter(|_| origin.is_config_map()) else {
             self.problems.push(SettingProblem {
                 origin: origin.clone(),
                 key: key.into(),
                 fault,
             });
             return;
-        }
-
-        // An unknown key has no value to fall back to.
-        let Some(field) = field(key) else {
-            self.warn(Reason::UnknownSetting, origin, key, fault.to_string());
-            return;
         };
 
-        // An invalid TLS list counts as a restriction if it may be meant to be stricter than the
-        // default.
-        let restricts = RESTRICTIONS.contains(&field.key)
-            || matches!(&fault, SettingError::Invalid(invalid) if openssl::may_be_strict(key, invalid));
-        let (severity, effect, outcome) = match self.fall_back(field, restricts) {
-            ValueFallback::Closed => (Severity::Error, Effect::UNAVAILABLE, CLOSED),
-            ValueFallback::NoGateways => {
-                (Severity::Error, Effect::Ignored, "No Gateway is served.")
-            }
+        let fallback = self.fall_back(field);
+
+        // Going on with the shared address could expose a Gateway that was meant to be internal
+        // (ADR 102). `None` means that an earlier invalid value has already had that result.
+        let addresses = &mut self.settings.gateway_addresses;
+        if key == "gateway-addresses"
+            && self.in_force.is_some()
+            && matches!(addresses, GatewayAddresses::Shared | GatewayAddresses::None)
+        {
+            *addresses = GatewayAddresses::None;
+            let message = format!("{fault}. No Gateway is served, and a new pod does not start.");
+            self.notice(
+                Severity::Error,
+                Reason::InvalidSetting,
+                origin,
+                key,
+                message,
+            )
+            .effect = Effect::Ignored;
+            return;
+        }
+
+        if restrictions::may_restrict(key, &fault) {
+            self.report_unusable(Reason::InvalidSetting, origin, key, fault.to_string());
+            return;
+        }
+
+        let (severity, effect, outcome) = match fallback {
             ValueFallback::Default => (Severity::Warning, Effect::Ignored, "The default is used."),
             ValueFallback::Restrictive => (
                 Severity::Error,
@@ -447,10 +472,8 @@ impl Merge<'_> {
             .effect = effect;
     }
 
-    /// Replaces an invalid value with the current one, or with the default at startup. `restricts`
-    /// means that the value may be intended to deny something that the default allows. A key in
-    /// `unenforced_restrictions` makes all routes fail closed.
-    fn fall_back(&mut self, field: &SettingField, restricts: bool) -> ValueFallback {
+    /// Replaces an invalid value with the current one, or with the default at startup.
+    fn fall_back(&mut self, field: &SettingField) -> ValueFallback {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
 
@@ -462,40 +485,9 @@ impl Merge<'_> {
             return ValueFallback::Restrictive;
         }
 
-        let addresses = &mut self.settings.gateway_addresses;
-
-        // Falling back to the shared address could expose a Gateway that was meant to be internal,
-        // so none is served. `None` means that an earlier invalid value has already had that
-        // result.
-        if field.key == "gateway-addresses"
-            && matches!(addresses, GatewayAddresses::Shared | GatewayAddresses::None)
-        {
-            *addresses = GatewayAddresses::None;
-            return ValueFallback::NoGateways;
-        }
-
-        // With current settings, their value keeps enforcing the restriction, unless it was
-        // unusable too. At startup, there is only the default.
-        let is_unenforced = match self.in_force {
-            Some(in_force) => {
-                let was_unenforced = in_force
-                    .unenforced_restrictions
-                    .iter()
-                    .any(|key| key == field.key);
-                // The last good snippet may read a variable that `http-snippet` no longer defines.
-                was_unenforced || self.settings.lacks_definition(field.key)
-            }
-            None => restricts,
-        };
-
-        if is_unenforced {
-            self.settings
-                .unenforced_restrictions
-                .push(field.key.to_owned());
-            ValueFallback::Closed
         // The value that was copied above is only worth calling the last value if a new pod, which
         // starts from the default, would not have it too.
-        } else if field.differs(&self.settings, &default) {
+        if field.differs(&self.settings, &default) {
             ValueFallback::LastValue
         } else {
             ValueFallback::Default
@@ -519,8 +511,14 @@ impl Merge<'_> {
         );
     }
 
-    fn warn(&mut self, reason: Reason, origin: &SettingOrigin, key: &str, message: String) {
-        self.notice(Severity::Warning, reason, origin, key, message);
+    fn warn(
+        &mut self,
+        reason: Reason,
+        origin: &SettingOrigin,
+        key: &str,
+        message: String,
+    ) -> &mut Notice {
+        self.notice(Severity::Warning, reason, origin, key, message)
     }
 
     fn notice(
@@ -539,6 +537,7 @@ impl Merge<'_> {
             key: key.into(),
             message,
             effect: Effect::Unstated,
+            is_unusable_restriction: false,
         });
         &mut self.notices[position]
     }
@@ -547,10 +546,13 @@ impl Merge<'_> {
     /// rules between settings.
     fn finish(mut self) -> Result<LoadedSettings, LoadError> {
         self.apply_snippets();
-        self.check_misspelled_restrictions();
+        self.report_unknown_keys();
+        self.check_global_auth();
 
         // A ConfigMap must not fail the load, so its keys that break a rule fall back first.
         self.remove_invalid_combinations();
+        self.resolve_unusable_restrictions();
+
         for broken in broken_rules(&self.settings) {
             let fault = self.rule_error(broken.key, &broken);
             self.problems.push(SettingProblem {
@@ -675,18 +677,6 @@ const NEEDED_FOR_CONFIG_MAP: &[&str] = &[
     "configmap",
 ];
 
-/// Settings that restrict access. If one has no valid value, all routes fail closed.
-const RESTRICTIONS: &[&str] = &[
-    "whitelist-source-range",
-    "denylist-source-range",
-    "block-cidrs",
-    "block-user-agents",
-    "block-referers",
-    "server-snippet",
-    "location-snippet",
-    "annotations-risk-level",
-];
-
 /// Settings whose default allows more than another value, each with that value.
 const RESTRICTIVE_VALUES: &[(&str, &str)] = &[
     ("admin-local-only", "true"),
@@ -703,30 +693,6 @@ const RESTRICTIVE_VALUES: &[(&str, &str)] = &[
     ("strict-renewals", "true"),
 ];
 
-/// Returns whether removing the setting would let more requests through.
-pub fn is_restriction(key: &str) -> bool {
-    RESTRICTIONS.contains(&key) || key == "global-auth-url"
-}
-
-/// Returns the keys of the settings that restricted access `before` and are empty `now`.
-pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static str> {
-    if std::ptr::eq(before, now) {
-        return Vec::new();
-    }
-
-    let default = Settings::default();
-    let fields = RESTRICTIONS
-        .iter()
-        .chain(&["global-auth-url"])
-        .filter_map(|key| field(key));
-    fields
-        .filter(|field| field.differs(before, &default) && !field.differs(now, &default))
-        .map(|field| field.key)
-        .collect()
-}
-
-const CLOSED: &str = "All routes are closed.";
-
 /// Returns whether Kubernetes set the variable. For a Service named `portcullis-http`, containers
 /// in its namespace get variables such as `PORTCULLIS_HTTP_PORT=tcp://10.0.0.1:80`.
 fn is_service_link(suffix: &str, value: &str) -> bool {
@@ -738,12 +704,6 @@ fn is_service_link(suffix: &str, value: &str) -> bool {
     (is_address && suffix.ends_with("PORT"))
         || ends.iter().any(|end| suffix.ends_with(end))
         || parts.iter().any(|part| suffix.contains(part))
-}
-
-fn unknown_setting(key: &str) -> SettingError {
-    SettingError::Unknown {
-        nearest: misspelled::nearest(key),
-    }
 }
 
 #[cfg(test)]

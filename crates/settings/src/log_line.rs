@@ -85,7 +85,7 @@ variables! {
     Reason = "portcullis_reason",
     /// Size of the response body in bytes.
     SentBody = "body_bytes_sent",
-    /// The same; with the controller class of ingress-nginx, the head counts too.
+    /// The same; with `ingress-nginx-behavior`, the head counts too.
     Sent = "bytes_sent",
     /// The size of the request, counted like `Sent`.
     Received = "request_length",
@@ -101,7 +101,7 @@ variables! {
     EndpointSent = "upstream_response_length" | "upstream_bytes_received",
     /// `NAMESPACE-SERVICE-PORT`.
     Backend = "proxy_upstream_name",
-    /// The canary, with the controller class of ingress-nginx. Otherwise `Backend` shows it.
+    /// The canary, with `ingress-nginx-behavior`. Otherwise `Backend` shows it.
     AlternativeBackend = "proxy_alternative_upstream_name",
     Namespace = "namespace",
     Ingress = "ingress_name",

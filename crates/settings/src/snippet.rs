@@ -159,18 +159,6 @@ impl Settings {
         Ok(())
     }
 
-    /// Returns whether the snippet with this key reads a variable that `http-snippet` no longer
-    /// defines.
-    pub(super) fn lacks_definition(&self, key: &str) -> bool {
-        let read = match key {
-            "server-snippet" => &self.server_snippet.defined,
-            "location-snippet" => &self.location_snippet.defined,
-            _ => return false,
-        };
-        read.iter()
-            .any(|name| !self.http_snippet.variables().contains(name))
-    }
-
     /// Returns the variables that the snippets in the settings assign or define.
     pub fn snippet_variables(&self) -> Vec<Box<str>> {
         let snippets = [&self.server_snippet.parsed, &self.location_snippet.parsed]

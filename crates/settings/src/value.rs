@@ -141,7 +141,11 @@ impl<T: SettingScalar> SettingValue for Vec<T> {
             Raw::Text(text) if unit == SettingUnit::OpenSslNames && text == "auto" => {
                 Ok(Self::new())
             }
-            Raw::Text(text) => read_list(split(text, T::SEPARATORS, unit), unit),
+            // A ConfigMap has only text, and JSON is how it can hold an item with a separator.
+            Raw::Text(text) => match serde_json::from_str(text) {
+                Ok(items) => Self::parse(&Raw::List(items), unit),
+                Err(_) => read_list(split(text, T::SEPARATORS, unit), unit),
+            },
             Raw::List(items) => read_list(items.iter().map(String::as_str), unit),
             Raw::Map(_) => Err(InvalidSettingValue {
                 value: raw.to_string(),

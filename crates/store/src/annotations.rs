@@ -54,7 +54,7 @@ use std::sync::LazyLock;
 pub use balancing::balancing;
 pub use documentation::documentation;
 pub(crate) use external_auth::identity_field;
-pub use external_auth::{global_login, service_of_url};
+pub use external_auth::{check_global_auth, global_login, service_of_url};
 pub use health_check::{Readiness, health_check, health_check_of_grpc};
 use mistakes::ObjectAnnotations;
 pub use options::{AnnotationOptions, NGINX_PREFIX};
@@ -499,7 +499,7 @@ impl<'a> WrittenAnnotation<'a> {
             return format!("unknown {noun} {}: did you mean {ours}?", quoted(name));
         }
 
-        // The nearest name can mean the opposite, as it does for `blacklist-source-range`.
+        // The nearest name can mean the opposite, as it does for `blacklist-source-ranges`.
         if spelling::is_invented_guard(self.key) {
             return format!(
                 "unknown {noun} {}: it restricts nothing. Use one of the access {noun}s in \
@@ -520,12 +520,14 @@ impl<'a> WrittenAnnotation<'a> {
 }
 
 /// What other servers call the most common guards.
-const WORDS_OF_OTHERS: [(&str, &str); 7] = [
+const WORDS_OF_OTHERS: [(&str, &str); 9] = [
     ("allow", "allowlist-source-range"),
     ("auth_basic", "auth-secret"),
     ("basic-auth", "auth-secret"),
     ("basic_auth", "auth-secret"),
     ("basicauth", "auth-secret"),
+    ("blacklist-source-range", "denylist-source-range"),
+    ("blocklist-source-range", "denylist-source-range"),
     ("deny", "denylist-source-range"),
     ("password", "auth-secret"),
 ];

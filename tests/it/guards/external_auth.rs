@@ -339,16 +339,4 @@ fn global_authentication_applies_unless_a_route_disables_it() {
         (Some("ann"), Some("ann"))
     );
     assert_eq!(auth.lines(), ["GET /all", "GET /all"]);
-
-    let invalid = Setup::new()
-        .service("web", &[backend.address()])
-        .setting("global-auth-url: nowhere")
-        .ingress(&ingress("a", &[]))
-        .start();
-    assert_eq!(request(&invalid, "a.example", "/", "").status, 503);
-    assert!(
-        invalid
-            .admin("/api/v1/diagnostics")
-            .contains("global-auth-url")
-    );
 }

@@ -95,37 +95,6 @@ fn config_maps_that_work_unedited() {
 }
 
 #[test]
-fn unenforceable_restrictions_close_all_but_acme_challenges() {
-    let backend = Backend::echo();
-    let gateway = Setup::new()
-        .service("web", &[backend.address()])
-        .ingress(
-            &Ingress::new("a", "a.example")
-                .path("Prefix", "/", "web")
-                .path("Exact", "/.well-known/acme-challenge/token", "web"),
-        )
-        .setting("modsecurity-snippet: SecRuleEngine On")
-        .start();
-    let status = |path: &str| gateway.client().get("a.example", path).status;
-    assert_eq!(
-        (status("/"), status("/.well-known/acme-challenge/token")),
-        (503, 200)
-    );
-    assert!(
-        gateway
-            .client()
-            .get("a.example", "/")
-            .text()
-            .contains("modsecurity-snippet")
-    );
-    assert!(
-        gateway
-            .admin("/api/v1/diagnostics")
-            .contains("UnenforcedRestriction")
-    );
-}
-
-#[test]
 fn sets_the_server_header() {
     let backend = Backend::on_request(|_, wire| {
         let _ = wire.send("HTTP/1.1 200 OK\r\nServer: apache\r\nContent-Length: 0\r\n\r\n");

@@ -1,4 +1,4 @@
-//! nginx behavior that applies only with ingress-nginx's controller class.
+//! nginx behavior that applies only with `ingress-nginx-behavior`.
 
 mod accel;
 mod authors;

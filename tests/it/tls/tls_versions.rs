@@ -254,8 +254,12 @@ fn an_invalid_value_never_allows_more() {
         assert!(reported.contains(&format!("{name} must be")), "{reported}");
     }
 
-    gateway.apply("http-snippet: 'ssl_conf_command Ciphersuites AES256;'");
-    assert_eq!(probe(&gateway, "plain"), [503; 5]);
+    let before = probe(&gateway, "plain");
+    gateway.set("http-snippet: 'ssl_conf_command Ciphersuites AES256;'");
+    gateway.until("the directive is rejected", |status| {
+        status["settings"]["error"].is_string()
+    });
+    assert_eq!(probe(&gateway, "plain"), before);
 }
 
 #[test]

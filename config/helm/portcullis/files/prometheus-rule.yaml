@@ -158,7 +158,7 @@ spec:
       labels: { severity: warning }
       annotations:
         summary: "{{ or $labels.pod $labels.instance }} rejected the settings, or failed to restart with them"
-        description: "The last good settings stay in use. For the reason, run `portcullis status`."
+        description: "The last good settings stay in use, but new pods may not start. For the reason, run `portcullis status`."
     - alert: PortcullisRestartPending
       expr: portcullis_restart_pending > 0
       for: 15m

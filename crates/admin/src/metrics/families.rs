@@ -96,7 +96,7 @@ families! {
     CONFIG_HASH: Gauge "nginx_ingress_controller_config_hash" []
         "Hash of the settings. Replicas with the same settings have the same hash.";
     RELOAD_SUCCESSFUL: Gauge "nginx_ingress_controller_config_last_reload_successful" []
-        "0 if the last settings change was rejected or the last new generation failed to start.";
+        "0 if the last settings change was rejected, a restriction is unusable, or the last new generation failed to start.";
     RELOAD_TIME: Gauge "nginx_ingress_controller_config_last_reload_successful_timestamp_seconds" []
         "When settings were last applied, in Unix seconds.";
     LEADER: Gauge "nginx_ingress_controller_leader_election_status" ["name"]

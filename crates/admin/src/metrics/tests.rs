@@ -673,7 +673,7 @@ There is no equivalent for ingress-nginx's `reading`, `writing`, `waiting` and `
 
 ## As in ingress-nginx
 
-With the ingress-nginx controller class or [`nginx-metrics: on`](settings.md#nginx-metrics), request metrics differ from
+With `ingress-nginx-behavior` or [`nginx-metrics: on`](settings.md#nginx-metrics), request metrics differ from
 the descriptions on this page:
 
 - For a canary, `service` is the main Ingress's Service.

@@ -573,8 +573,8 @@ topics! {
             "Make sure only one controller serves the class.";
         StatusForbidden: "The gateway can't write object status.", "Check the RBAC rules.";
         StatusRefused: "The API server rejects a status update.", "Check that your CRD version is supported.";
-        UnenforcedRestriction: "A setting that restricts access is invalid or unsupported, so all routes fail closed.",
-            "Fix or remove it.";
+        UnenforcedRestriction: "A setting that restricts access is not supported, so no new gateway or pod starts.",
+            "Fix or remove it; see [unusable restrictions](rules/failures.md#unusable-restrictions).";
         UnknownSetting: "The setting name is unknown.", "Fix the spelling.";
         UnsupportedSetting: "A setting, or part of it, is not supported.",
             "Use the suggested alternative, or remove it.";

@@ -168,3 +168,43 @@ fn flags_override_the_defaults_of_ingress_nginx() {
         ("nginx", "127.0.0.1".into())
     );
 }
+
+#[test]
+fn one_setting_selects_the_behavior_of_ingress_nginx() {
+    const KEY: &str = "ingress-nginx-behavior";
+    const DROP_IN: &str = "--ingress-nginx-defaults";
+    const FIRST: &str = "--controller-class=k8s.io/ingress-nginx";
+    const SECOND: &str = "--controller-class=k8s.io/internal-ingress-nginx";
+
+    for (flags, in_config_map, is_nginx, warns) in [
+        (&[][..], None, false, false),
+        (&[], Some("true"), true, false),
+        (&[FIRST], None, true, false),
+        (&[FIRST], Some("false"), false, false),
+        (&[SECOND], None, false, true),
+        (&[SECOND], Some("true"), true, false),
+        (&[SECOND], Some("false"), false, false),
+        (&[DROP_IN, SECOND], None, true, false),
+        (&[DROP_IN, SECOND], Some("false"), false, false),
+        (
+            &[DROP_IN, "--ingress-nginx-behavior=false"],
+            None,
+            false,
+            false,
+        ),
+    ] {
+        let mut inputs = parse(flags).unwrap().inputs([]);
+        inputs.config_map = in_config_map.map(|value| crate::load::ConfigMapSettings {
+            name: portcullis_base::names::object::ObjectName::new("ingress", "settings"),
+            data: [(KEY.into(), value.into())].into(),
+        });
+        let loaded = inputs.load().unwrap();
+
+        let has_warning = loaded.notices.iter().any(|notice| notice.key == KEY);
+        assert_eq!(
+            (loaded.settings.is_nginx(), has_warning),
+            (is_nginx, warns),
+            "{flags:?} {in_config_map:?}"
+        );
+    }
+}

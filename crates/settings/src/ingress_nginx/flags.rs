@@ -14,6 +14,7 @@ pub enum FlagArity {
 use FlagArity::{Switch, Value};
 
 /// The ingress-nginx defaults that differ from the Portcullis defaults, by settings key.
+/// `ingress-nginx-behavior` is set in `load` instead, so that the ConfigMap can turn it off.
 pub const DEFAULTS: &[(&str, &str)] = &[
     ("source", "kubernetes"),
     ("http-port", "80"),

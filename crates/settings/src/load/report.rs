@@ -39,6 +39,8 @@ pub struct Notice {
     pub key: String,
     pub message: String,
     pub effect: Effect,
+    /// The key is meant to restrict access and cannot be enforced, so no new gateway starts.
+    pub is_unusable_restriction: bool,
 }
 
 /// Why no settings were loaded.
@@ -77,6 +79,9 @@ pub struct SettingProblem {
 pub enum SettingError {
     #[error("unknown setting{}", nearest.map(|key| format!(", did you mean {key}?")).unwrap_or_default())]
     Unknown { nearest: Option<&'static str> },
+    /// The key spells or nearly spells the annotation `name`.
+    #[error("unknown setting: {name} is an annotation, so set it on each Ingress or route")]
+    Annotation { name: &'static str },
     #[error(transparent)]
     Invalid(#[from] InvalidSettingValue),
     /// Valid for its type, but not for the setting.
@@ -141,6 +146,11 @@ impl fmt::Display for SettingOrigin {
 }
 
 impl Notice {
+    /// Returns the source and the key, as in `ConfigMap edge/settings: block-cidrs`.
+    pub fn place(&self) -> String {
+        self.origin.prefix() + &self.origin.format_key(&self.key)
+    }
+
     pub fn diagnostic(&self) -> Diagnostic {
         let (file, line) = match &self.origin {
             SettingOrigin::File(file, line) | SettingOrigin::Manifest(file, line) => {
@@ -169,13 +179,7 @@ impl Notice {
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{}{}: {}",
-            self.origin.prefix(),
-            self.origin.format_key(&self.key),
-            self.message
-        )?;
+        write!(f, "{}: {}", self.place(), self.message)?;
         match self.effect.sentence() {
             Some(sentence) => write!(f, " {sentence}"),
             None => Ok(()),

@@ -371,21 +371,27 @@ fn a_misspelled_restriction_is_an_unenforced_guard() {
     let typo = ("whitelist-source-ranges", "10.0.0.0/8");
     let lenient = ("strict-guards", "false");
     let correct = ("whitelist-source-range", "10.0.0.0/8");
-    for (data, effect) in [
-        (&[typo][..], Effect::UNAVAILABLE),
-        (&[typo, lenient], Effect::Unguarded),
-        (&[typo, correct], Effect::Unstated),
-        (&[("http-prot", "80")], Effect::Unstated),
+    for (data, effect, prevents_start) in [
+        (&[typo][..], Effect::Unstated, true),
+        (&[typo, lenient], Effect::Unguarded, false),
+        (&[typo, correct], Effect::Unstated, false),
+        (&[("http-prot", "80")], Effect::Unstated, false),
     ] {
-        let LoadedSettings {
-            settings, notices, ..
-        } = load_config_map(data);
-        assert_eq!(notices[0].effect, effect, "{data:?}");
-        assert_eq!(
-            settings.unenforced_restrictions.is_empty(),
-            !effect.closes()
-        );
+        let loaded = load_config_map(data);
+        assert_eq!(loaded.notices[0].effect, effect, "{data:?}");
+        assert_eq!(loaded.prevents_start(), prevents_start, "{data:?}");
     }
+}
+
+#[test]
+fn a_list_in_a_config_map_can_be_json() {
+    let agents = |text| {
+        load_config_map(&[("block-user-agents", text)])
+            .settings
+            .block_user_agents
+    };
+    assert_eq!(agents(r#"["Bot (KHTML, like Gecko)", "~a{1,3}"]"#).len(), 2);
+    assert_eq!(agents(r#"["a", "b"]"#), agents("a, b"));
 }
 
 #[test]
@@ -487,7 +493,7 @@ fn invalid_keys_of_a_config_map_do_not_affect_others() {
 }
 
 #[test]
-fn unenforced_restrictions_close_all_routes() {
+fn reports_each_unusable_restriction() {
     let loaded = load_config_map(&[
         ("block-cidrs", "192.0.2.0/24, everywhere"),
         ("hsts-max-age", "77"),
@@ -500,14 +506,14 @@ fn unenforced_restrictions_close_all_routes() {
         ["block-cidrs", "http-snippet", "server-snippet"]
     );
     insta::assert_snapshot!(notices(&loaded), @r#"
-    Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. All routes are closed.
-    Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. All routes are closed.
-    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the options `auth-type` and `auth-secret`. All routes are closed.
+    Error block-cidrs: "everywhere" is not a network such as 10.0.0.0/8 or 2001:db8::/32. A new gateway or pod does not start until this is corrected.
+    Error http-snippet: restricts access and is not supported: nginx configuration is never executed, and `deny` may restrict access. A new gateway or pod does not start until this is corrected.
+    Error server-snippet: "auth_basic x;" is not a snippet that can be applied: the directive "auth_basic" is not supported: use the options `auth-type` and `auth-secret`. A new gateway or pod does not start until this is corrected.
     "#);
 }
 
 #[test]
-fn a_valid_value_with_higher_precedence_opens_the_routes() {
+fn a_valid_value_with_higher_precedence_replaces_an_unusable_one() {
     let mut inputs = environment(&[("PORTCULLIS_BLOCK_CIDRS", "192.0.2.0/24")]);
     inputs.config_map = Some(config_map(&[("block-cidrs", "everywhere")]));
     let settings = inputs.load().unwrap().settings;
@@ -544,16 +550,11 @@ fn keeps_the_current_value_if_the_new_one_is_invalid() {
 
 #[test]
 fn invalid_gateway_addresses_never_become_the_shared_one() {
-    for (before, expected) in [
-        (None, "none"),
-        (Some("shared"), "none"),
-        (Some("none"), "none"),
-        (Some("service"), "service"),
-    ] {
-        let in_force = before.map(|value| load_config_map(&[("gateway-addresses", value)]));
+    for (before, expected) in [("shared", "none"), ("none", "none"), ("service", "service")] {
+        let in_force = load_config_map(&[("gateway-addresses", before)]);
         let inputs = SettingsInputs {
             config_map: Some(config_map(&[("gateway-addresses", "services")])),
-            in_force: in_force.map(|loaded| loaded.settings.into()),
+            in_force: Some(in_force.settings.into()),
             ..SettingsInputs::default()
         };
         let settings = inputs.load().unwrap().settings;

@@ -42,8 +42,8 @@ super::generate::topic! {
     keep_alive: Duration = seconds(75),
         Dynamic + NotCompiled, Time, "30s";
     /// Number of requests after which a client connection is closed gracefully, so that clients
-    /// behind a TCP load balancer find new replicas. Default: 1000 with the ingress-nginx
-    /// controller class, otherwise unlimited.
+    /// behind a TCP load balancer find new replicas. Default: 1000 with `ingress-nginx-behavior`,
+    /// otherwise unlimited.
     keep_alive_requests: Option<u32> = None,
         Dynamic + NotCompiled, Count("requests"), "10000";
     /// Timeout for receiving the request headers.
@@ -63,7 +63,7 @@ super::generate::topic! {
         Dynamic, Bytes, "8m";
     /// `on` [buffers request bodies](rules/backends.md#request-buffering), so that slow clients
     /// don't tie up a backend and every body has a `Content-Length`. A route can override this with
-    /// the annotation. Default: `on` only for Ingresses with the ingress-nginx controller class.
+    /// the annotation. Default: `on` only for Ingresses with `ingress-nginx-behavior`.
     proxy_request_buffering: Option<OnOff> = None,
         Dynamic, None, "off";
     /// `on` [buffers responses](rules/backends.md#response-buffering) for slow clients. A route can
@@ -86,8 +86,8 @@ super::generate::topic! {
     preserve_header_case: bool = false,
         Dynamic, None, "true";
     /// `on` [accepts invalid messages and unusual paths](nginx-behavior.md#tolerant-http) as long
-    /// as they are unambiguous. Default: `on` with the ingress-nginx controller class, except for
-    /// the paths and responses of Gateway API routes.
+    /// as they are unambiguous. Default: `on` with `ingress-nginx-behavior`, except for the paths
+    /// and responses of Gateway API routes.
     tolerant_http: Option<OnOff> = None,
         Dynamic, None, "on";
     /// Forwards request headers that have underscores in their names. Calls to gRPC backends always
@@ -153,7 +153,8 @@ super::generate::topic! {
         Dynamic, None, "ingress/request-headers";
     /// Defines [variables and zones](snippets.md#definitions) for all snippets, using `map`, `geo`,
     /// `geoip2` and `limit_req_zone`. A `limit_req` here applies to all hosts. Other directives are
-    /// reported, and if one of them might restrict access, all routes fail closed.
+    /// reported, and one that might restrict access is an [unusable
+    /// restriction](rules/failures.md#unusable-restrictions).
     http_snippet: HttpSnippet = HttpSnippet::default(),
         Dynamic, None, "map $http_user_agent $is_crawler { default 0; ~*bot 1; }";
     /// Makes [variables from MaxMind databases](geoip.md) available to snippets, headers and the
@@ -259,8 +260,9 @@ super::generate::topic! {
     /// `Referer` values to deny with 403. Uses the same syntax as `block-user-agents`.
     block_referers: Vec<MapPattern> = Vec::new(),
         Dynamic + NotCompiled, None, "~*spam\\.example";
-    /// Settings that restrict access but can't be enforced. The gateway fills in this list itself.
-    /// As long as it has entries, all requests except ACME challenges get **503**.
+    /// The [unusable restrictions](rules/failures.md#unusable-restrictions) that keep a gateway
+    /// from starting. The gateway fills in this list itself. If you add an entry, all requests
+    /// except ACME challenges get **503**.
     unenforced_restrictions: Vec<String> = Vec::new(),
         Dynamic, None, "modsecurity-snippet";
     /// Uses and forwards the `X-Forwarded-*` headers that trusted proxies send.

@@ -36,7 +36,7 @@ super::generate::topic! {
     global_auth_always_set_cookie: bool = false,
         Dynamic, None, "true";
     /// Path prefixes that are exempt from `global-auth-url`. They are matched against the paths in
-    /// Ingress rules. With the ingress-nginx controller class, these paths are also exempt from the
+    /// Ingress rules. With `ingress-nginx-behavior`, these paths are also exempt from the
     /// `auth-url` and `auth-type` annotations. Address lists still apply.
     no_auth_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";

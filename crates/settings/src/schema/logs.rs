@@ -32,9 +32,8 @@ super::generate::topic! {
     access_log: bool = true,
         Dynamic + NotCompiled, None, "false";
     /// Custom access log format, using [nginx variables](rules/monitoring.md#the-access-log) such
-    /// as `$remote_addr` and `$http_user_agent`. With the ingress-nginx controller class, the value
-    /// is parsed as a single-quoted nginx string: escapes are resolved, and `' '` joins two
-    /// strings.
+    /// as `$remote_addr` and `$http_user_agent`. With `ingress-nginx-behavior`, the value is parsed
+    /// as a single-quoted nginx string: escapes are resolved, and `' '` joins two strings.
     log_format_upstream: Option<LogLineFormat> = None,
         Dynamic + NotCompiled, None, "$remote_addr \"$request\" $status";
     /// Escapes values in `log-format-upstream` for use in JSON strings.

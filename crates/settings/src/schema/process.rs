@@ -50,8 +50,7 @@ super::generate::topic! {
     exclude_socket_metrics: Vec<String> = Vec::new(),
         Dynamic + NotCompiled, None, "request_size, response_size";
     /// `on` gives request metrics [the same labels and values as in
-    /// ingress-nginx](metrics.md#as-in-ingress-nginx). Default: `on` with the ingress-nginx
-    /// controller class.
+    /// ingress-nginx](metrics.md#as-in-ingress-nginx). Default: `on` with `ingress-nginx-behavior`.
     nginx_metrics: Option<OnOff> = None,
         Restart("the series of a route keep their buckets"), None, "off";
     /// With `nginx-metrics`, the bucket upper bounds for duration histograms, in seconds. Only the

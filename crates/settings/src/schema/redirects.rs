@@ -29,8 +29,8 @@ super::generate::topic! {
     hsts_max_age: u64 = 31_536_000,
         Dynamic + NotCompiled, Seconds, "63072000";
     /// Adds `includeSubDomains` to `Strict-Transport-Security`. Browsers then refuse plain HTTP on
-    /// every subdomain, even one that the gateway doesn't serve. Default: `true` with `hsts-preload`
-    /// or the ingress-nginx controller class.
+    /// every subdomain, even one that the gateway doesn't serve. Default: `true` with
+    /// `hsts-preload` or `ingress-nginx-behavior`.
     hsts_include_subdomains: Option<bool> = None,
         Dynamic + NotCompiled, None, "true";
     /// Adds `preload` to `Strict-Transport-Security`, for browser preload lists.

@@ -42,6 +42,12 @@ super::generate::topic! {
     /// Controller name in this gateway's IngressClass.
     controller_class: String = "portcullis.dev/ingress-controller".into(),
         Restart("the watch scope is fixed when a source starts"), None, "k8s.io/ingress-nginx";
+    /// Makes Ingresses [behave as in
+    /// ingress-nginx](nginx-behavior.md#with-the-controller-class-of-ingress-nginx), including
+    /// which paths their guards cover. Default: `true` if `controller-class` is
+    /// `k8s.io/ingress-nginx`, or if the gateway is started as `/nginx-ingress-controller`.
+    ingress_nginx_behavior: Option<bool> = None,
+        Restart("Ingresses are translated when they are loaded"), None, "true";
     /// Controller name of the GatewayClasses whose Gateways are served.
     gateway_controller: String = "portcullis.dev/gateway-controller".into(),
         Dynamic, None, "example.com/gateways";
@@ -115,7 +121,7 @@ super::generate::topic! {
     /// Fails closed (503) wherever an [unenforced guard](unenforced-guards.md) was meant to apply,
     /// such as on the target of another implementation's policy. If `false`, requests are served
     /// without the guard, and you get a warning. Default: `true`, except for other controllers'
-    /// annotations under the ingress-nginx controller class.
+    /// annotations with `ingress-nginx-behavior`.
     strict_guards: Option<bool> = None,
         Dynamic, None, "false";
     /// How long a certificate stays in use after its Secret is deleted, so that you can re-create

@@ -64,12 +64,12 @@ super::generate::topic! {
     upstream_keepalive_timeout: Duration = seconds(60),
         Dynamic + NotCompiled, Time, "30s";
     /// Number of requests after which a connection to an endpoint is replaced, so that new pods
-    /// behind a cluster IP get traffic. Default: 10000 with the ingress-nginx controller class,
-    /// otherwise unlimited.
+    /// behind a cluster IP get traffic. Default: 10000 with `ingress-nginx-behavior`, otherwise
+    /// unlimited.
     upstream_keepalive_requests: Option<u32> = None,
         Dynamic + NotCompiled, Count("requests"), "1000";
     /// Age at which a connection to an endpoint stops taking new requests. Default: one hour with
-    /// the ingress-nginx controller class, otherwise unlimited.
+    /// `ingress-nginx-behavior`, otherwise unlimited.
     upstream_keepalive_time: Option<Duration> = None,
         Dynamic + NotCompiled, Time, "10m";
 }

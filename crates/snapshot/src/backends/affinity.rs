@@ -2,7 +2,7 @@
 //!
 //! The cookie contains no address, only a key that selects an endpoint and one that identifies the
 //! backend. The selection depends only on the endpoints, so all workers and replicas agree. The
-//! value is a [`AffinityToken`] or, with the ingress-nginx controller class, a value for the
+//! value is a [`AffinityToken`] or, with `ingress-nginx-behavior`, a value for the
 //! [ring](super::clusters::ring).
 
 use std::time::Duration;

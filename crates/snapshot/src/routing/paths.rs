@@ -46,8 +46,7 @@ pub enum PathMatch {
     Prefix,
     /// A regular expression that must match at the start of the path. See [`patterns`].
     Pattern,
-    /// By characters: `/foo` also matches `/foobar`. Used only with the ingress-nginx controller
-    /// class.
+    /// By characters: `/foo` also matches `/foobar`. Used only with `ingress-nginx-behavior`.
     Text,
 }
 

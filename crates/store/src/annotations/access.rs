@@ -62,11 +62,11 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Client addresses to deny with **403**, even if `whitelist-source-range` allows them.
     "denylist-source-range": NETWORKS => |stated, networks| stated.route.sources.denied = Some(networks.into()),
         Closes, "the `denylist-source-range` setting", "192.0.2.0/24", Guard(ChecksConnection);
-    /// Requires a username and password from the Secret in `auth-secret`. Requests without them
-    /// get **401**. The `Authorization` header is forwarded to the backend, except with the
-    /// ingress-nginx controller class. `digest` (RFC 7616, with MD5) needs an `htdigest` file, with
-    /// its realm in `auth-realm`. Digest authentication is no substitute for TLS: a captured
-    /// request can be replayed from the same client address for five minutes.
+    /// Requires a username and password from the Secret in `auth-secret`. Requests without them get
+    /// **401**. The `Authorization` header is forwarded to the backend, except with
+    /// `ingress-nginx-behavior`. `digest` (RFC 7616, with MD5) needs an `htdigest` file, with its
+    /// realm in `auth-realm`. Digest authentication is no substitute for TLS: a captured request
+    /// can be replayed from the same client address for five minutes.
     "auth-type": IS_DIGEST => |stated, is_digest| stated.auth.is_digest = Some(is_digest),
         Closes, "`basic` if `auth-secret` is set, otherwise no authentication", "basic", Guard(ChecksRequest);
     /// Secret with usernames and password hashes in `htpasswd` format: bcrypt (cost up to 16),

@@ -96,8 +96,8 @@ const NEXT_UPSTREAM: ValueReader<Box<[NextUpstream]>> = ValueReader {
 pub const ROWS: &[Annotation] = annotations! {
     /// Protocol that the endpoints speak (case-insensitive): `HTTP` (HTTP/1.1), `HTTPS`, `GRPC`
     /// (HTTP/2 without TLS), `GRPCS` or `AUTO_HTTP`. `AUTO_HTTP` follows the scheme in
-    /// `X-Forwarded-Proto` or, with the ingress-nginx controller class, the connection's scheme.
-    /// `FCGI` [needs a web server](companions.md#fastcgi), so requests get 503.
+    /// `X-Forwarded-Proto` or, with `ingress-nginx-behavior`, the connection's scheme. `FCGI`
+    /// [needs a web server](companions.md#fastcgi), so requests get 503.
     "backend-protocol": PROTOCOL => |stated, protocol| stated.route.backend.protocol = Some(protocol),
         Ignored, "`HTTP`", "GRPC";
     /// `close` opens a new connection to the backend for each request. WebSockets work with any

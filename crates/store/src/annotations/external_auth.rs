@@ -331,6 +331,14 @@ pub fn global_login(
     Ok(stated.login.finish())
 }
 
+/// Validates the `global-auth-*` settings while they are loaded.
+///
+/// # Errors
+/// The first invalid setting, and what it must be.
+pub fn check_global_auth(settings: &Settings) -> Result<(), (String, String)> {
+    global_login(settings).map(drop)
+}
+
 /// Describes what `row` expects, followed by any details about the invalid `text`.
 fn expected_value(
     row: &Annotation,

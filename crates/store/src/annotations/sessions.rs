@@ -66,8 +66,8 @@ const SAME_SITE: ValueReader<SameSite> = ValueReader {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Sends requests with the same value to the same endpoint. When an endpoint is added or
-    /// removed, as few requests as possible move. `affinity` takes precedence. With the
-    /// ingress-nginx controller class, each value maps to [the same endpoint as in
+    /// removed, as few requests as possible move. `affinity` takes precedence. With
+    /// `ingress-nginx-behavior`, each value maps to [the same endpoint as in
     /// ingress-nginx](migrating-from-ingress-nginx.md#sessions).
     "upstream-hash-by": TEXT_WITH_GROUPS => |stated, key| stated.sessions.hash_by = Some(key),
         Ignored, "round robin", "$http_x_tenant";
@@ -85,7 +85,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `cookie` enables session affinity (sticky sessions). The cookie identifies the endpoint
     /// without containing its address, and works on every gateway replica. If the endpoint is
     /// removed, the session moves to another one. If it's unreachable, another one responds. With
-    /// the ingress-nginx controller class, Portcullis and ingress-nginx [read the same
+    /// `ingress-nginx-behavior`, Portcullis and ingress-nginx [read the same
     /// cookie](migrating-from-ingress-nginx.md#sessions).
     "affinity": COOKIE => |stated, ()| stated.sessions.by_cookie = true,
         Ignored, "round robin", "cookie";
@@ -119,8 +119,8 @@ pub const ROWS: &[Annotation] = annotations! {
     "session-cookie-conditional-samesite-none":
         SWITCH => |stated, on| stated.sessions.cookie.conditional_same_site_none = on,
         Ignored, "`false`", "true";
-    /// Sets the session cookie's `Secure` attribute. With the ingress-nginx controller class,
-    /// `false` has no effect.
+    /// Sets the session cookie's `Secure` attribute. With `ingress-nginx-behavior`, `false` has no
+    /// effect.
     "session-cookie-secure": SWITCH => |stated, on| stated.sessions.cookie.secure = Some(on),
         Ignored, "`true` if the client uses TLS, to the gateway or to a trusted load balancer", "true";
     /// What happens when a session's endpoint doesn't respond and another one does. `true` moves

@@ -331,11 +331,24 @@ fn cors_and_limits_need_the_enabling_annotation() {
     assert_eq!((rate.interval, rate.burst), (100_000_000, 5_000_000_000));
 }
 
+/// The settings have their own list of the guards, because their crate cannot read this table.
+#[test]
+fn only_a_guard_among_the_settings_keys_is_an_unusable_restriction() {
+    use portcullis_settings::load::resembles_restriction;
+
+    let wrong: Vec<_> = rows()
+        .filter(|row| resembles_restriction(row.name) != row.is_guard())
+        .map(|row| row.name)
+        .collect();
+    assert_eq!(wrong, [""; 0]);
+}
+
 #[test]
 fn suggests_similar_names() {
     let message = |name: &str| message(name, "x");
     assert!(message("proxy-body-sise").contains("did you mean proxy-body-size?"));
     assert!(message("ssl-redirects").contains("did you mean ssl-redirect?"));
+    assert!(message("blacklist-source-range").contains("did you mean denylist-source-range?"));
     assert!(!message("entirely-different").contains("did you mean"));
     assert!(!message(&"a".repeat(100_000)).contains("did you mean"));
 }

@@ -29,7 +29,8 @@ pub(crate) fn name(settings: &Settings) -> Option<&ObjectName> {
     settings.configmap.as_ref()
 }
 
-/// Reads the ConfigMap into `inputs` and reloads the settings with it.
+/// Reads the ConfigMap into `inputs` and reloads the settings with it. At the first start, waits
+/// until all restrictions are usable.
 ///
 /// # Errors
 /// The settings are invalid, or the ConfigMap cannot be read and another generation is serving.
@@ -44,25 +45,29 @@ pub(crate) async fn load(
     if start.settings.is_some() {
         return Ok(loaded);
     }
-    let Some(name) = name(&loaded.settings) else {
+    let Some(name) = name(&loaded.settings).cloned() else {
         return Ok(loaded);
     };
 
     let api = portcullis_kube::connect(loaded.settings.kubeconfig.as_deref()).await?;
     let config_map = if start.takes_over {
         // Failing costs nothing here, because the previous generation keeps serving.
-        read_config_map(&api, name)
+        read_config_map(&api, &name)
             .await
             .with_context(|| format!("ConfigMap {name}"))?
     } else {
-        read_first(&api, name, &loaded.settings, link).await?
+        read_first(&api, &name, &loaded.settings, link).await?
     };
 
     inputs.config_map = config_map.map(to_settings);
-    Ok(inputs.load()?)
+    let loaded = inputs.load()?;
+    if loaded.prevents_start() && !start.takes_over {
+        return standby::wait_for_correction(&api, &name, inputs, loaded, link).await;
+    }
+    Ok(loaded)
 }
 
-fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
+pub(super) fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
     ConfigMapSettings {
         name: config_map.metadata.name,
         data: config_map.data,

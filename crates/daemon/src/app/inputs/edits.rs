@@ -10,6 +10,7 @@ use portcullis_admin::Rfc3339Time;
 use portcullis_admin::view::SettingsStatus;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::text::printable;
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
 use portcullis_settings::load::Notice;
@@ -50,7 +51,10 @@ impl SettingsReloads {
     pub fn status(&self) -> SettingsStatus {
         SettingsStatus {
             loaded: Rfc3339Time(self.loaded),
-            error: self.rejected.clone(),
+            error: self
+                .rejected
+                .clone()
+                .or_else(|| unusable_restrictions(&self.notices)),
         }
     }
 
@@ -161,6 +165,16 @@ impl SettingsReloads {
             ..Finding::new(severity, reason, message).located(object, field)
         }
     }
+}
+
+/// Describes the unusable restrictions, one per line. Returns `None` if there are none.
+pub(crate) fn unusable_restrictions(notices: &[Notice]) -> Option<String> {
+    let lines: Vec<_> = notices
+        .iter()
+        .filter(|notice| notice.is_unusable_restriction)
+        .map(printable)
+        .collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// Publishes new settings to the tasks that watch them.

@@ -1,10 +1,11 @@
 //! Waits for the settings ConfigMap at the first start.
 //!
 //! Any setting in it may restrict access, and some cannot change later, so nothing starts before it
-//! is read. Only the admin port responds meanwhile: the pod is alive, is not ready, and reports
-//! why.
+//! is read and all restrictions are usable. Only the admin port responds meanwhile: the pod is
+//! alive, is not ready, and reports why. It takes no connections from a pod that shares its ports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
 use portcullis_admin::AdminState;
@@ -12,9 +13,11 @@ use portcullis_admin::monitor::Monitor;
 use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::view::View;
 use portcullis_base::clock::now;
+use portcullis_base::text::printable;
 use portcullis_compile::Compiled;
 use portcullis_kube::{Api, ApiBackoff, ApiError};
 use portcullis_settings::Settings;
+use portcullis_settings::load::{LoadedSettings, Notice, SettingsInputs};
 use portcullis_snapshot::shared::SharedSnapshot;
 use portcullis_sources::kubernetes::read_config_map;
 use portcullis_sources::{Batch, WatchState};
@@ -25,10 +28,15 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::config_map::to_settings;
+use super::edits::unusable_restrictions;
 use super::source_state::SourceState;
 use crate::app::ports::sockets;
 use crate::supervisor::link::SupervisorLink;
 use crate::supervisor::messages::ToGeneration;
+
+/// How often a ConfigMap with an unusable restriction is read again.
+const CORRECTION_POLL: Duration = Duration::from_secs(2);
 
 /// Retries after `error` until the API server returns the ConfigMap, or reports that it does not
 /// exist.
@@ -43,8 +51,6 @@ pub(crate) async fn wait_for(
     link: &SupervisorLink,
 ) -> anyhow::Result<Option<ConfigMap>> {
     let admin = StandbyAdmin::start(settings, link)?;
-    let supervisor = link.messages()?;
-
     let read = async {
         let mut backoff = ApiBackoff::default();
         loop {
@@ -56,23 +62,37 @@ pub(crate) async fn wait_for(
             }
         }
     };
+    admin.serve_during(read, link).await
+}
 
-    // Meanwhile the admin port shows the supervisor's status, as it does later.
-    let follow = async {
-        while let Some((message, _)) = supervisor.next().await {
-            if let ToGeneration::Status(status) = message {
-                admin.change(|view| {
-                    view.supervisor = status.supervisor;
-                    view.generations = status.generations;
-                });
+/// Reads the ConfigMap until the settings have no unusable restriction, and returns them.
+///
+/// # Errors
+/// The settings become invalid, the admin port cannot be opened, or the supervisor has exited.
+pub(crate) async fn wait_for_correction(
+    api: &Api,
+    name: &ObjectName,
+    inputs: &mut SettingsInputs,
+    mut loaded: LoadedSettings,
+    link: &SupervisorLink,
+) -> anyhow::Result<LoadedSettings> {
+    let admin = StandbyAdmin::start(&loaded.settings, link)?;
+    let poll = async {
+        while loaded.prevents_start() {
+            admin.report_restrictions(&loaded.notices);
+            sleep(CORRECTION_POLL).await;
+
+            match read_config_map(api, name).await {
+                Ok(config_map) => inputs.config_map = config_map.map(to_settings),
+                Err(error) => {
+                    tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap")
+                }
             }
+            loaded = inputs.load()?;
         }
+        Ok(loaded)
     };
-
-    tokio::select! {
-        config_map = read => Ok(config_map),
-        () = follow => bail!("the supervisor exited"),
-    }
+    admin.serve_during(poll, link).await?
 }
 
 /// The admin port before there is a configuration. The supervisor keeps its socket open for the
@@ -117,6 +137,50 @@ impl StandbyAdmin {
             stopped,
         )?);
         Ok(Self { view, _stop })
+    }
+
+    /// Runs `task`. Meanwhile the admin port shows the supervisor's status, as it does later.
+    async fn serve_during<T>(
+        &self,
+        task: impl Future<Output = T>,
+        link: &SupervisorLink,
+    ) -> anyhow::Result<T> {
+        let supervisor = link.messages()?;
+        let follow = async {
+            while let Some((message, _)) = supervisor.next().await {
+                if let ToGeneration::Status(status) = message {
+                    self.change(|view| {
+                        view.supervisor = status.supervisor;
+                        view.generations = status.generations;
+                    });
+                }
+            }
+        };
+
+        tokio::select! {
+            output = task => Ok(output),
+            () = follow => bail!("the supervisor exited"),
+        }
+    }
+
+    /// Reports the unusable restrictions in the log and on the admin port, unless they are
+    /// unchanged.
+    fn report_restrictions(&self, notices: &[Notice]) {
+        let error = unusable_restrictions(notices);
+        if self.view.borrow().settings.error == error {
+            return;
+        }
+
+        let mut places = Vec::new();
+        for notice in notices.iter().filter(|it| it.is_unusable_restriction) {
+            tracing::error!("not ready: {}", printable(notice));
+            places.push(notice.place());
+        }
+        self.change(|view| {
+            view.unusable_restrictions = places;
+            view.settings.error = error;
+            view.diagnostics = notices.iter().map(Notice::diagnostic).collect();
+        });
     }
 
     /// Shows on the admin port why the ConfigMap cannot be read, as if it were a failed watch.

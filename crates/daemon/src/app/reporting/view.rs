@@ -126,6 +126,8 @@ impl Control {
             draining: handover.draining,
             awaits_webhook: *self.ports.webhook.is_starting.borrow(),
             awaits_replicas: self.certificates.fallbacks.unready_reason().map(Into::into),
+            // A generation that has any does not get this far.
+            unusable_restrictions: Vec::new(),
             // Only the watchdog sets this: a loop that gets here is not stalled.
             is_stalled: false,
             pending_restart: handover.pending_restart.iter().map(Into::into).collect(),

@@ -254,8 +254,8 @@ impl<'a> ClientRequest<'a> {
         self.format_origin(host.as_deref(), port)
     }
 
-    /// Works like [`Self::origin_url`], for a login callback. With the ingress-nginx controller
-    /// class, a proxy cannot choose the callback's host.
+    /// Works like [`Self::origin_url`], for a login callback. With `ingress-nginx-behavior`, a
+    /// proxy cannot choose the callback's host.
     pub fn callback_origin(&self) -> String {
         if self.visitor.settings.settings.is_nginx() {
             return self.format_origin(self.host(), self.visitor.authority.and_then(port));

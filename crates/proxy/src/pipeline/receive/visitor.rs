@@ -109,8 +109,8 @@ impl<'a> Visitor<'a> {
     }
 
     /// Drops the forwarded host if it is not a host name, or if it has guards that a request for
-    /// `host` does not pass. With the ingress-nginx controller class, the backend gets it as
-    /// `Host`, and CDNs forward whatever a client writes.
+    /// `host` does not pass. With `ingress-nginx-behavior`, the backend gets it as `Host`, and CDNs
+    /// forward whatever a client writes.
     #[inline(never)]
     pub fn check_forwarded_host(&mut self, host: Option<&str>) {
         if !self.settings.settings.is_nginx() || !self.sender.is_peer() {

@@ -133,9 +133,9 @@ fn meets_tls_policy(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
         && view.connection().sni() == view.request.host()
 }
 
-/// Whether the connection's server name can stand in for the request's host. With the ingress-nginx
-/// controller class, a CDN or tunnel may send one server name for all Ingress hosts, if the host's
-/// own handshake would request the same client certificates.
+/// Whether the connection's server name can stand in for the request's host. With
+/// `ingress-nginx-behavior`, a CDN or tunnel may send one server name for all Ingress hosts, if the
+/// host's own handshake would request the same client certificates.
 #[cold]
 fn is_interchangeable(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
     let policy = view.snapshot.tls_policy(identity.port, view.rules);

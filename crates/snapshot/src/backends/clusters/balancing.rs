@@ -21,7 +21,7 @@ pub struct Balancing {
     pub dual_stack: Option<Box<DualStack>>,
     /// The Service has `sessionAffinity: ClientIP`.
     pub by_client_address: bool,
-    /// Set only with the ingress-nginx controller class.
+    /// Set only with `ingress-nginx-behavior`.
     pub shared: Option<Box<SharedByIngresses>>,
 }
 

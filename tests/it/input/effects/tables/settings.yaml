@@ -12,11 +12,15 @@ groups:
       says: SettingsRejected kept_previous
       fixed: {setting: {line: "workers: 1"}}
     global-firewall:
+      before: {}
       mistake: {setting: {line: "modsecurity-snippet: SecRuleEngine On"}}
-      says: UnenforcedRestriction closed 503
+      says: UnenforcedRestriction kept_previous
+      fixed: {setting: {line: "modsecurity-snippet: ''"}}
     bad-global-auth:
+      before: {}
       mistake: {setting: {line: "global-auth-url: ftp://127.0.0.1:<web>/"}}
-      says: InvalidSetting closed 503
+      says: InvalidSetting kept_previous
+      fixed: {setting: {line: "global-auth-url: ''"}}
     no-global-headers:
       mistake: {setting: {line: "add-headers: <row>/headers"}}
       says: ConfigMapNotFound
