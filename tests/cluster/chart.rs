@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use clap::Parser;
 use portcullis_base::diagnostics::Severity;
 use portcullis_settings::flags::ServeArgs;
-use portcullis_settings::load::{ConfigMapSettings, Notice};
+use portcullis_settings::load::{ConfigMapSettings, LoadedSettings};
 use portcullis_store::objects::ObjectName;
 use serde_json::Value;
 
@@ -20,6 +20,7 @@ mod clouds;
 mod effects;
 mod gitops;
 mod history;
+mod lists;
 mod pods;
 mod releases;
 mod secret_grants;
@@ -151,7 +152,8 @@ fn notes(helm: &Path, defaults: bool, values: &str) -> Vec<String> {
         .collect()
 }
 
-fn notices(manifests: &str) -> Vec<Notice> {
+/// Loads the settings from the flags and the ConfigMap in `manifests`.
+fn load_settings(manifests: &str) -> LoadedSettings {
     #[derive(Parser)]
     struct Serve {
         #[command(flatten)]
@@ -171,7 +173,7 @@ fn notices(manifests: &str) -> Vec<Notice> {
     let name = ObjectName::new("portcullis", "portcullis");
     let data = serde_json::from_value(of_kind(&["ConfigMap"])["data"].clone()).unwrap_or_default();
     inputs.config_map = Some(ConfigMapSettings { name, data });
-    inputs.load().unwrap().notices
+    inputs.load().unwrap()
 }
 
 /// Returns a line for each value without an effect.
@@ -183,7 +185,9 @@ fn differences(helm: &Path, values: &str) -> Vec<String> {
     let notes = notes(helm, true, values)
         .into_iter()
         .filter(|note| note.contains(" is not supported: "));
-    let notices = notices(std::str::from_utf8(&output.stdout).unwrap()).into_iter();
+    let notices = load_settings(std::str::from_utf8(&output.stdout).unwrap())
+        .notices
+        .into_iter();
     let notices =
         notices.filter(|it| it.severity > Severity::Info && it.reason != Reason::UnknownSetting);
     notes

@@ -2,6 +2,8 @@
 #   helm install portcullis . -f ingress-nginx.yaml -f YOUR-VALUES.yaml
 ingressNginxDefaults: true
 controller:
+  # Ingresses behave as in ingress-nginx, under any controller name.
+  config: { ingress-nginx-behavior: "true" }
   containerPort: { http: 80, https: 443 }
   ingressClass: nginx
   ingressClassResource:

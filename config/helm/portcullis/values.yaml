@@ -61,6 +61,7 @@ controller:
   healthCheckHost: ""
 
   # Gateway settings: see docs/settings.md. Settings that match an ingress-nginx ConfigMap key have the same name.
+  # A list can be a YAML list, here and in extraArgs.
   config: {}
   configAnnotations: {}
   tcp: { annotations: {} }

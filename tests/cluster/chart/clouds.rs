@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{Objects, ROOT, helm, notes, notices, run, succeeded};
+use super::{Objects, ROOT, helm, load_settings, notes, run, succeeded};
 use crate::shipping::shared_plane;
 
 const AWS: &str = "service.beta.kubernetes.io/aws-load-balancer-";
@@ -42,7 +42,7 @@ fn accepted(files: &[&str], values: &str) -> Objects {
     assert!(!notes.contains("\n- "), "{notes}");
 
     let manifests = release["manifest"].as_str().unwrap();
-    let notices = notices(manifests);
+    let notices = load_settings(manifests).notices;
     assert!(notices.is_empty(), "{notices:?}");
 
     shared_plane()

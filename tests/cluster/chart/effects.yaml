@@ -7,6 +7,14 @@
     Service/portcullis/spec/ports/1/appProtocol: https
     Deployment/portcullis/spec/replicas: 2
 
+# A second installation behaves like the first, unless its values say otherwise.
+- values: { controller: { config: { hsts: false }, ingressClassResource: { controllerValue: example.com/internal } } }
+  expect: { ConfigMap/portcullis/data/ingress-nginx-behavior: "true" }
+- values: { controller: { config: null } }
+  expect: { ConfigMap/portcullis/data/ingress-nginx-behavior: "true" }
+- values: { controller: { config: { ingress-nginx-behavior: false } } }
+  expect: { ConfigMap/portcullis/data/ingress-nginx-behavior: "false" }
+
 # Services
 - values:
     controller:

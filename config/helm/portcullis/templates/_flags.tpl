@@ -56,10 +56,12 @@
 {{- end }}
 {{- end -}}
 
-{{- /* A mapping of flags as list items. An empty value stands for a switch, as in the chart of ingress-nginx. */ -}}
+{{- /* A mapping of flags as list items. An empty value stands for a switch, as in the chart of ingress-nginx,
+       but an empty list does not. */ -}}
 {{- define "portcullis.extraArgs" -}}
 {{- range $flag, $value := . }}
-- {{ list (printf "--%s" $flag) (include "portcullis.text" $value) | compact | join "=" | quote }}
+{{- $text := include "portcullis.text" $value }}
+- {{ printf "--%s%s" $flag (ternary (print "=" $text) "" (or (ne $text "") (kindIs "slice" $value))) | quote }}
 {{- end }}
 {{- end -}}
 

@@ -43,12 +43,39 @@
 {{- toYaml $result -}}
 {{- end -}}
 
-{{- /* A value as text. Integers keep their digits: Helm reads them as floating-point and would write 6.3e+07. */ -}}
+{{- /* A value as text. Integers keep their digits: Helm reads them as floating-point and would write 6.3e+07. A list
+       is joined with commas, and so are the entries of a mapping, as KEY=VALUE. */ -}}
 {{- define "portcullis.text" -}}
-{{- if and (kindIs "float64" .) (eq . (floor .)) -}}
+{{- $items := list -}}
+{{- if kindIs "slice" . -}}
+{{- range . }}{{ $items = append $items (include "portcullis.text" .) }}{{ end -}}
+{{- join "," $items -}}
+{{- else if kindIs "map" . -}}
+{{- range $key, $value := . }}{{ $items = append $items (printf "%s=%s" $key (include "portcullis.text" $value)) }}{{ end -}}
+{{- join "," $items -}}
+{{- else if and (kindIs "float64" .) (eq . (floor .)) -}}
 {{- int64 . -}}
 {{- else if not (kindIs "invalid" .) -}}
 {{- . -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The value of (list SETTING VALUE) as text, for the settings whose lists are not simply joined with commas. */ -}}
+{{- define "portcullis.settingText" -}}
+{{- $name := first . -}}
+{{- $value := last . -}}
+{{- $patterns := list "block-referers" "block-user-agents" "skip-access-log-urls" -}}
+{{- if not (kindIs "slice" $value) -}}
+{{- include "portcullis.text" $value -}}
+{{- else if hasSuffix "-snippet" $name -}}
+{{- join "\n" $value -}}
+{{- else if has $name (list "large-client-header-buffers" "proxy-cookie-domain" "proxy-cookie-path") -}}
+{{- join " " $value -}}
+{{- else if and (has $name $patterns) (contains "," (join "" $value)) -}}
+{{- /* Only JSON keeps a pattern with a comma in one piece. */ -}}
+{{- toStrings $value | toJson -}}
+{{- else -}}
+{{- include "portcullis.text" $value -}}
 {{- end -}}
 {{- end -}}
 

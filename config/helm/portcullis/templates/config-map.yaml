@@ -7,6 +7,10 @@
 {{- include "portcullis.checkCertificateFolders" . }}
 {{- $headers := dict "add-headers" .Values.controller.addHeaders "proxy-set-headers" .Values.controller.proxySetHeaders }}
 {{- $settings := deepCopy (default dict .Values.controller.config) }}
+{{- /* A bare `config:` in a later values file erases the setting in ingress-nginx.yaml. */}}
+{{- if and .Values.ingressNginxDefaults (not $settings) }}
+{{- $_ := set $settings "ingress-nginx-behavior" "true" }}
+{{- end }}
 {{- if and (eq (toString .Values.controller.allowSnippetAnnotations) "false") (not (hasKey $settings "allow-snippet-annotations")) }}
 {{- $_ := set $settings "allow-snippet-annotations" "false" }}
 {{- end }}
@@ -39,7 +43,7 @@ metadata:
   {{- end }}
 data:
   {{- range $key, $value := $settings }}
-  {{ $key }}: {{ include "portcullis.expand" (dict "root" $ "text" (include "portcullis.text" $value)) | quote }}
+  {{ $key }}: {{ include "portcullis.expand" (dict "root" $ "text" (include "portcullis.settingText" (list $key $value))) | quote }}
   {{- end }}
 {{- range $key, $fields := $headers }}
 {{- if $fields }}
