@@ -81,7 +81,13 @@ impl Meant {
             .chain(annotations)
             .map(|(known, meant)| (strsim::damerau_levenshtein(known, name), meant))
             .min_by_key(|(edits, _)| *edits)?;
-        (edits <= 1 + name.len() / 5).then_some(meant)
+
+        // Harmless annotations have names close to a guard's, such as `auth-tls-verify-depth`.
+        let max_edits = match meant {
+            Self::Setting(_) => 1 + name.len() / 5,
+            Self::GuardAnnotation(_) => 2,
+        };
+        (edits <= max_edits).then_some(meant)
     }
 
     fn is_guard(self) -> bool {
@@ -133,6 +139,14 @@ impl Merge<'_> {
 /// Returns whether an unknown key spells or nearly spells a guard among the settings or annotations.
 pub fn resembles_restriction(unknown: &str) -> bool {
     Meant::of(unknown).is_some_and(Meant::is_guard)
+}
+
+/// Returns the setting that `key` spells or nearly spells.
+pub(super) fn meant_setting(key: &str) -> Option<&'static str> {
+    match Meant::of(key)? {
+        Meant::Setting(key) => Some(key),
+        Meant::GuardAnnotation(_) => None,
+    }
 }
 
 pub(super) fn unknown_setting(key: &str) -> SettingError {

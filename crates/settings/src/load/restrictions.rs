@@ -5,6 +5,7 @@
 
 use portcullis_base::diagnostics::{Detail, Effect, Reason, Severity};
 
+use super::misspelled::meant_setting;
 use super::{Merge, SettingError, SettingOrigin};
 use crate::schema::{FIELDS, field};
 use crate::{Settings, openssl};
@@ -168,7 +169,7 @@ impl Merge<'_> {
         for key in removed(&guards, in_force, &self.settings) {
             self.keep(key, in_force, unusable);
         }
-        for key in unusable {
+        for key in unusable.iter().filter_map(|key| meant_setting(key)) {
             self.keep(key, in_force, unusable);
         }
 

@@ -484,9 +484,9 @@ fn invalid_keys_of_a_config_map_do_not_affect_others() {
         (8080, &Vec::new())
     );
     insta::assert_snapshot!(notices(&loaded), @r#"
-    Warning client-max-body-size: unknown setting
     Warning hsts: "maybe" is not true or false. The default is used.
     Warning source: cannot be set in the ConfigMap, because it is needed to read it: use a flag or an environment variable
+    Warning client-max-body-size: unknown setting
     Warning http-redirect-code: "200" must be 301, 302, 303, 307 or 308. The default is used.
     Warning http-port: "8443" must differ from the ports in other settings. The default is used.
     "#);

@@ -102,6 +102,7 @@ fn lists_settings_that_require_a_restart() {
         "ca-workload-cert-ttl",
         "configmap",
         "controller-class",
+        "ingress-nginx-behavior",
         "disable-catch-all",
         "election-id",
         "enable-ssl-chain-completion",
