@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 
 use super::Settings;
 use super::field::{ChangeClass, SettingField};
+pub use super::ingress_nginx::INGRESS_NGINX_DEFAULTS;
 use super::ingress_nginx::{self, FlagArity};
 use super::load::SettingsInputs;
 use super::schema::{FIELDS, field};
@@ -178,9 +179,6 @@ impl ServeArgs {
 
 const PATHS: &str = "paths";
 const SETTINGS_VARIABLE: &str = "PORTCULLIS_SETTINGS";
-
-/// The flag that enables the ingress-nginx defaults.
-pub const INGRESS_NGINX_DEFAULTS: &str = "ingress-nginx-defaults";
 
 impl Args for ServeArgs {
     /// Adds the positional paths, a flag for each setting in `GROUPS`, and the hidden ingress-nginx

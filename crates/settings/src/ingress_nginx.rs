@@ -10,6 +10,7 @@ mod snippet;
 
 use std::borrow::Cow;
 
+pub use flags::INGRESS_NGINX_DEFAULTS;
 pub(super) use flags::{DEFAULTS, FlagArity, all as all_flags};
 use portcullis_snippets::{modsecurity, name_pattern};
 pub(super) use snippet::{HttpParts, is_harmless};

@@ -5,6 +5,7 @@
 //! notices, so that an invalid key does not affect the others.
 
 mod document;
+mod guards;
 mod misspelled;
 pub mod report;
 mod restrictions;
@@ -23,17 +24,17 @@ use super::Settings;
 use super::certificate_folders;
 use super::check::{BrokenRule, broken_rules, unsupported_variables, warnings};
 use super::field::{SettingField, display};
-use super::flags::INGRESS_NGINX_DEFAULTS;
 use super::gateway_addresses::GatewayAddresses;
-use super::ingress_nginx::{self, KeyTreatment};
+use super::ingress_nginx::{self, INGRESS_NGINX_DEFAULTS, KeyTreatment};
 use super::openssl;
 use super::schema::field;
 use super::serial::Serial;
 use super::snippet;
 use super::value::{InvalidSettingValue, Raw};
+pub use guards::{is_restriction, removed_restrictions};
 pub use misspelled::resembles_restriction;
 pub use report::{LoadError, Notice, SettingError, SettingOrigin, SettingProblem};
-pub use restrictions::{GlobalAuthCheck, is_restriction, removed_restrictions};
+pub use restrictions::GlobalAuthCheck;
 
 /// The sources of settings. Each [`load`](Self::load) reads the file again.
 #[derive(Clone, Debug, Default)]
@@ -449,7 +450,7 @@ impl Merge<'_> {
             return;
         }
 
-        if restrictions::may_restrict(key, &fault) {
+        if guards::may_restrict(key, &fault) {
             self.report_unusable(Reason::InvalidSetting, origin, key, fault.to_string());
             return;
         }

@@ -13,6 +13,9 @@ pub enum FlagArity {
 }
 use FlagArity::{Switch, Value};
 
+/// The flag that enables the ingress-nginx defaults.
+pub const INGRESS_NGINX_DEFAULTS: &str = "ingress-nginx-defaults";
+
 /// The ingress-nginx defaults that differ from the Portcullis defaults, by settings key.
 /// `ingress-nginx-behavior` is set in `load` instead, so that the ConfigMap can turn it off.
 pub const DEFAULTS: &[(&str, &str)] = &[

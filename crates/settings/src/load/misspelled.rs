@@ -3,7 +3,7 @@
 
 use portcullis_base::diagnostics::{Effect, Reason};
 
-use super::restrictions::is_guard;
+use super::guards::is_guard;
 use super::{Merge, SettingError, SettingOrigin};
 use crate::Settings;
 use crate::schema::{FIELDS, field};

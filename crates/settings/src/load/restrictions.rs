@@ -1,40 +1,19 @@
-//! Settings that restrict access, and what happens if one is unusable (ADR 12).
+//! What happens if a restriction is unusable (ADR 12).
 //!
 //! A gateway does not start with an unusable restriction, so the mistake stops a rollout. A running
 //! gateway keeps the restrictions that it has, so the mistake does not stop the site.
 
 use portcullis_base::diagnostics::{Detail, Effect, Reason, Severity};
 
+use super::guards::removed_guards;
 use super::misspelled::meant_setting;
-use super::{Merge, SettingError, SettingOrigin};
-use crate::schema::{FIELDS, field};
-use crate::{Settings, openssl};
+use super::{Merge, SettingOrigin};
+use crate::Settings;
+use crate::schema::FIELDS;
 
 /// Returns the first invalid `global-auth-*` setting, and what it must be. These settings have the
 /// syntax of annotations, whose parsers are in a crate that depends on this one.
 pub type GlobalAuthCheck = fn(&Settings) -> Result<(), (String, String)>;
-
-/// Settings without which more requests get through.
-const RESTRICTIONS: &[&str] = &[
-    "whitelist-source-range",
-    "denylist-source-range",
-    "block-cidrs",
-    "block-user-agents",
-    "block-referers",
-    "server-snippet",
-    "location-snippet",
-    "annotations-risk-level",
-    "global-auth-url",
-];
-
-/// Settings that deny no request, but whose default can admit a client that another value keeps
-/// out. For example, an empty `proxy-real-ip-cidr` trusts every PROXY protocol header.
-const SAFEGUARDS: &[&str] = &[
-    "gateway-addresses",
-    "ingress-nginx-behavior",
-    "proxy-real-ip-cidr",
-    "ssl-protocols",
-];
 
 /// The snippets, and the settings that define their variables.
 const SNIPPETS: &[&str] = &[
@@ -45,43 +24,6 @@ const SNIPPETS: &[&str] = &[
     "maxmind-edition-ids",
     "geoip2-dir",
 ];
-
-/// Returns whether removing the setting would let more requests through.
-pub fn is_restriction(key: &str) -> bool {
-    RESTRICTIONS.contains(&key)
-}
-
-/// Returns whether a gateway must not start if the setting is lost.
-pub(super) fn is_guard(key: &str) -> bool {
-    is_restriction(key) || SAFEGUARDS.contains(&key)
-}
-
-/// Returns whether the invalid value may be meant to deny something that the default allows.
-pub(super) fn may_restrict(key: &str, fault: &SettingError) -> bool {
-    match (key, fault) {
-        ("ssl-protocols" | "ssl-ciphers", SettingError::Invalid(invalid)) => {
-            openssl::may_be_strict(key, invalid)
-        }
-        _ => is_guard(key),
-    }
-}
-
-/// Returns the keys of the settings that restricted access `before` and are empty `now`.
-pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static str> {
-    if std::ptr::eq(before, now) {
-        return Vec::new();
-    }
-    removed(RESTRICTIONS, before, now)
-}
-
-fn removed(keys: &[&str], before: &Settings, now: &Settings) -> Vec<&'static str> {
-    let default = Settings::default();
-    keys.iter()
-        .filter_map(|key| field(key))
-        .filter(|field| field.differs(before, &default) && !field.differs(now, &default))
-        .map(|field| field.key)
-        .collect()
-}
 
 /// Returns whether the last good value of `key` is only safe with that of `other`.
 fn is_kept_with(key: &str, other: &str) -> bool {
@@ -165,8 +107,7 @@ impl Merge<'_> {
     fn keep_restrictions(&mut self, in_force: &Settings, unusable: &[String]) {
         // An unusable key can be the replacement for a restriction that the same edit removed, as
         // when a key is renamed.
-        let guards = [RESTRICTIONS, SAFEGUARDS, &["http-snippet"]].concat();
-        for key in removed(&guards, in_force, &self.settings) {
+        for key in removed_guards(in_force, &self.settings) {
             self.keep(key, in_force, unusable);
         }
         for key in unusable.iter().filter_map(|key| meant_setting(key)) {

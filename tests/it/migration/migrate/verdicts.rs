@@ -102,11 +102,14 @@ fn unserved_requests_are_refused() {
         let in_cluster = manifests.replace("127.0.0.1", "192.0.2.1");
         let (code, report) = report(&in_cluster, json!({"config": {setting.0: setting.1}}));
         assert_eq!(verdict(&report, "a"), expected, "{more}{setting:?}");
-        let gateway = Setup::new()
+        let setup = Setup::new()
             .setting(&format!("{}: '{}'", setting.0, setting.1))
-            .manifest(&manifests)
-            .start();
-        let is_served = gateway.client().get("a.example", "/a").status == 200;
+            .manifest(&manifests);
+        let is_served = if expected == "refused SettingRefused" {
+            setup.spawn().wait().success()
+        } else {
+            setup.start().client().get("a.example", "/a").status == 200
+        };
         assert_eq!(
             (code, is_served),
             if expected == "unchanged" {

@@ -15,6 +15,7 @@ use portcullis_store::objects::{ConfigMap, ObjectName};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::edits::to_settings;
 use super::{standby, state_dir};
 use crate::supervisor::link::SupervisorLink;
 use crate::supervisor::messages::StartMessage;
@@ -65,13 +66,6 @@ pub(crate) async fn load(
         return standby::wait_for_correction(&api, &name, inputs, loaded, link).await;
     }
     Ok(loaded)
-}
-
-pub(super) fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
-    ConfigMapSettings {
-        name: config_map.metadata.name,
-        data: config_map.data,
-    }
 }
 
 /// Reads the ConfigMap at the first start. If that fails, uses the on-disk cache, or else waits for

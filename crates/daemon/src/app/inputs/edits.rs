@@ -13,10 +13,10 @@ use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reaso
 use portcullis_base::text::printable;
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
-use portcullis_settings::load::Notice;
+use portcullis_settings::load::{ConfigMapSettings, Notice};
 use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use portcullis_sources::mesh_files::MeshPaths;
-use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::objects::{ConfigMap, Kind, ObjectName};
 use portcullis_telemetry::logging::Logging;
 use tokio::sync::watch;
 
@@ -164,6 +164,13 @@ impl SettingsReloads {
             },
             ..Finding::new(severity, reason, message).located(object, field)
         }
+    }
+}
+
+pub(super) fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
+    ConfigMapSettings {
+        name: config_map.metadata.name,
+        data: config_map.data,
     }
 }
 

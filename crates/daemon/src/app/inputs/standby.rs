@@ -28,8 +28,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::config_map::to_settings;
-use super::edits::unusable_restrictions;
+use super::edits::{to_settings, unusable_restrictions};
 use super::source_state::SourceState;
 use crate::app::ports::sockets;
 use crate::supervisor::link::SupervisorLink;
