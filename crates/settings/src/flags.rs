@@ -8,6 +8,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 
 use super::Settings;
 use super::field::{ChangeClass, SettingField};
+pub use super::ingress_nginx::INGRESS_NGINX_DEFAULTS;
 use super::ingress_nginx::{self, FlagArity};
 use super::load::SettingsInputs;
 use super::schema::{FIELDS, field};
@@ -22,8 +23,7 @@ pub struct ServeArgs {
     pub flags: Vec<(&'static str, Raw)>,
 }
 
-/// The ingress-nginx controller name. IngressClasses that have it use ingress-nginx's path
-/// matching.
+/// The ingress-nginx controller name, with which `ingress-nginx-behavior` is on by default.
 pub const NGINX_CONTROLLER: &str = "k8s.io/ingress-nginx";
 
 /// Settings that have a flag, under their headings in `--help`.
@@ -116,6 +116,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &[
             "ingress-class",
             "controller-class",
+            "ingress-nginx-behavior",
             "ingress-class-by-name",
             "watch-ingress-without-class",
         ],
@@ -179,9 +180,6 @@ impl ServeArgs {
 const PATHS: &str = "paths";
 const SETTINGS_VARIABLE: &str = "PORTCULLIS_SETTINGS";
 
-/// The flag that enables the ingress-nginx defaults.
-pub const INGRESS_NGINX_DEFAULTS: &str = "ingress-nginx-defaults";
-
 impl Args for ServeArgs {
     /// Adds the positional paths, a flag for each setting in `GROUPS`, and the hidden ingress-nginx
     /// flags.
@@ -229,6 +227,7 @@ impl FromArgMatches for ServeArgs {
         if matches.get_flag(INGRESS_NGINX_DEFAULTS) {
             let defaults = ingress_nginx::DEFAULTS.iter();
             flags.extend(defaults.map(|(key, value)| (*key, Raw::Text((*value).to_owned()))));
+            flags.push((INGRESS_NGINX_DEFAULTS, Raw::Text("true".into())));
         }
         let own = FIELDS.iter().map(|field| field.key);
         let foreign = ingress_nginx::all_flags().map(|(name, _)| name);

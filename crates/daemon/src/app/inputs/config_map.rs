@@ -15,6 +15,7 @@ use portcullis_store::objects::{ConfigMap, ObjectName};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::edits::to_settings;
 use super::{standby, state_dir};
 use crate::supervisor::link::SupervisorLink;
 use crate::supervisor::messages::StartMessage;
@@ -29,7 +30,8 @@ pub(crate) fn name(settings: &Settings) -> Option<&ObjectName> {
     settings.configmap.as_ref()
 }
 
-/// Reads the ConfigMap into `inputs` and reloads the settings with it.
+/// Reads the ConfigMap into `inputs` and reloads the settings with it. At the first start, waits
+/// until all restrictions are usable.
 ///
 /// # Errors
 /// The settings are invalid, or the ConfigMap cannot be read and another generation is serving.
@@ -44,29 +46,26 @@ pub(crate) async fn load(
     if start.settings.is_some() {
         return Ok(loaded);
     }
-    let Some(name) = name(&loaded.settings) else {
+    let Some(name) = name(&loaded.settings).cloned() else {
         return Ok(loaded);
     };
 
     let api = portcullis_kube::connect(loaded.settings.kubeconfig.as_deref()).await?;
     let config_map = if start.takes_over {
         // Failing costs nothing here, because the previous generation keeps serving.
-        read_config_map(&api, name)
+        read_config_map(&api, &name)
             .await
             .with_context(|| format!("ConfigMap {name}"))?
     } else {
-        read_first(&api, name, &loaded.settings, link).await?
+        read_first(&api, &name, &loaded.settings, link).await?
     };
 
     inputs.config_map = config_map.map(to_settings);
-    Ok(inputs.load()?)
-}
-
-fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
-    ConfigMapSettings {
-        name: config_map.metadata.name,
-        data: config_map.data,
+    let loaded = inputs.load()?;
+    if loaded.prevents_start() && !start.takes_over {
+        return standby::wait_for_correction(&api, &name, inputs, loaded, link).await;
     }
+    Ok(loaded)
 }
 
 /// Reads the ConfigMap at the first start. If that fails, uses the on-disk cache, or else waits for

@@ -10,12 +10,13 @@ use portcullis_admin::Rfc3339Time;
 use portcullis_admin::view::SettingsStatus;
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Effect, Finding, ObjectRef, Reason, Severity};
+use portcullis_base::text::printable;
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
-use portcullis_settings::load::Notice;
+use portcullis_settings::load::{ConfigMapSettings, Notice};
 use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use portcullis_sources::mesh_files::MeshPaths;
-use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::objects::{ConfigMap, Kind, ObjectName};
 use portcullis_telemetry::logging::Logging;
 use tokio::sync::watch;
 
@@ -50,7 +51,10 @@ impl SettingsReloads {
     pub fn status(&self) -> SettingsStatus {
         SettingsStatus {
             loaded: Rfc3339Time(self.loaded),
-            error: self.rejected.clone(),
+            error: self
+                .rejected
+                .clone()
+                .or_else(|| unusable_restrictions(&self.notices)),
         }
     }
 
@@ -161,6 +165,23 @@ impl SettingsReloads {
             ..Finding::new(severity, reason, message).located(object, field)
         }
     }
+}
+
+pub(super) fn to_settings(config_map: ConfigMap) -> ConfigMapSettings {
+    ConfigMapSettings {
+        name: config_map.metadata.name,
+        data: config_map.data,
+    }
+}
+
+/// Describes the unusable restrictions, one per line. Returns `None` if there are none.
+pub(crate) fn unusable_restrictions(notices: &[Notice]) -> Option<String> {
+    let lines: Vec<_> = notices
+        .iter()
+        .filter(|notice| notice.is_unusable_restriction)
+        .map(printable)
+        .collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// Publishes new settings to the tasks that watch them.
