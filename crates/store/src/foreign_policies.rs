@@ -20,6 +20,10 @@ impl Store {
         self.foreign_policies.get(name)
     }
 
+    pub fn foreign_policies(&self) -> impl Iterator<Item = &Arc<ForeignPolicy>> {
+        self.foreign_policies.values()
+    }
+
     pub(crate) fn set_foreign_policy(&mut self, name: &ObjectName, new: Option<ForeignPolicy>) {
         if self.foreign_policies.set(name, new) {
             let key = (Kind::ForeignPolicy, name.clone());

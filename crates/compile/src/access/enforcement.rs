@@ -11,6 +11,7 @@
 //! enough. Only objects with an unenforced guard or a dependency are remembered.
 
 mod annotations;
+mod class_rules;
 mod exposure;
 mod policies;
 mod tls;
@@ -186,6 +187,12 @@ impl Enforcement {
                 if key.0.is_route() {
                     changed.push(Dependency::Routes(key.1.namespace.clone()));
                 }
+
+                // A route that is not served is in no listener's hosts, but it can be a rule of
+                // another class.
+                if let Some(route) = store.gateways().route(key) {
+                    changed.extend(route.hostnames().iter().map(host_dependency));
+                }
             }
             if changes.gateways || !changes.listener_sets.is_empty() {
                 changed.push(Dependency::Listeners);
@@ -262,7 +269,7 @@ impl Enforcement {
 
         for key in objects {
             let gaps = self.results.get(&key).map_or(&[][..], |it| &it.unenforced);
-            let found = gaps.iter().filter_map(|gap| gap.diagnose(input, out));
+            let found = gaps.iter().flat_map(|gap| gap.diagnose(input, out));
             let found = found.collect();
             out.report.set(
                 ReportSubject::Enforcement(ObjectRef::new(key.0, &key.1)),
@@ -312,17 +319,19 @@ impl UnenforcedGuard {
         Self { warning, targets }
     }
 
-    fn diagnose(&self, input: PhaseInput<'_>, out: &PhaseOutput<'_>) -> Option<Diagnostic> {
-        let mut warning = self.warning.clone()?;
+    fn diagnose(&self, input: PhaseInput<'_>, out: &PhaseOutput<'_>) -> Vec<Diagnostic> {
+        let Some(mut warning) = self.warning.clone() else {
+            return Vec::new();
+        };
         match self.targets.first() {
             // The paths of an unserved object only matter if other routes get their requests.
             Some(GuardTarget::Paths(..)) => {
-                return exposure::diagnose(warning, &self.targets, input.store, out.snapshot);
+                return exposure::diagnose(&warning, &self.targets, input.store, out.snapshot);
             }
             Some(_) if input.settings.has_strict_guards() => mark_fail_closed(&mut warning),
             _ => {}
         }
-        Some(warning)
+        vec![warning]
     }
 }
 

@@ -16,7 +16,7 @@ use portcullis_store::objects::{Kind, ObjectName, ServicePortRef};
 use portcullis_store::routes::gateway::{GatewayRoute, GatewayRule, ObjectKey};
 use portcullis_store::routes::{RouteSet, ServiceBackend};
 
-use self::paths::UnservedPath;
+use self::paths::UnservedPaths;
 
 /// Requests that the gateway serves and that a guard was meant to cover.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ pub(crate) enum GuardTarget {
     /// A listener of a Gateway or ListenerSet.
     Listener(ObjectKey, Box<str>),
     /// Some paths of a host, whichever route serves them.
-    Paths(HostPattern, Arc<[UnservedPath]>),
+    Paths(HostPattern, UnservedPaths),
 }
 
 /// All targets that fail closed, each with the object that has the error. Clones share structure.
@@ -145,7 +145,7 @@ impl FailClosedIndex {
         }
 
         // Targets are sorted by host, so this host's entries start at the empty path list.
-        let first = GuardTarget::Paths(host.clone(), Arc::default());
+        let first = GuardTarget::Paths(host.clone(), UnservedPaths::default());
         for (target, closings) in self.by_target.range(first..) {
             let paths = match target {
                 GuardTarget::Paths(own, paths) if own == host => paths,

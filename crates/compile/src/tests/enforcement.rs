@@ -265,8 +265,10 @@ fn policies_that_only_tune_or_are_replaced_close_nothing() {
             "BackendTrafficPolicy",
             "rateLimit",
             json!({}),
-            Outcome::ClosesAdmin,
+            Outcome::Warned,
         ),
+        ("RateLimitPolicy", "limits", json!({}), Outcome::Warned),
+        ("TrafficPolicy", "rateLimit", json!({}), Outcome::Warned),
         (
             "ClientTrafficPolicy",
             "tls",
@@ -285,6 +287,10 @@ fn policies_that_only_tune_or_are_replaced_close_nothing() {
         let policy = envoy(kind, json!({ "targetRef": target, field: value }));
         expect(&two_routes(), &policy, outcome);
     }
+
+    let spec = json!({ "targetRef": target, "rateLimit": {}, "extAuth": {} });
+    let with_login = envoy("TrafficPolicy", spec);
+    expect(&two_routes(), &with_login, Outcome::ClosesAdmin);
 
     let replaced = annotated(security_policy(target), "portcullis.dev/replaced", "true");
     expect(&two_routes(), &replaced, Outcome::Silent);
@@ -423,6 +429,132 @@ fn a_guarded_ingress_without_a_class_closes_its_paths() {
         let of_guest = guarded(ingress("b", class, "/admin"));
         expect(&[our_ingress("/")], &of_guest, Outcome::Warned);
     }
+}
+
+/// Returns an Ingress of the class `public`, which does not exist.
+fn public_ingress(namespace: &str, path: &str) -> Value {
+    named(ingress(namespace, Some("public"), path), "public")
+}
+
+/// Returns a route of the Gateway in namespace `b`, which is missing or has no GatewayClass.
+fn public_route(namespace: &str, path: &str) -> Value {
+    named(route(namespace, 2, "b", path), "public")
+}
+
+fn public_gateway(namespace: &str) -> Value {
+    let gateway = gateway(namespace, 0, None);
+    with(gateway, "spec/gatewayClassName", "public".into())
+}
+
+#[test]
+fn an_unserved_guard_on_an_equal_path_only_warns() {
+    for (ours, theirs) in [("/", "/"), ("/admin", "/admin/")] {
+        for open in [our_ingress(ours), route("a", 1, "a", ours)] {
+            for other in [public_ingress("a", theirs), public_route("a", theirs)] {
+                expect(&[open.clone()], &guarded(other), Outcome::Warned);
+            }
+        }
+    }
+}
+
+#[test]
+fn an_unserved_expression_closes_only_below_a_rule() {
+    let with_patterns = |path| {
+        let key = "portcullis.dev/use-regex";
+        let mut ingress = guarded(public_ingress("a", path));
+        ingress["metadata"]["annotations"][key] = "true".into();
+        ingress
+    };
+    for (ours, theirs, outcome) in [
+        ("/", "/(.*)", Outcome::Warned),
+        ("/admin", "/admin(/|$)(.*)", Outcome::Warned),
+        ("/", "/admin(/|$)(.*)", Outcome::ClosesAdmin),
+        ("/", "/(admin|staff)", Outcome::ClosesAll),
+    ] {
+        expect(&[our_ingress(ours)], &with_patterns(theirs), outcome);
+    }
+
+    let pattern = "/[a-z]+/users.*";
+    let ours = [
+        route("a", 1, "a", "/"),
+        named(route("a", 1, "a", pattern), "users"),
+    ];
+    expect(&ours, &guarded(public_route("a", pattern)), Outcome::Warned);
+}
+
+#[test]
+fn a_class_that_has_the_wider_rule_too_closes_nothing() {
+    let ours = our_ingress("/");
+    let admin = guarded(public_ingress("a", "/admin"));
+    let legacy = named(ingress("a", None, "/"), "public");
+    let legacy = annotated(legacy, "kubernetes.io/ingress.class", "public");
+    let third = named(ingress("a", Some("third"), "/"), "third");
+    for (other, outcome) in [
+        (public_ingress("a", "/"), Outcome::Warned),
+        (legacy, Outcome::Warned),
+        (public_ingress("a", "/shop"), Outcome::ClosesAdmin),
+        (public_ingress("b", "/"), Outcome::ClosesAdmin),
+        (third, Outcome::ClosesAdmin),
+    ] {
+        expect(&[ours.clone(), other], &admin, outcome);
+    }
+}
+
+#[test]
+fn a_parent_that_has_the_wider_rule_too_closes_nothing() {
+    let ours = route("a", 1, "a", "/");
+    let admin = guarded(public_route("a", "/admin"));
+    let root = public_route("a", "/");
+    let other_host = with(root.clone(), "spec/hostnames", json!(["b.test"]));
+    let of_second = named(route("a", 2, "c", "/"), "public");
+    let of_class = vec![public_gateway("b"), public_gateway("c"), of_second.clone()];
+    for (mut given, outcome) in [
+        (vec![root.clone()], Outcome::Warned),
+        (vec![public_gateway("b"), root.clone()], Outcome::Warned),
+        (of_class, Outcome::Warned),
+        (vec![of_second], Outcome::ClosesAdmin),
+        (vec![other_host], Outcome::ClosesAdmin),
+        (vec![public_route("b", "/")], Outcome::ClosesAdmin),
+    ] {
+        given.push(ours.clone());
+        expect(&given, &admin, outcome);
+    }
+
+    let parents = json!([{ "name": "web", "namespace": "b" }, { "name": "wbe" }]);
+    let with_typo = with(admin, "spec/parentRefs", parents);
+    expect(&[ours, root], &with_typo, Outcome::ClosesAdmin);
+}
+
+#[test]
+fn a_guarded_path_closes_when_its_class_loses_the_wider_rule() {
+    for ours in [our_ingress("/"), route("a", 1, "a", "/")] {
+        for public in [public_ingress, public_route] {
+            let mut world = cluster(true, &[ours.clone(), guarded(public("a", "/admin"))]);
+            assert_eq!(answer(&world, HOST, "/admin"), "503");
+
+            let root = decode(&public("a", "/"));
+            let kind = root.kind();
+            world.apply([root]);
+            assert_eq!(answer(&world, HOST, "/admin"), answer(&world, HOST, "/"));
+            assert_eq!(unenforced_severities(&world), [Severity::Warning]);
+
+            world.delete(kind, "a", "public");
+            assert_eq!(answer(&world, HOST, "/admin"), "503");
+        }
+    }
+}
+
+#[test]
+fn a_warning_for_one_path_does_not_hide_the_error_for_another() {
+    let mut both = guarded(public_ingress("a", "/admin"));
+    let paths = &mut both["spec"]["rules"][0]["http"]["paths"];
+    *paths = json!([with(paths[0].clone(), "path", "/shop".into()), paths[0]]);
+    let shop = named(our_ingress("/shop"), "shop");
+    let world = cluster(true, &[our_ingress("/"), shop, both]);
+
+    let mut severities = unenforced_severities(&world);
+    severities.sort();
+    assert_eq!(severities, [Severity::Warning, Severity::Error]);
 }
 
 #[test]

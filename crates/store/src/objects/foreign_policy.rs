@@ -51,6 +51,8 @@ pub struct ForeignPolicy {
 pub enum PolicyPurpose {
     /// The policy may restrict access.
     Guard,
+    /// The policy slows clients down, but hides no backend.
+    RateLimit,
     /// The policy only sets timeouts, retries and the like.
     Tuning,
     /// The policy is marked as [`REPLACED`], or has no effect on requests.
@@ -129,7 +131,7 @@ impl ForeignPolicy {
         let effect = match self.purpose {
             _ if self.targets.is_empty() => return None,
             PolicyPurpose::None => return None,
-            PolicyPurpose::Guard => Effect::Unguarded,
+            PolicyPurpose::Guard | PolicyPurpose::RateLimit => Effect::Unguarded,
             PolicyPurpose::Tuning => Effect::Ignored,
         };
 

@@ -16,16 +16,18 @@ use crate::access::fail_closed::GuardTarget;
 use crate::routing::gateways::GatewayState;
 use crate::routing::subrequests::example_name;
 
-/// Adds the worst outcome among the guarded paths of `targets` to their `warning`. A path that
-/// another route serves without the guard is worse than one that fails closed. Returns `None` if
-/// neither happens. A site is a local port on which hosts are served.
+/// Returns the `warning` if another route serves a guarded path of `targets` without the guard, and
+/// an error if a path fails closed. If neither happens, the missing guard affects no request. A site
+/// is a local port on which hosts are served.
 pub(super) fn diagnose(
-    mut warning: Diagnostic,
+    warning: &Diagnostic,
     targets: &[GuardTarget],
     store: &Store,
     snapshot: &Snapshot,
-) -> Option<Diagnostic> {
-    let object = warning.object.clone()?;
+) -> Vec<Diagnostic> {
+    let Some(object) = &warning.object else {
+        return Vec::new();
+    };
     let closure = FailClosedCause::Unenforced.of(object.clone());
 
     // Another route can serve the paths on any port: the two that Ingresses use, or one of a
@@ -33,7 +35,9 @@ pub(super) fn diagnose(
     let mut sites = BTreeSet::from([SiteKey::Http, SiteKey::Https]);
     sites.extend(snapshot.gateways.0.keys());
 
-    let mut closed = None;
+    let mut exposed = BTreeSet::new();
+    let mut closed = BTreeSet::new();
+    let mut example = None;
     for target in targets {
         // The other targets are rules and listeners that the gateway serves itself, so no other
         // route takes their requests.
@@ -43,30 +47,39 @@ pub(super) fn diagnose(
         let name = example_name(pattern);
         for site in &sites {
             let hosts = Vec::from_iter(snapshot.hosts_for(*site, Some(&name)));
-            for path in paths.iter() {
-                let winners = path.winners(&object, hosts.iter().map(|host| &host.routes));
+            for path in paths.guarded.iter() {
+                let winners = path.winners(object, hosts.iter().map(|host| &host.routes));
                 if let Some(route) = winners.iter().find(|it| path.is_open_at(store, it)) {
-                    warning.detail.add_sentence(&format!(
-                        "{} serves path {} of host {pattern} without it.",
-                        ObjectRef::new(route.kind, &route.owner),
-                        quoted(&path.path)
-                    ));
-                    return Some(warning.with_hosts([pattern]));
-                }
-                if winners
+                    exposed.insert(pattern);
+                    example.get_or_insert_with(|| {
+                        format!(
+                            "{} serves path {} of host {pattern} without it.",
+                            ObjectRef::new(route.kind, &route.owner),
+                            quoted(&path.path)
+                        )
+                    });
+                } else if winners
                     .iter()
                     .any(|it| it.action.closure() == Some(&closure))
                 {
-                    closed.get_or_insert(pattern);
+                    closed.insert(pattern);
                 }
             }
         }
     }
 
-    // `closed` is `None` if no path is exposed or fails closed. The missing guard then affects no
-    // request, so nothing is reported.
-    mark_fail_closed(&mut warning);
-    Some(warning.with_hosts([closed?]))
+    let mut found = Vec::new();
+    if let Some(example) = example {
+        let mut warning = warning.clone().with_hosts(exposed);
+        warning.detail.add_sentence(&example);
+        found.push(warning);
+    }
+    if !closed.is_empty() {
+        let mut error = warning.clone().with_hosts(closed);
+        mark_fail_closed(&mut error);
+        found.push(error);
+    }
+    found
 }
 
 impl GuardTarget {

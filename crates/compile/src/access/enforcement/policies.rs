@@ -48,10 +48,10 @@ impl EnforcementCheck<'_> {
             for (object, mut targets) in self.served(reference) {
                 // A policy's author must not be able to close what another namespace serves, and a
                 // GatewayClass stands for Gateways in all namespaces. A policy that only tunes
-                // timeouts and the like protects nothing, so it closes nothing either.
+                // timeouts or limits the rate hides no backend, so it closes nothing either.
                 let is_local = reference.namespace == policy.name.namespace
                     && &*reference.kind != Kind::GatewayClass.as_str();
-                if !is_local || policy.purpose == PolicyPurpose::Tuning {
+                if !is_local || policy.purpose != PolicyPurpose::Guard {
                     targets.clear();
                 }
                 let warning = self.with_hosts(foreign_policy_warning(policy, object), &targets);
@@ -420,6 +420,7 @@ fn references(targets: &[Referent]) -> Vec<ForeignPolicyTarget> {
 fn foreign_policy_warning(policy: &ForeignPolicy, target: ObjectRef) -> Diagnostic {
     let (effect, advice) = match policy.purpose {
         PolicyPurpose::Guard => (Effect::Unguarded, "It may restrict access: set"),
+        PolicyPurpose::RateLimit => (Effect::Unguarded, "It limits the request rate: set"),
         PolicyPurpose::Tuning | PolicyPurpose::None => {
             (Effect::Ignored, "It restricts nothing. If needed, set")
         }

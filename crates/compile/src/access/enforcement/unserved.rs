@@ -6,14 +6,14 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Effect, Finding, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::paths::PathMatch;
-use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::objects::{Gateway, Kind, ObjectName};
 use portcullis_store::protects::GuardScopes;
 use portcullis_store::routes::effects::PathSyntax;
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
 
 use super::{Dependency, EnforcementCheck, UnenforcedGuard, host_dependency};
 use crate::access::fail_closed::GuardTarget;
-use crate::access::fail_closed::paths::UnservedPath;
+use crate::access::fail_closed::paths::{UnservedPath, UnservedPaths};
 
 impl EnforcementCheck<'_> {
     /// Returns the unenforced guards of an Ingress that no controller serves, because its class is
@@ -53,19 +53,19 @@ impl EnforcementCheck<'_> {
             }
         }
 
-        let paths = by_host
-            .into_iter()
-            .map(|(host, paths)| (host.clone(), paths.into()));
+        let mut paths = Vec::new();
+        for (host, guarded) in by_host {
+            let on_host = UnservedPaths {
+                guarded: guarded.into(),
+                class_rules: self.rules_of_ingress_class(set, host),
+            };
+            paths.push((host.clone(), on_host));
+        }
         let cause = format!(
-            "the Ingress has no class that exists. Set it to {}",
+            "the Ingress has no class that exists. Set it to {}, or delete the Ingress",
             self.settings.ingress_class
         );
-        self.unserved(
-            set.object(),
-            "spec.ingressClassName",
-            &cause,
-            paths.collect(),
-        )
+        self.unserved(set.object(), "spec.ingressClassName", &cause, paths)
     }
 
     /// Returns the unenforced guards of a route whose parent is missing or refuses it.
@@ -77,15 +77,30 @@ impl EnforcementCheck<'_> {
             .filter(|route| route.has_guard())?;
         let (field, cause) = self.missing_parent(route)?;
 
-        let paths: Arc<[_]> = GuardScopes::of_route(route)
+        let guarded: Arc<[_]> = GuardScopes::of_route(route)
             .paths()
             .filter_map(|(scope, guards)| UnservedPath::new(scope.kind, scope.path, guards))
             .collect();
-        if paths.is_empty() {
+        if guarded.is_empty() {
             return None;
         }
-        let hosts = self.intended_hosts(route).into_iter();
-        let paths = hosts.map(|host| (host, paths.clone())).collect();
+
+        let mut missing = Vec::from_iter(&route.parents);
+        missing.retain(|parent| self.check_parent(route, parent).is_err());
+
+        let mut paths = Vec::new();
+        for host in self.intended_hosts(route) {
+            // Any missing parent can be a misspelling of ours, so each must have the rule.
+            let class_rules = missing
+                .iter()
+                .map(|parent| self.rules_of_parent_class(route, parent, &host))
+                .reduce(|common, rules| &common & &rules);
+            let on_host = UnservedPaths {
+                guarded: guarded.clone(),
+                class_rules: class_rules.unwrap_or_default(),
+            };
+            paths.push((host, on_host));
+        }
         self.unserved(route.owner.object(), &field, &cause, paths)
     }
 
@@ -139,20 +154,23 @@ impl EnforcementCheck<'_> {
         // Otherwise the parent is fine if it exists and has a class, which then belongs to another
         // controller.
         self.depend_on(Dependency::Listeners);
-        let objects = self.store.gateways();
-        let gateway = match kind {
-            // A ListenerSet has no class of its own, so its Gateway's class decides.
-            Kind::ListenerSet => objects.listener_set(name).map(|set| &set.parent.name),
-            _ => Some(name),
-        };
-        match gateway.and_then(|name| objects.gateway(name)) {
-            Some(gateway) if objects.class(&gateway.class).is_some() => Ok(()),
+        match self.gateway_of(&key) {
+            Some(gateway) if self.store.gateways().class(&gateway.class).is_some() => Ok(()),
             Some(_) => Err(format!(
                 "{kind} {name} has no GatewayClass that exists. Correct its gatewayClassName"
             )),
             None => Err(format!(
                 "{kind} {name} does not exist. Correct the name or the namespace"
             )),
+        }
+    }
+
+    /// Returns the Gateway that decides a parent's class, because a ListenerSet has none of its own.
+    pub(super) fn gateway_of(&self, (kind, name): &ObjectKey) -> Option<&Arc<Gateway>> {
+        let objects = self.store.gateways();
+        match kind {
+            Kind::ListenerSet => objects.gateway(&objects.listener_set(name)?.parent.name),
+            _ => objects.gateway(name),
         }
     }
 
@@ -182,10 +200,10 @@ impl EnforcementCheck<'_> {
         object: ObjectRef,
         field: &str,
         cause: &str,
-        by_host: Vec<(HostPattern, Arc<[UnservedPath]>)>,
+        by_host: Vec<(HostPattern, UnservedPaths)>,
     ) -> Option<UnenforcedGuard> {
         let (_, paths) = by_host.first()?;
-        let guard = paths.first()?.guards.first()?;
+        let guard = paths.guarded.first()?.guards.first()?;
         let message = format!("The guard {guard} is not enforced, because {cause}.");
         let warning = Finding::warning(Reason::UnenforcedGuard, message)
             .with_effect(Effect::Unguarded)

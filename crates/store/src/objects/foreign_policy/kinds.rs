@@ -64,14 +64,17 @@ const HARMLESS: [&str; 11] = [
 
 /// Kinds that are mostly for tuning, each with the only fields that restrict access. These fields
 /// can be at any depth in `spec`.
-const GUARD_FIELDS: [(&str, &[&str]); 3] = [
-    ("BackendTrafficPolicy", &["rateLimit"]),
+const GUARD_FIELDS: [(&str, &[&str]); 4] = [
+    ("BackendTrafficPolicy", &[]),
     ("ClientTrafficPolicy", &["clientValidation"]),
     ("GCPBackendPolicy", &["iap", "securityPolicy"]),
+    ("RateLimitPolicy", &[]),
 ];
 
-/// The `spec` fields that restrict nothing, in any other kind.
-const TUNING_FIELDS: [&str; 12] = [
+const RATE_LIMIT: &str = "rateLimit";
+
+/// The `spec` fields that keep no client from the backend, in any other kind.
+const TUNING_FIELDS: [&str; 13] = [
     "autoHostRewrite",
     "buffer",
     "compression",
@@ -79,6 +82,7 @@ const TUNING_FIELDS: [&str; 12] = [
     "headerModifiers",
     "healthCheck",
     "loadBalancer",
+    RATE_LIMIT,
     "retry",
     "timeout",
     "timeouts",
@@ -142,6 +146,8 @@ pub(super) fn purpose(group: &str, kind: &str, document: &Element<'_>) -> Policy
     };
     if restricts {
         PolicyPurpose::Guard
+    } else if kind == "RateLimitPolicy" || has_field(spec, &[RATE_LIMIT]) {
+        PolicyPurpose::RateLimit
     } else {
         PolicyPurpose::Tuning
     }
